@@ -28,6 +28,7 @@ mod load_balancing;
 mod paths;
 mod registry;
 mod resolve;
+mod route_sources;
 mod routes;
 mod secret;
 mod security;

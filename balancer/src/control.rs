@@ -15,6 +15,7 @@ mod pools;
 pub mod probe;
 pub mod record;
 pub mod resolver;
+mod routes;
 mod sessions;
 pub mod state;
 mod status;
@@ -43,6 +44,7 @@ use obstacles::Obstacle;
 use probe::Prober;
 use record::Change;
 use resolver::{AddressChange, Resolver};
+use routes::RouteSources;
 use state::{Policy, ProbeResult, ProbeTicket, State};
 use store::{Saved, Store};
 use tables::Tables;
@@ -81,6 +83,7 @@ pub struct Control {
     watch: flux::Watch,
     settings: flux::SettingsWatch,
     tables: Tables,
+    sources: RouteSources,
     /// The last revision from the watch, until it is acknowledged. That of a restored catalog is never acknowledged,
     /// because it may belong to another cluster.
     unacknowledged: Option<u64>,
@@ -168,6 +171,7 @@ impl Control {
         };
         let (idle_sender, idle) = mpsc::channel(IDLE_SIGNALS_MAX);
         let mut control = Control {
+            sources: RouteSources::new(parts.store.clone(), parts.policy.hold),
             state: State::new(parts.policy)
                 .with_queue(parts.pending_queue.clone())
                 .with_upstream_security(parts.networks, parts.tls)
@@ -198,6 +202,7 @@ impl Control {
         };
         let routes = control.routes.borrow_and_update().clone();
         control.set_routes(routes, now);
+        control.restore_routes(now);
         control.restore();
         control
     }
@@ -233,6 +238,7 @@ impl Control {
         self.next_save = Instant::now();
         self.save();
         self.saving.join_next().await;
+        self.sources.finish().await;
     }
 
     async fn next(&mut self) -> Input {
@@ -280,13 +286,6 @@ impl Control {
         }
     }
 
-    /// Applies new routes, and tells the registry which instances they select.
-    fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
-        let selectors = routes.selectors().iter().map(|s| (s.service.as_deref(), s.version.as_deref()));
-        self.participant.report(|report| report.set_selectors(selectors));
-        self.state.set_routes(routes, now);
-    }
-
     fn apply_update(&mut self, update: flux::Update, now: Instant) {
         let change = discovery::change(update);
         match &change {
@@ -297,9 +296,21 @@ impl Control {
             Change::Progress { .. } => {}
         }
         self.unsaved |= !matches!(change, Change::Progress { .. });
-        self.state.apply(change, now);
+        self.apply_change(change, now);
         self.unacknowledged = Some(self.state.revision());
-        if !self.discovery.received.initialized() {
+        self.announce_catalog(now);
+    }
+
+    fn apply_change(&mut self, mut change: Change, now: Instant) {
+        self.sources.prepare(&mut change);
+        self.state.apply(change, now);
+        self.merge_routes(now);
+    }
+
+    /// Publishes the first catalog from the registry, once the stored routes are there too.
+    fn announce_catalog(&mut self, now: Instant) {
+        let is_first = self.unacknowledged.is_some() && !self.discovery.received.initialized();
+        if is_first && !self.sources.is_awaited(now) {
             self.publish();
             let _ = self.discovery.received.set(());
             self.update_probed();
@@ -318,10 +329,10 @@ impl Control {
     }
 
     /// Passes the changes of a table of the registry to the feature that follows it.
-    fn apply_table(&mut self, update: flux::tables::TableUpdate, _now: Instant) {
+    fn apply_table(&mut self, update: flux::tables::TableUpdate, now: Instant) {
         use flux::tables::Table::{Certificates, Deploys, Hosts, Pauses, Routes};
         match update.position.table {
-            Routes => {}
+            Routes => self.apply_routes(update, now),
 
             Deploys => {}
 
@@ -334,7 +345,9 @@ impl Control {
     /// Reports the published table and its obstacles to the registry. Does nothing while a newer table is pending.
     fn acknowledge(&mut self, now: Instant) {
         let Some(obstacles) = self.state.take_obstacles(now) else { return };
-        let (revision, settings_revision) = (self.unacknowledged.take(), self.table.load().settings_revision);
+        // Without the stored routes, their instances would count as ready.
+        let revision = self.unacknowledged.take_if(|_| self.discovery.received.initialized());
+        let settings_revision = self.table.load().settings_revision;
         self.participant.report(|report| {
             for (id, obstacle) in obstacles {
                 match obstacle {
@@ -359,7 +372,11 @@ impl Control {
             self.next_tls_check = now + TLS_CHECK_INTERVAL;
             self.state.reload_tls(now);
         }
+        self.check_route_timers(now);
+        self.announce_catalog(now);
         self.state.tick(now);
+        // The tick may have removed instances with tags.
+        self.merge_routes(now);
         let orders = self.state.due(now, PROBES_MAX.saturating_sub(self.probes.len()));
         for health_change in self.state.take_health_changes() {
             let (instance, upstream, why) = (&health_change.id, &health_change.authority, &health_change.why);
@@ -448,7 +465,7 @@ impl Control {
                 );
                 let age = saved.age();
                 let reset = Change::Reset { revision: saved.revision, records: saved.records };
-                self.state.apply(reset, Instant::now());
+                self.apply_change(reset, Instant::now());
                 self.state.set_traffic(saved.traffic, 0);
                 self.state.set_previous_traffic(saved.previous_traffic);
                 self.state.hosts().restore(saved.addresses);

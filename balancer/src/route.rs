@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use rpds::RedBlackTreeMapSync;
+
 use crate::picker::{Settings, Strategy, hash, mix};
 use crate::pool::Protocol;
 
@@ -18,16 +20,19 @@ mod build;
 mod explain;
 pub mod forwarding;
 pub mod limit;
+mod registered;
 
 pub use build::Defaults;
 pub use flux_routes::spec::{ALL_SERVICES, NONE, Retry, Selector};
 pub use flux_routes::{matcher, path, pattern, rewrite, rules};
 pub use limit::Limiter;
 pub use matcher::MatchError;
+pub use registered::{Origin, RouteChanges, Source, Sources, Subset};
 pub use rules::MatchInput;
 
 use forwarding::Forwarding;
 use matcher::{Index, Matcher};
+use registered::Registered;
 use rewrite::{DirectResponse, HeaderEdits, Redirect, Rewrite};
 use rules::Rules;
 
@@ -44,16 +49,21 @@ const SESSION: &str = "LBSESSION";
 /// The upgrade protocol that routes allow by default.
 const UPGRADE: &str = "websocket";
 
-/// All routes, and the selectors of the instances that they use.
-#[derive(Debug)]
+/// All routes, and the selectors of the instances that they use. Cheap to clone.
+#[derive(Clone, Debug)]
 pub struct Routes {
-    /// If there is a matcher, the last route handles unmatched requests.
-    routes: Vec<Route>,
-    selectors: Vec<Selector>,
+    /// The routes of the file. If there is a matcher, the last route handles unmatched requests.
+    routes: Arc<Vec<Route>>,
+    selectors: Arc<Vec<Selector>>,
     /// `None` if there is only the catch-all route.
-    matcher: Option<Matcher>,
+    matcher: Option<Arc<Matcher>>,
+    /// `None` if the registry is not a source of routes.
+    sources: Option<Arc<Sources>>,
+    registered: Registered,
+    /// The number of routes by the hash of their name and by their strategy.
+    names: RedBlackTreeMapSync<(u64, &'static str), usize>,
     /// The upstream protocol by service. [`ALL_SERVICES`] is the default for the rest.
-    protocols: BTreeMap<String, Protocol>,
+    protocols: Arc<BTreeMap<String, Protocol>>,
     forwarding: Forwarding,
 }
 
@@ -105,7 +115,7 @@ pub enum Action {
 /// One of the weighted destinations of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// An index into [`Routes::selectors`].
+    /// The index for [`Routes::selector`].
     pub selector: usize,
     /// The share of requests, relative to the other targets.
     pub weight: u32,
@@ -114,7 +124,7 @@ pub struct Target {
 /// Instances that receive copies of a route's requests. Their responses are discarded.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Mirror {
-    /// An index into [`Routes::selectors`].
+    /// The index for [`Routes::selector`].
     pub selector: usize,
     /// The percentage of requests to copy, from 0 to 100.
     pub percent: f64,
@@ -190,8 +200,8 @@ impl Route {
 
     /// Derives the session cookie's name from the target services. It ignores weights and versions, so that sessions
     /// survive a rollout.
-    fn session(&self, selectors: &[Selector]) -> Arc<str> {
-        let service = |t: &Target| Selector { version: None, ..selectors[t.selector].clone() }.key();
+    fn session<'s>(&self, selector: impl Fn(usize) -> &'s Selector) -> Arc<str> {
+        let service = |t: &Target| Selector { version: None, ..selector(t.selector).clone() }.key();
         let mut keys: Vec<u64> = self.all_targets().iter().map(service).collect();
         keys.sort_unstable();
         keys.dedup();
@@ -200,6 +210,15 @@ impl Route {
         }
         let all = keys.into_iter().fold(0, |all, key| mix(all ^ key));
         format!("{SESSION}_{:08x}", all as u32).into()
+    }
+
+    /// Takes over the rate limiter state of `before`, if it has the same limit.
+    fn inherit(&mut self, before: &Route) {
+        if let (Some(old), Some(new)) = (&before.rate, &mut self.rate)
+            && old.limit == new.limit
+        {
+            *new = old.clone();
+        }
     }
 
     /// Whether clients may upgrade to `protocol`.
@@ -234,38 +253,67 @@ impl Routes {
     /// Returns a single route to all instances.
     pub fn catch_all(load_balancing: impl Into<Settings>, limits: Limits) -> Routes {
         let all = Action::Forward(vec![Target { selector: 0, weight: 1 }]);
-        Routes {
-            routes: vec![Route::new(ALL, load_balancing, all, limits)],
-            selectors: vec![Selector::default()],
-            matcher: None,
-            protocols: BTreeMap::new(),
-            forwarding: Forwarding::default(),
-        }
+        Routes::of(vec![Route::new(ALL, load_balancing, all, limits)], vec![Selector::default()], None)
     }
 
     /// Compiles `routes`, whose targets are indexes into `selectors`. Unmatched requests use `limits`.
     pub fn new(routes: Vec<(Rules, Route)>, selectors: Vec<Selector>, limits: Limits) -> Routes {
         let (rules, mut routes): (Vec<Rules>, Vec<Route>) = routes.into_iter().unzip();
         routes.push(Route::new(NONE, Strategy::RoundRobin, Action::NoRoute, limits));
-        routes.iter_mut().for_each(|route| route.session = route.session(&selectors));
-        Routes {
-            routes,
-            selectors,
-            matcher: Some(Matcher::new(rules)),
-            protocols: BTreeMap::new(),
+        routes.iter_mut().for_each(|route| route.session = route.session(|index| &selectors[index]));
+        Routes::of(routes, selectors, Some(Matcher::new(rules)))
+    }
+
+    fn of(routes: Vec<Route>, selectors: Vec<Selector>, matcher: Option<Matcher>) -> Routes {
+        let mut all = Routes {
+            routes: Arc::new(routes),
+            selectors: Arc::new(selectors),
+            matcher: matcher.map(Arc::new),
+            sources: None,
+            registered: Registered::default(),
+            names: RedBlackTreeMapSync::new_sync(),
+            protocols: Arc::default(),
             forwarding: Forwarding::default(),
+        };
+        all.routes.clone().iter().for_each(|route| all.count_name(route, |count| count + 1));
+        all
+    }
+
+    fn count_name(&mut self, route: &Route, change: fn(usize) -> usize) {
+        let key = (hash(route.name.as_bytes()), route.load_balancing.strategy.name());
+        match change(self.names.get(&key).copied().unwrap_or_default()) {
+            0 => _ = self.names.remove_mut(&key),
+            count => self.names.insert_mut(key, count),
         }
+    }
+
+    /// Whether a route has a name with this [`hash`].
+    pub fn has_name(&self, name_hash: u64) -> bool {
+        self.names.range((name_hash, "")..).next().is_some_and(|((found, _), _)| *found == name_hash)
+    }
+
+    /// Whether a route has this name and strategy.
+    pub fn has_route(&self, name: &str, strategy: &'static str) -> bool {
+        self.names.contains_key(&(hash(name.as_bytes()), strategy))
+    }
+
+    /// Whether `other` differs only in its routes from the registry.
+    pub fn has_same_file(&self, other: &Routes) -> bool {
+        Arc::ptr_eq(&self.routes, &other.routes)
     }
 
     /// Returns a single route to the first of `selectors`.
     #[cfg(test)]
     pub fn over(selectors: Vec<Selector>) -> Routes {
-        Routes { selectors, ..Routes::catch_all(Strategy::RoundRobin, Limits::default()) }
+        Routes {
+            selectors: Arc::new(selectors),
+            ..Routes::catch_all(Strategy::RoundRobin, Limits::default())
+        }
     }
 
     /// Sets the upstream protocol by service name. [`ALL_SERVICES`] sets the default.
     pub fn with_protocols(self, protocols: BTreeMap<String, Protocol>) -> Routes {
-        Routes { protocols, ..self }
+        Routes { protocols: Arc::new(protocols), ..self }
     }
 
     /// Sets the handling of forwarding headers.
@@ -289,19 +337,19 @@ impl Routes {
         configured.copied().unwrap_or_default()
     }
 
-    /// Returns the selectors that targets and mirrors refer to.
+    /// Returns the selectors that the targets and mirrors of the file's routes refer to.
     pub fn selectors(&self) -> &[Selector] {
         &self.selectors
     }
 
     /// Returns the selector with the index that a target or mirror has.
     pub fn selector(&self, index: usize) -> &Selector {
-        &self.selectors[index]
+        self.subset(index).map_or_else(|| &self.selectors[index], |subset| &subset.selector)
     }
 
     /// Iterates over all routes with their indexes.
     pub fn iter(&self) -> impl Iterator<Item = (usize, &Route)> {
-        self.routes.iter().enumerate()
+        self.routes.iter().enumerate().chain(self.registered.iter())
     }
 
     /// Iterates over the hosts that routes name exactly, in lower case. A host may appear more than once.
@@ -320,17 +368,20 @@ impl Routes {
     }
 
     fn indexes(&self) -> impl Iterator<Item = &Index> {
-        self.matcher.iter().map(|matcher| matcher.index())
+        self.matcher
+            .iter()
+            .map(|matcher| matcher.index())
+            .chain([&self.registered.stored, &self.registered.tagged])
     }
 
-    /// Returns all routes in index order.
+    /// Returns the routes of the file, in index order.
     pub fn all(&self) -> &[Route] {
         &self.routes
     }
 
     /// Returns the route at `index`, which must come from [`Routes::find`] or [`Routes::no_route_index`].
     pub fn get(&self, index: usize) -> &Route {
-        &self.routes[index]
+        self.routes.get(index).or_else(|| self.registered.route(index)).expect("the index is of these routes")
     }
 
     /// Whether routes are configured. If not, every request uses the first route.
@@ -341,15 +392,21 @@ impl Routes {
     /// Returns the index of the route for a request. `path` has no query.
     pub fn find(&self, path: &str, input: &MatchInput<'_>) -> Result<usize, MatchError> {
         match &self.matcher {
-            Some(matcher) => matcher.find(path, input),
+            Some(matcher) if self.sources.is_none() => matcher.find(path, input),
+            Some(file) => matcher::find_with(path, |path| self.registered.look_up(file.index(), path, input)),
             // Validate the path anyway: one that climbs above the root would escape the instance's base path.
             None => Ok(path::read(path).map(|_| 0)?),
         }
     }
 
-    /// Whether any route has exactly `path` as its exact path or prefix.
+    /// Whether any route of the file has exactly `path` as its exact path or prefix.
     pub fn has_path(&self, path: &str) -> bool {
-        self.matcher.iter().flat_map(Matcher::rules).any(|rules| rules.has_path(path))
+        self.matcher.iter().flat_map(|matcher| matcher.rules()).any(|rules| rules.has_path(path))
+    }
+
+    /// Returns the conditions of the route at `index`, if it has any.
+    pub fn rules(&self, index: usize) -> Option<&Rules> {
+        self.registered.rules(index).or_else(|| self.matcher.as_ref()?.rules().get(index))
     }
 
     /// Returns the index of the route for unmatched requests.
@@ -364,20 +421,17 @@ impl Routes {
 
     /// Returns the unreachable routes, each with a route that shadows it.
     pub fn shadowed(&self) -> Vec<(&Route, &Route)> {
-        let dead = self.matcher.iter().flat_map(Matcher::shadowed);
+        let dead = self.matcher.iter().flat_map(|matcher| matcher.shadowed());
         dead.map(|(dead, by)| (self.get(dead), self.get(by))).collect()
     }
 
     /// Takes over the rate limiter state of `before` for routes with the same name and limit.
     pub fn inherit(&mut self, before: &Routes) {
-        let limited = before.routes.iter().filter_map(|route| Some((&route.name, route.rate.as_ref()?)));
-        let limiters: HashMap<&Arc<str>, &Arc<Limiter>> = limited.collect();
-        for route in &mut self.routes {
-            let old = limiters.get(&route.name).copied();
-            if let (Some(old), Some(new)) = (old, &mut route.rate)
-                && old.limit == new.limit
-            {
-                *new = old.clone();
+        let by_name: HashMap<&str, &Route> =
+            before.routes.iter().map(|route| (&*route.name, route)).collect();
+        for route in Arc::get_mut(&mut self.routes).into_iter().flatten() {
+            if let Some(old) = by_name.get(&*route.name) {
+                route.inherit(old);
             }
         }
     }

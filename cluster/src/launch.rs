@@ -17,14 +17,25 @@ use crate::{
     state::{Process, State},
 };
 
-/// What a launch turns on besides its [`Options`]. A directory keeps both in later launches.
+/// What a launch turns on besides its [`Options`]. A directory keeps them in later launches.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Features {
     /// TLS and tokens.
     pub secure: bool,
     /// Consul's and Eureka's APIs, DNS and health checks on every node.
     pub adapters: bool,
+    /// Stored routes at every balancer.
+    pub routes: bool,
 }
+
+/// The file that a balancer gets with [`Features::routes`], unless it has one.
+const BALANCER_CONFIG: &str = "\
+# Serves the routes that services store in the registry.
+registryRoutes: true
+routes:
+  # Sends all other requests to all instances.
+  - service: \"*\"
+";
 
 impl Cluster {
     /// Plans and starts a cluster. Returns once every balancer has checked every backend and has it in rotation. If the
@@ -37,7 +48,7 @@ impl Cluster {
     /// grant that it needs. Call the nodes through [`Cluster::client_builder`]. A directory stays secure in later
     /// launches, and one that holds an open cluster is rejected with [`Error::Layout`].
     pub async fn launch_secure(options: Options) -> Result<Cluster, Error> {
-        launch(options, Features { secure: true, adapters: false }).await
+        launch(options, Features { secure: true, ..Features::default() }).await
     }
 
     /// Starts processes that the caller has planned with [`Cluster::plan`] and perhaps modified, for example to use
@@ -128,6 +139,14 @@ fn own(options: &Options, given: Option<Vec<ProcessSpec>>, features: Features) -
                 (specs, is_secure)
             }
         };
+        for spec in specs.iter().filter(|spec| features.routes && matches!(spec.kind, Kind::Balancer { .. }))
+        {
+            let file = spec.dir.join("config.yaml");
+            if !file.exists() {
+                std::fs::create_dir_all(&spec.dir).map_err(at(&spec.dir))?;
+                std::fs::write(&file, BALANCER_CONFIG).map_err(at(&file))?;
+            }
+        }
         if features.adapters {
             let (_, free_below, is_free) = host_environment(options)?;
             let is_free = |port| is_free(port) && ports::is_free_for_udp(options.host, port);

@@ -16,6 +16,7 @@ pub mod rules;
 pub mod schema;
 pub mod spec;
 mod stored;
+pub mod tags;
 pub mod values;
 
 pub use flux_config::yaml::{Location, Problem as Error};

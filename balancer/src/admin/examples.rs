@@ -16,7 +16,7 @@ fn endpoint() -> Value {
 
 fn route() -> Value {
     json!({
-        "name": "web", "strategy": "round_robin", "conditions": ["host shop.example"],
+        "name": "web", "source": "file", "strategy": "round_robin", "conditions": ["host shop.example"],
         "takes": "instances of web (weight 1)",
         "targets": [
             { "instances": "instances of web", "percent": 100, "is_mirror": false, "endpoints": 1, "in_rotation": 1 },
@@ -46,7 +46,7 @@ pub fn overview() -> Value {
         "draining": false, "revision": 412, "age_ms": 240, "registry": registry(), "traffic": traffic, "connections": 64,
         "in_flight": 3, "in_rotation": 1, "refused": { "malformed": 0 }, "retries": { "connect": 2 },
         "retries_unaffordable": 0, "ejections": 0, "connect_failures": 2, "endpoints_by_state": { "up": 1 },
-        "endpoints": [endpoint()], "endpoints_left_out": 0, "routes": [route()],
+        "endpoints": [endpoint()], "endpoints_left_out": 0, "routes": [route()], "routes_left_out": 0,
     })
 }
 
@@ -54,8 +54,8 @@ pub fn explanation() -> Value {
     let why = "next in weighted round-robin order";
     json!({
         "outcome": "forwarded", "why": why, "revision": 412, "picked": "web-1",
-        "route": { "name": "web", "why": "it is the most specific route that matches the request", "strategy": "round_robin" },
-        "routes_passed_over": [{ "name": "api", "why": "it requires a path under /api/" }],
+        "route": { "name": "web", "source": "file", "why": "it is the most specific route that matches the request", "strategy": "round_robin" },
+        "routes_passed_over": [{ "name": "api", "source": "file", "why": "it requires a path under /api/" }],
         "endpoints": [
             { "id": "web-1", "service": "web", "verdict": "picked", "why": why, "weight": 100, "in_flight": 3, "share": 1.0 },
         ],

@@ -15,6 +15,16 @@ use crate::telemetry::metrics::Traffic;
 pub struct Route {
     /// The route's name in metrics and logs.
     name: Arc<str>,
+    /// Where the route is defined: `file`, `stored`, `traefik` or `fabio`.
+    source: &'static str,
+    /// The service that stores the route or has it in its tags. Absent for a route of the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    owner: Option<Arc<str>>,
+    /// Why the balancer cannot serve the route, which then responds with 503.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    problem: Option<String>,
     /// The route's load-balancing strategy.
     strategy: &'static str,
     /// The conditions that a request must all meet, as text. Empty if there are none.
@@ -49,14 +59,18 @@ struct Target {
 }
 
 impl Route {
-    /// Returns the routes of `table`.
-    pub fn all(table: &Table, traffic: &Traffic) -> Vec<Route> {
-        let view = |(index, route): (usize, &route::Route)| {
+    /// Returns the routes at `indexes`.
+    pub fn list(table: &Table, indexes: &[usize], traffic: &Traffic) -> Vec<Route> {
+        let view = |&index: &usize| {
+            let (route, origin) = (table.routes.get(index), table.routes.origin(index));
             let counts = traffic.by_route.get(&*route.name).cloned().unwrap_or_default();
             let targets = targets(table, route);
             let primary = || targets.iter().filter(|target| !target.is_mirror);
             Route {
                 name: route.name.clone(),
+                source: table.routes.source(index).name(),
+                owner: origin.map(|origin| origin.service.clone()),
+                problem: origin.and_then(|origin| origin.problem.clone()),
                 strategy: route.load_balancing.strategy.name(),
                 conditions: table.routes.conditions(index),
                 takes: takes(table, route),
@@ -67,8 +81,17 @@ impl Route {
                 errors: counts.errors,
             }
         };
-        table.routes.iter().map(view).collect()
+        indexes.iter().map(view).collect()
     }
+}
+
+/// Returns the indexes of the file's routes, then of those with a problem, and then of the others by name.
+pub fn in_order(routes: &route::Routes) -> Vec<usize> {
+    let mut all: Vec<_> = routes.iter().collect();
+    all.sort_by_key(|&(index, route)| {
+        routes.origin(index).map(|of| (of.problem.is_none(), &route.name, &of.service))
+    });
+    all.into_iter().map(|(index, _)| index).collect()
 }
 
 fn targets(table: &Table, route: &route::Route) -> Vec<Target> {

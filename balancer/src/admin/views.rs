@@ -8,7 +8,7 @@ use prometheus::IntCounterVec;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::route_view::Route;
+use super::route_view::{self, Route};
 use super::state::Admin;
 use crate::pool::{Entry, HealthStatus, RAMP_FULL};
 use crate::route::Action;
@@ -17,6 +17,9 @@ use crate::telemetry::metrics::{Metrics, REFUSAL_REASONS, RETRY_REASONS, Traffic
 
 /// Maximum endpoints in an overview, which the status page requests every second. `/v1/endpoints` lists all of them.
 pub const OVERVIEW_ENDPOINTS_MAX: usize = 500;
+
+/// Maximum routes from the registry in the overview.
+const OVERVIEW_ROUTES_MAX: usize = 500;
 
 /// All endpoints, and the state of the catalog.
 #[derive(Serialize, JsonSchema)]
@@ -111,7 +114,7 @@ struct Endpoint {
 pub struct Routes {
     /// The catalog revision in use.
     revision: u64,
-    /// The routes, in the order of the configuration.
+    /// The routes of the file in their order, then those from the registry.
     routes: Vec<Route>,
 }
 
@@ -157,8 +160,10 @@ pub struct Overview<'a> {
     endpoints: Vec<Endpoint>,
     /// The number of endpoints omitted from `endpoints`.
     endpoints_left_out: usize,
-    /// The routes, in the order of the configuration.
+    /// The routes of the file in their order, then up to 500 from the registry.
     routes: Vec<Route>,
+    /// The number of routes that are not listed.
+    routes_left_out: usize,
 }
 
 /// The result of a request to drain.
@@ -204,8 +209,15 @@ impl<'a> Overview<'a> {
         }
         let metrics: &Metrics = &admin.metrics;
         let mut traffic = metrics.traffic();
+        let mut listed = route_view::in_order(&table.routes);
+        let routes_left_out = listed.len().saturating_sub(table.routes.all().len() + OVERVIEW_ROUTES_MAX);
+        listed.truncate(listed.len() - routes_left_out);
         // Include routes without traffic so far, such as a new canary.
-        for route in table.routes.all().iter().filter(|route| route.action != Action::NoRoute) {
+        for route in listed
+            .iter()
+            .map(|&index| table.routes.get(index))
+            .filter(|route| route.action != Action::NoRoute)
+        {
             traffic.by_route.entry(route.name.to_string()).or_default();
         }
         Overview {
@@ -218,7 +230,8 @@ impl<'a> Overview<'a> {
             revision: table.revision,
             age_ms: admin.age_ms(),
             registry: Registry::of(admin),
-            routes: Route::all(&table, &traffic),
+            routes: Route::list(&table, &listed, &traffic),
+            routes_left_out,
             traffic,
             connections: metrics.connections.get(),
             in_flight,
@@ -238,7 +251,8 @@ impl<'a> Overview<'a> {
 impl Routes {
     pub fn of(admin: &Admin) -> Routes {
         let table = admin.table.load();
-        Routes { revision: table.revision, routes: Route::all(&table, &admin.metrics.traffic()) }
+        let routes = Route::list(&table, &route_view::in_order(&table.routes), &admin.metrics.traffic());
+        Routes { revision: table.revision, routes }
     }
 }
 
@@ -285,11 +299,11 @@ impl Endpoint {
 /// Returns all endpoints, sorted by id. An endpoint is in rotation if any pool that a route uses has it in rotation.
 fn endpoints(table: &Table) -> Vec<Endpoint> {
     let mut shares: HashMap<u64, f64> = HashMap::new();
-    for (entry, share) in table.pools.iter().flat_map(|pool| pool.shares()) {
+    for (entry, share) in table.routed_pools().flat_map(|pool| pool.shares()) {
         let greatest = shares.entry(entry.endpoint.key).or_default();
         *greatest = greatest.max(share);
     }
-    let peers = table.pools.iter().flat_map(|pool| pool.standbys());
+    let peers = table.routed_pools().flat_map(|pool| pool.standbys());
     let waits: HashSet<u64> = peers.map(|e| e.endpoint.key).filter(|key| !shares.contains_key(key)).collect();
     let now = Instant::now();
     let view = |e: &Entry| {

@@ -141,8 +141,13 @@ pub struct File {
     /// Maps service names to `http1` (the default), `h2c` or `grpc`. `"*"` covers unnamed services. See [HTTP/2
     /// backends](proxy.md#http2-backends). Default: none.
     pub protocols: Option<BTreeMap<String, ProtocolName>>,
-    /// A list of [routes](routes.md). Without it, requests go to all instances of all services. Default: none.
+    /// A list of [routes](routes.md). Without it, `registryRoutes` and `tagRoutes`, requests go to all instances of
+    /// all services. Default: none.
     pub routes: Option<Vec<Spanned<RouteFile>>>,
+    /// Serves the [routes that services store](registry-routes.md) in the registry. Default: `false`.
+    pub registry_routes: Option<bool>,
+    /// Serves the routes in [Traefik's and Fabio's tags](tag-routes.md). Default: none.
+    pub tag_routes: Option<super::route_sources::TagRoutesFile>,
     /// `text` or `json`, for the process log on standard error. An error in the configuration at startup is always
     /// text. Default: `text`.
     pub log_format: Option<LogFormatName>,
@@ -258,7 +263,7 @@ pub struct OutlierFile {
 pub struct Sections {
     /// Whether the file has any key.
     pub any: bool,
-    /// Whether it has `routes`.
+    /// Whether it has `routes`, or another source of routes.
     pub routes: bool,
     /// Whether it has `listeners`.
     pub listeners: bool,
@@ -307,7 +312,7 @@ pub fn parse(path: &str, text: &str) -> Result<File, Error> {
     };
     let sections = Sections {
         any: true,
-        routes: file.routes.is_some(),
+        routes: file.routes.is_some() || file.registry_routes == Some(true) || file.tag_routes.is_some(),
         listeners: file.listeners.is_some(),
         port_or_host: file.port.is_some() || file.host.is_some(),
     };

@@ -9,7 +9,11 @@ use super::error::{Error, positive, shorten, within};
 use super::file::{File, Tracing};
 use super::listeners::{self, Listener};
 use super::values::GoDuration;
-use super::{Config, DebugHeaders, Limits, forwarding, load_balancing, paths, registry, routes, security};
+use super::yaml::Problem;
+use super::{
+    Config, DebugHeaders, Limits, forwarding, load_balancing, paths, registry, route_sources, routes,
+    security,
+};
 use crate::control::record::Probe;
 use crate::control::state;
 use crate::picker;
@@ -176,18 +180,31 @@ fn sink(text: &str, origin: &str) -> Result<Option<Sink>, Error> {
     }
 }
 
-/// Compiles the routes of `file`. Without any, returns one route to all instances.
+/// Compiles the routes of `file`. Without any source of routes, returns one route to all instances.
 fn compile(
     file: &File,
     load_balancing: &picker::Settings,
     limits: &route::Limits,
 ) -> Result<routes::Compiled, Error> {
     let (load_balancing, limits) = (load_balancing.clone(), limits.clone());
-    match &file.routes {
-        Some(list) => routes::compile(list, &route::Defaults { load_balancing, limits })
-            .map_err(|problem| Error::in_file(&file.origin, problem)),
-        None => {
-            let routes = Routes::catch_all(load_balancing, limits);
+    let (defaults, in_file) =
+        (route::Defaults { load_balancing, limits }, |e| Error::in_file(&file.origin, e));
+    let stored = file.registry_routes.unwrap_or_default();
+    let sources = route_sources::resolve(stored, file.tag_routes.as_ref(), &defaults).map_err(in_file)?;
+    match (&file.routes, sources) {
+        (list, Some(sources)) => {
+            let compiled =
+                routes::compile(list.as_deref().unwrap_or_default(), &defaults).map_err(in_file)?;
+            Ok(routes::Compiled { routes: compiled.routes.with_sources(sources), ..compiled })
+        }
+        (Some(list), None) => {
+            let mut compiled = routes::compile(list, &defaults).map_err(in_file)?;
+            let message = list.is_empty().then(|| "routes is empty, so every request gets 404".to_owned());
+            compiled.warnings.extend(message.map(|message| Problem { at: None, message }));
+            Ok(compiled)
+        }
+        (None, None) => {
+            let routes = Routes::catch_all(defaults.load_balancing, defaults.limits);
             Ok(routes::Compiled { routes, lines: Vec::new(), warnings: Vec::new() })
         }
     }

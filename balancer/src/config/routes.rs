@@ -51,7 +51,6 @@ pub fn compile(files: &[Spanned<RouteFile>], defaults: &Defaults) -> Result<Comp
     let never = dead.map(|(dead, by)| {
         format!("route {:?} is unreachable: {:?} matches all of its requests", dead.name, by.name)
     });
-    let no_routes = files.is_empty().then(|| "routes is empty, so every request gets 404".to_owned());
-    warnings.extend(never.chain(no_routes).map(|message| Problem { at: None, message }));
+    warnings.extend(never.map(|message| Problem { at: None, message }));
     Ok(Compiled { routes, lines, warnings })
 }

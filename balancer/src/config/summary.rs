@@ -70,6 +70,12 @@ impl fmt::Display for Config {
         for line in &self.route_lines {
             write!(f, "\nroute     {line}")?;
         }
+        if let Some(sources) = self.routes.sources() {
+            let tags = sources.formats.iter().map(|format| format!("{} tags", format.name()));
+            let names: Vec<String> =
+                sources.stored.then(|| "stored routes".to_owned()).into_iter().chain(tags).collect();
+            write!(f, "\nroute     from the registry: {}", names.join(", "))?;
+        }
         for warning in &self.warnings {
             write!(f, "\nwarning   {warning}")?;
         }

@@ -3,7 +3,9 @@
 use failpoints::Bug;
 use flux_probe::{Definition, key};
 
-use super::record::{Change, Event, InstanceStatus, PreviousTraffic, Record, TTL_MS_DEFAULT, Traffic};
+use super::record::{
+    Change, Event, InstanceStatus, PreviousTraffic, Record, RouteTags, TTL_MS_DEFAULT, Traffic,
+};
 use crate::pool::Protocol;
 
 /// The metadata key for the IP address to use if the host name of the URL does not resolve.
@@ -75,5 +77,6 @@ fn record(instance: &flux::Instance) -> Record {
         },
         incarnation: instance.reg_rev,
         ttl_ms: Some(instance.ttl.as_millis() as u64).filter(|&ttl| ttl != TTL_MS_DEFAULT),
+        tags: RouteTags::of(&instance.tags),
     }
 }

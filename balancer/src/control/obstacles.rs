@@ -29,11 +29,23 @@ const RECOUNT_INTERVAL: Duration = Duration::from_millis(100);
 /// The reason why a barrier for an instance cannot be confirmed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// The instance is up and a route selects it, but it is not known to be healthy.
+    /// The instance is up, but a route for it is rejected, or one selects it and it is not known to be healthy.
     NotReady(String),
     /// The instance is not up, but has or may still get requests.
     InUse(String),
 }
+
+/// A stored route that this balancer cannot serve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    /// The catalog revision at which it arrived. Instances that register later are not ready.
+    pub since: u64,
+    /// The route and the cause.
+    pub reason: String,
+}
+
+/// The rejected routes of one service: a stored one, and those in tags by instance id.
+type Rejections = (Option<Rejection>, BTreeMap<String, String>);
 
 /// Endpoints by a name and their key.
 type Index = BTreeMap<(Arc<str>, u64), Arc<Endpoint>>;
@@ -53,6 +65,7 @@ pub struct Obstacles {
     /// The ids with an [`Obstacle::InUse`].
     in_use: BTreeSet<String>,
     recount_at: Option<Instant>,
+    rejections: HashMap<Arc<str>, Rejections>,
     /// Receives the id of a closed endpoint when its last request ends.
     idle: mpsc::Sender<Arc<str>>,
 }
@@ -68,6 +81,7 @@ impl Obstacles {
             busy_by_address: Index::new(),
             in_use: BTreeSet::new(),
             recount_at: None,
+            rejections: HashMap::new(),
             idle,
         }
     }
@@ -75,6 +89,19 @@ impl Obstacles {
     /// Records that the obstacle of `id` may have changed.
     pub fn touch(&mut self, id: &str) {
         self.touched.insert(id.to_owned());
+    }
+
+    /// Replaces the rejected routes of `service`. The caller touches its instances.
+    pub fn set_rejections(
+        &mut self,
+        service: &Arc<str>,
+        stored: Option<Rejection>,
+        tags: BTreeMap<String, String>,
+    ) {
+        match stored.is_none() && tags.is_empty() {
+            true => self.rejections.remove(service),
+            false => self.rejections.insert(service.clone(), (stored, tags)),
+        };
     }
 
     /// Records that the next table will not contain `endpoint`.
@@ -152,9 +179,18 @@ impl Obstacles {
                 ));
             }
             if member.expires_at.is_none() && record.intent == InstanceStatus::Serve {
+                if let Some((stored, tags)) = self.rejections.get(&*record.service) {
+                    let stored = stored.as_ref().filter(|stored| record.incarnation > stored.since);
+                    if let Some(reason) = tags.get(id).or(stored.map(|stored| &stored.reason)) {
+                        return Some(Obstacle::NotReady(reason.clone()));
+                    }
+                }
                 let reason = member.not_ready_reason()?;
-                let is_selected =
-                    routes.selectors().iter().any(|s| s.matches(&record.service, &record.version));
+                let is_selected = routes
+                    .selectors()
+                    .iter()
+                    .any(|s| s.matches(&record.service, &record.version))
+                    || routes.subsets_of(&member.endpoint.service).any(|(subset, _)| record.is_in(subset));
                 return is_selected.then_some(Obstacle::NotReady(reason));
             }
             if let Some(sessions) = &member.sessions {

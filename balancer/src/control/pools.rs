@@ -13,6 +13,8 @@ use crate::pool::{Pool, Split, Splits};
 use crate::route::{Routes, Selector};
 use crate::table::Table;
 
+mod subsets;
+
 /// How long the pools of replaced routes are kept up to date. By then, almost no request still needs them. A connection
 /// can hold on to old routes for days.
 pub const FORMER_POOL_LIFETIME: Duration = Duration::from_secs(300);
@@ -25,11 +27,13 @@ pub struct Pools {
     is_current: bool,
     /// The services with an endpoint that has changed since that table.
     touched: BTreeSet<Arc<str>>,
+    /// The services of which routes from the registry have selected other subsets since that table.
+    reselected: BTreeSet<Arc<str>>,
     /// When the pools of the previous routes expire.
     former_until: Option<Instant>,
-    /// Caches, by selector index, whether one more endpoint may be ejected. `None` stands for a pool with a single
+    /// Caches, by selector, whether one more endpoint may be ejected. `None` stands for a pool with a single
     /// endpoint. Cleared on every change.
-    ejectable: BTreeMap<usize, Option<bool>>,
+    ejectable: BTreeMap<Selector, Option<bool>>,
     /// The `traffic` settings.
     traffic: Traffic,
     previous_traffic: PreviousTraffic,
@@ -44,6 +48,7 @@ impl Pools {
             table: Table::without_pools(Table::default().routes),
             is_current: false,
             touched: BTreeSet::new(),
+            reselected: BTreeSet::new(),
             former_until: None,
             ejectable: BTreeMap::new(),
             traffic: Traffic::new(),
@@ -59,13 +64,29 @@ impl Pools {
 
     /// Replaces the routes. Pools that only the previous routes use are kept for requests in flight.
     pub fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
+        self.reselected
+            .extend(self.table.subsets.keys().filter_map(|subset| subset.selector.service.clone()));
         let Table { routes: before, pools, former, .. } = &mut self.table;
+        let kept: BTreeSet<&Selector> = routes.selectors().iter().collect();
         let selectors = before.selectors().iter().cloned().zip(pools.drain(..));
-        *former = selectors.filter(|(selector, _)| !routes.selectors().contains(selector)).collect();
+        *former = selectors.filter(|(selector, _)| !kept.contains(selector)).collect();
         *before = routes;
         self.former_until = Some(now + FORMER_POOL_LIFETIME);
         self.is_current = false;
         self.ejectable.clear();
+    }
+
+    /// Replaces the routes with ones that have the same file, and use the instances of `services` differently.
+    pub fn change_routes(
+        &mut self,
+        routes: Arc<Routes>,
+        services: &BTreeSet<Arc<str>>,
+        removed: Vec<Arc<str>>,
+    ) {
+        self.reselected.extend(services.iter().cloned());
+        self.table.routes = routes;
+        self.table.removed_routes.extend(removed);
+        self.is_current = false;
     }
 
     /// Returns the `traffic` settings.
@@ -172,10 +193,14 @@ impl Pools {
         };
         *pools = routes.selectors().iter().enumerate().map(|(n, s)| pool(s, pools.get(n))).collect();
         former.iter_mut().for_each(|(selector, before)| *before = pool(selector, Some(&*before)));
+        for service in touched.union(&std::mem::take(&mut self.reselected)) {
+            subsets::rebuild(&mut self.table, service, endpoints, &policy.rules);
+        }
         self.table.revision = revision;
         self.table.changed = touched.into_iter().collect();
         self.is_current = true;
-        self.table.clone()
+        let removed_routes = std::mem::take(&mut self.table.removed_routes);
+        Table { removed_routes, ..self.table.clone() }
     }
 
     /// Whether every pool that contains `id` keeps enough endpoints without it. The limit applies per pool, because
@@ -185,9 +210,11 @@ impl Pools {
     /// the ejection from other pools. Results are cached until the next change, because an endpoint that cannot be
     /// ejected may fail thousands of requests per second.
     pub fn can_eject(&mut self, id: &str, endpoints: &EndpointSet, policy: &Policy) -> bool {
-        let Some(EndpointState { record, .. }) = endpoints.by_id().get(id) else { return false };
+        let Some(EndpointState { record, endpoint, .. }) = endpoints.by_id().get(id) else { return false };
         let matches_record = |s: &Selector| s.matches(&record.service, &record.version);
-        let selectors = self.table.routes.selectors().iter().enumerate().filter(|(_, s)| matches_record(s));
+        let routes = &self.table.routes;
+        let registered = routes.subsets_of(&endpoint.service).map(|(subset, _)| &subset.selector);
+        let selectors = routes.selectors().iter().chain(registered).filter(|s| matches_record(s));
         let ejectable = |selector: &Selector| {
             let peers: Vec<&EndpointState> = endpoints.matching(selector).filter(|m| m.is_probed()).collect();
             let up = peers.iter().filter(|m| m.is_up()).count();
@@ -195,7 +222,7 @@ impl Pools {
             (peers.len() > 1).then(|| up > 1 && ejected < policy.outlier.ejected_max(peers.len()))
         };
         let mut shared = selectors
-            .filter_map(|(n, s)| *self.ejectable.entry(n).or_insert_with(|| ejectable(s)))
+            .filter_map(|s| *self.ejectable.entry(s.clone()).or_insert_with(|| ejectable(s)))
             .peekable();
         shared.peek().is_some() && shared.all(|may| may)
     }

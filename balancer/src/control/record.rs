@@ -9,6 +9,10 @@ pub use flux_probe::Kind as Probe;
 
 use crate::pool::{Protocol, Shares};
 
+mod tags;
+
+pub use tags::RouteTags;
+
 /// The TTL of records that were saved without one: the SDK's default.
 pub const TTL_MS_DEFAULT: u64 = 10_000;
 
@@ -76,6 +80,9 @@ pub struct Record {
     /// The lease TTL in milliseconds, unless it is [`TTL_MS_DEFAULT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
+    /// The tags that declare routes.
+    #[serde(default, skip_serializing_if = "RouteTags::is_empty")]
+    pub tags: RouteTags,
 }
 
 impl Record {

@@ -41,11 +41,15 @@ impl KeptSessions {
 
 /// Returns the idle timeout if a route keeps sticky sessions on the instance of `record` while it drains.
 pub fn idle_timeout(routes: &Routes, record: &Record) -> Option<Duration> {
-    routes.all().iter().find_map(|route| {
+    let of_file = routes.all().iter().find_map(|route| {
         let settings = &route.load_balancing;
         let timeout = settings.sticky_drain.filter(|_| settings.strategy == Strategy::StickySessions)?;
         let Action::Forward(targets) = &route.action else { return None };
         let mut selectors = targets.iter().filter(|t| t.weight > 0).map(|t| &routes.selectors()[t.selector]);
         selectors.any(|selector| selector.matches(&record.service, &record.version)).then_some(timeout)
+    });
+    let service = record.service.as_str().into();
+    of_file.or_else(|| {
+        routes.subsets_of(&service).find_map(|(of, timeout)| timeout.filter(|_| record.is_in(of)))
     })
 }

@@ -10,7 +10,7 @@
 //!   which may mean that the registry lost its data. The existing endpoints are then marked as stale, and stay until
 //!   they fail or [`Policy::hold`] has passed.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -31,6 +31,7 @@ use crate::table::Table;
 pub use super::endpoint_state::{Policy, ProbeResult};
 
 mod records;
+mod routes;
 
 #[cfg(test)]
 mod tests;
@@ -104,6 +105,8 @@ pub struct State {
     slow_tickets: HashSet<u64>,
     ejections: u64,
     health_changes: Vec<HealthChange>,
+    /// The services in which an instance with route tags has changed.
+    retagged: BTreeSet<Arc<str>>,
 }
 
 impl State {
@@ -127,6 +130,7 @@ impl State {
             slow_tickets: HashSet::new(),
             ejections: 0,
             health_changes: Vec::new(),
+            retagged: BTreeSet::new(),
         }
     }
 

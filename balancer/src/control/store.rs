@@ -1,10 +1,13 @@
-//! Caches the catalog on disk, so that a balancer can restart and serve while the registry is down. An unreadable cache
+//! Caches the catalog and the stored routes on disk, so that a balancer can restart and serve while the registry is down. An unreadable cache
 //! is treated as absent.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::hosts::KnownAddresses;
@@ -61,10 +64,21 @@ impl Saved {
     }
 }
 
-/// The location of the cache file.
+/// The JSON of each stored route, by its key in the registry. Cheap to clone.
+pub type RouteRows = RedBlackTreeMapSync<Arc<str>, Arc<str>>;
+
+/// The contents of the file of stored routes.
+#[derive(Serialize, Deserialize)]
+struct SavedRoutes<Text: Ord> {
+    version: u32,
+    routes: BTreeMap<Text, Text>,
+}
+
+/// The location of the cache files.
 #[derive(Clone, Debug)]
 pub struct Store {
     path: PathBuf,
+    routes_path: PathBuf,
 }
 
 impl Store {
@@ -73,7 +87,8 @@ impl Store {
         std::fs::create_dir_all(dir)?;
         let safe = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
         let name: String = name.chars().map(safe).collect();
-        Ok(Store { path: dir.join(format!("endpoints-{name}.json")) })
+        let file = |kind: &str| dir.join(format!("{kind}-{name}.json"));
+        Ok(Store { path: file("endpoints"), routes_path: file("routes") })
     }
 
     /// Reads the cache. Returns `None` if it does not exist or has another version.
@@ -92,14 +107,39 @@ impl Store {
 
     /// Replaces the cache atomically: a crash leaves either the old or the new file. Blocks.
     pub fn save(&self, saved: &Saved) -> io::Result<()> {
-        // During an upgrade, two processes save through the same temporary file. Some file systems have no locks.
-        let lock = std::fs::File::create(self.path.with_extension("lock"))?;
-        let _ = lock.lock();
-        let fresh = self.path.with_extension("json.new");
-        std::fs::write(&fresh, serde_json::to_vec(saved)?)?;
-        std::fs::File::open(&fresh)?.sync_all()?;
-        std::fs::rename(&fresh, &self.path)
+        replace(&self.path, &serde_json::to_vec(saved)?)
     }
+
+    /// Reads the stored routes. There are none if the file does not exist or has another version.
+    pub fn load_routes(&self) -> io::Result<BTreeMap<String, String>> {
+        let saved: SavedRoutes<String> = match std::fs::read(&self.routes_path) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
+            other => serde_json::from_slice(&other?)?,
+        };
+        Ok(if saved.version == VERSION { saved.routes } else { BTreeMap::new() })
+    }
+
+    /// Returns the contents for [`Store::save_routes`].
+    pub fn encode_routes(rows: &RouteRows) -> Vec<u8> {
+        let routes: BTreeMap<&str, &str> = rows.iter().map(|(key, json)| (&**key, &**json)).collect();
+        serde_json::to_vec(&SavedRoutes { version: VERSION, routes })
+            .expect("a map of strings can be encoded")
+    }
+
+    /// Like [`Store::save`], for the stored routes.
+    pub fn save_routes(&self, contents: &[u8]) -> io::Result<()> {
+        replace(&self.routes_path, contents)
+    }
+}
+
+fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
+    // During an upgrade, two processes save through the same temporary file. Some file systems have no locks.
+    let lock = std::fs::File::create(path.with_extension("lock"))?;
+    let _ = lock.lock();
+    let fresh = path.with_extension("json.new");
+    std::fs::write(&fresh, contents)?;
+    std::fs::File::open(&fresh)?.sync_all()?;
+    std::fs::rename(&fresh, path)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 use super::*;
 
 /// Returns a control task whose registry is unreachable.
-fn control(store: Option<Store>) -> Control {
+pub(super) fn control(store: Option<Store>) -> Control {
     let metrics = Arc::new(Metrics::new());
     let (_, reports) = crate::report::channel(metrics.reports_dropped.clone());
     let (_, routes) = watch::channel(Table::default().routes);

@@ -29,6 +29,8 @@ pub struct RequestContext {
     pub local: Rc<LocalTable>,
     /// The index of the route in that table.
     pub route_index: usize,
+    /// The scheme that the client used.
+    pub scheme: &'static str,
     /// Why no route matched, if none did.
     pub route_error: Option<MatchError>,
     /// The number that selects one of the route's weighted targets.
@@ -54,7 +56,7 @@ impl RequestContext {
     pub fn new(worker: &Rc<Worker>, request: &Request, client: &ClientInfo<'_>) -> RequestContext {
         let local = worker.table.latest();
         let routes = &local.table.routes;
-        let found = with_match_input(request, |input| routes.find(request.path(), input));
+        let found = with_match_input(request, client.scheme, |input| local.table.find(request.path(), input));
         let route_index = found.unwrap_or_else(|_| routes.no_route_index());
         let route = routes.get(route_index);
         let affinity = Affinity::of(route, request, client.address);
@@ -77,6 +79,7 @@ impl RequestContext {
             worker: worker.clone(),
             local,
             route_index,
+            scheme: client.scheme,
             route_error: found.err(),
             target_draw,
             metrics,
@@ -218,9 +221,11 @@ impl Drop for RequestContext {
 }
 
 /// Calls `f` with the parts of `request` that routes match on.
-pub fn with_match_input<T>(request: &Request, f: impl FnOnce(&MatchInput<'_>) -> T) -> T {
-    let any_field =
-        |name: &str, allows: &dyn Fn(&[u8]) -> bool| request.fields.get_all(name.as_bytes()).any(allows);
+pub fn with_match_input<T>(request: &Request, scheme: &str, f: impl FnOnce(&MatchInput<'_>) -> T) -> T {
+    let any_field = |name: &str, allows: &dyn Fn(&[u8]) -> bool| match name {
+        flux_routes::tags::SCHEME => allows(scheme.as_bytes()),
+        _ => request.fields.get_all(name.as_bytes()).any(allows),
+    };
     f(&MatchInput {
         host: request.host(),
         method: &request.method,

@@ -48,7 +48,7 @@ pub struct Explanation {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Chosen")]
     route: Option<Chosen>,
-    /// The other routes.
+    /// The other routes of the file, and those from the registry for the request's host.
     routes_passed_over: Vec<PassedOver>,
     /// The catalog revision that the explanation is based on.
     revision: u64,
@@ -80,6 +80,12 @@ enum Outcome {
 #[derive(Debug, Serialize, JsonSchema)]
 struct Chosen {
     name: String,
+    /// Where the route is defined: `file`, `stored`, `traefik` or `fabio`.
+    source: &'static str,
+    /// The service that stores the route or has it in its tags. Absent for a route of the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    owner: Option<String>,
     /// The reason that this route was chosen.
     why: String,
     /// The route's load-balancing strategy.
@@ -90,6 +96,8 @@ struct Chosen {
 #[derive(Debug, Serialize, JsonSchema)]
 struct PassedOver {
     name: String,
+    /// Where the route is defined.
+    source: &'static str,
     /// The first condition that the request fails.
     why: String,
 }
@@ -138,19 +146,24 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
         return Explanation::without_endpoint(table, Outcome::Refused, "CONNECT is not supported".to_owned());
     }
     let routes = &table.routes;
+    let is_https = request.fields.get_all(b"x-forwarded-proto").any(|scheme| scheme == b"https");
+    let scheme = if is_https { "https" } else { "http" };
     let real_client = forwarded::resolve(routes.forwarding(), &mut request, &question.client, "http");
     let client = real_client.map_or_else(|| question.client.clone(), |client| client.address);
     let question = &ExplainRequest { client, ..question.clone() };
-    let found = with_match_input(&request, |asked| routes.find(request.path(), asked));
+    let found = with_match_input(&request, scheme, |asked| table.find(request.path(), asked));
     let index = found.unwrap_or_else(|_| routes.no_route_index());
-    if is_scrape(&request, routes) {
+    if is_scrape(&request, routes, index) {
         let why = "the balancer answers with its own metrics".to_owned();
         return Explanation::without_endpoint(table, Outcome::AnsweredHere, why);
     }
     let route = routes.get(index);
-    let others = with_match_input(&request, |asked| routes.explain_unmatched(index, request.path(), asked));
-    let passed_over =
-        others.into_iter().map(|(route, why)| PassedOver { name: route.name.to_string(), why }).collect();
+    let others =
+        with_match_input(&request, scheme, |asked| routes.explain_unmatched(index, request.path(), asked));
+    let other =
+        |(n, why)| PassedOver { name: routes.get(n).name.to_string(), source: routes.source(n).name(), why };
+    let passed_over = others.into_iter().map(other).collect();
+    let origin = routes.origin(index);
     let mut explanation = match &route.action {
         Action::Forward(_) if found.is_ok() && max_forwards::remaining(&request) == Some(0) => {
             Explanation::without_endpoint(table, Outcome::AnsweredHere, "Max-Forwards is 0".to_owned())
@@ -169,8 +182,13 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
             Explanation::without_endpoint(table, Outcome::Refused, routes.explain_match(found))
         }
     };
+    if let Some(problem) = origin.and_then(|origin| origin.problem.as_ref()) {
+        explanation.why = format!("the balancer cannot serve the route: {problem}");
+    }
     let chosen = || Chosen {
         name: route.name.to_string(),
+        source: routes.source(index).name(),
+        owner: origin.map(|origin| origin.service.to_string()),
         why: routes.explain_match(found),
         strategy: route.load_balancing.strategy.name(),
     };

@@ -56,12 +56,14 @@ impl LocalReply {
 
 /// Returns whether `request` is for the balancer's own metrics.
 ///
-/// Any route that names the path disables this for all requests, even those it does not match. Otherwise, making that
-/// route more specific would expose the metrics that it is meant to hide.
-pub fn is_scrape(request: &Request, routes: &Routes) -> bool {
+/// Any route of the file that names the path disables this for all requests, even those it does not match. Otherwise, making that
+/// route more specific would expose the metrics that it is meant to hide. A route from the registry gets the path only if it
+/// names it and is the request's route, at `index`.
+pub fn is_scrape(request: &Request, routes: &Routes, index: usize) -> bool {
     request.path() == METRICS_PATH
         && matches!(request.method, Method::GET | Method::HEAD)
         && !routes.has_path(METRICS_PATH)
+        && !routes.rules(index).is_some_and(|rules| rules.has_path(METRICS_PATH))
 }
 
 /// Returns the reply to a request that must not be forwarded, or `None` if it needs an endpoint.
@@ -74,7 +76,7 @@ pub fn filter_request(
         context.reject(Reason::Method);
         return Some(LocalReply::plain(StatusCode::METHOD_NOT_ALLOWED, "CONNECT is not supported"));
     }
-    if is_scrape(request, &context.local.table.routes) {
+    if is_scrape(request, &context.local.table.routes, context.route_index) {
         context.metrics.exclude();
         if !context.worker.exposition.is_public() {
             return Some(LocalReply::plain(

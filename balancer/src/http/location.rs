@@ -6,7 +6,7 @@
 use balancer_http1::Request;
 use http::Method;
 
-use super::context::RequestContext;
+use super::context::{RequestContext, with_match_input};
 use super::{head_lines, prefix};
 use crate::route::MatchInput;
 use crate::route::rewrite::LocationMode;
@@ -62,12 +62,14 @@ fn translate(context: &RequestContext, request: &Request, location: &str) -> Opt
 
 /// Whether a client that follows `url` reaches a different route, which the endpoint may have intended.
 fn has_other_route(context: &RequestContext, request: &Request, url: &Url<'_>) -> bool {
-    let any_field =
-        |name: &str, allows: &dyn Fn(&[u8]) -> bool| request.fields.get_all(name.as_bytes()).any(allows);
     let query = url.suffix.strip_prefix('?').and_then(|query| query.split('#').next());
-    let input = MatchInput { host: request.host(), method: &Method::GET, query, any_field: &any_field };
     let path = if url.path.is_empty() { "/" } else { url.path };
-    context.local.table.routes.find(path, &input).is_ok_and(|index| index != context.route_index)
+    let routes = &context.local.table.routes;
+    let found = with_match_input(request, context.scheme, |input| {
+        routes.find(path, &MatchInput { method: &Method::GET, query, ..*input })
+    });
+    let is_own = |index| routes.choices(index).unwrap_or(&[index]).contains(&context.route_index);
+    found.is_ok_and(|index| !is_own(index))
 }
 
 /// Returns the rest of `path` if it starts with the whole segments of `prefix`.

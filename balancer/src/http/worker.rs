@@ -1,7 +1,7 @@
 //! The state that requests share: [`Shared`] between all worker threads, and [`Worker`] within one thread.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -197,9 +197,7 @@ impl Worker {
     pub fn sweep(&self) {
         let table = &self.table.latest().table;
         self.upstreams.sweep(table);
-        let routes: HashSet<u64> =
-            table.routes.all().iter().map(|route| hash(route.name.as_bytes())).collect();
-        self.retry_budgets.borrow_mut().retain(|key, _| routes.contains(key));
+        self.retry_budgets.borrow_mut().retain(|key, _| table.routes.has_name(*key));
     }
 
     /// Wakes the requests in flight if one of their endpoints has gone down or started to drain.

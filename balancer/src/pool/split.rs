@@ -62,6 +62,17 @@ impl Split {
         Split { versions: pools.into_iter().map(version).collect(), endpoints }
     }
 
+    /// Returns the same shares for the endpoints that `narrow` keeps of each version.
+    pub fn narrowed(&self, narrow: impl Fn(&Pool) -> Pool) -> Split {
+        let version = |of: &Version| {
+            let pool = narrow(&of.pool);
+            let is_healthy = pool.entries().iter().any(|entry| entry.health == HealthStatus::Up);
+            let active_percent = if is_healthy { of.active_percent } else { 0 };
+            Version { name: of.name.clone(), active_percent, pool, ..*of }
+        };
+        Split { versions: self.versions.iter().map(version).collect(), endpoints: self.endpoints }
+    }
+
     /// Whether the previous shares decide.
     pub fn follows_previous(&self) -> bool {
         self.versions.iter().any(|version| version.percent != version.deciding_percent)

@@ -1,9 +1,11 @@
 //! Describes the conditions of routes, and why a request matches one and not the others. Only the admin API uses it.
 
+use flux_routes::tags::SCHEME;
+
 use super::matcher::MatchError;
 use super::path;
-use super::rules::{HOST_BYTES_MAX, MatchInput, PathRule, Rules, ValueRule, host_name};
-use super::{Route, Routes};
+use super::rules::{HOST_BYTES_MAX, Host, MatchInput, PathRule, Rules, ValueRule, host_name};
+use super::{Routes, Source};
 
 /// Parts of the names of headers and query parameters whose values are probably credentials.
 const CREDENTIAL_NAMES: [&str; 7] = ["auth", "cookie", "key", "pass", "secret", "sig", "token"];
@@ -11,9 +13,7 @@ const CREDENTIAL_NAMES: [&str; 7] = ["auth", "cookie", "key", "pass", "secret", 
 impl Routes {
     /// Describes each condition of the route at `index`, without the values that may be credentials.
     pub fn conditions(&self, index: usize) -> Vec<String> {
-        let Some(rules) = self.matcher.as_ref().and_then(|matcher| matcher.rules().get(index)) else {
-            return Vec::new();
-        };
+        let Some(rules) = self.rules(index) else { return Vec::new() };
         let path = |rule: &PathRule| match rule {
             PathRule::Exact(path) => format!("= {path}"),
             PathRule::Prefix(path) if path.is_empty() => "/".to_owned(),
@@ -21,6 +21,7 @@ impl Routes {
             PathRule::Regex(regex) => format!("~ {}", regex.source()),
         };
         let value = |kind: &str, (name, rule): &(String, ValueRule)| match rule {
+            ValueRule::Exact(scheme) if name == SCHEME => format!("scheme {scheme}"),
             ValueRule::Present => format!("{kind} {name}"),
             _ if CREDENTIAL_NAMES.iter().any(|part| name.to_ascii_lowercase().contains(part)) => {
                 format!("{kind} {name} (value hidden)")
@@ -39,27 +40,44 @@ impl Routes {
         choices.chain(headers).chain(rules.query.iter().map(|pair| value("query", pair))).collect()
     }
 
-    /// Returns every route except `chosen`, with the reason that it does not get the request.
+    /// Returns the routes other than `chosen`, with the reason that each does not get the request. Of the routes from the
+    /// registry, those for other hosts are left out.
     pub fn explain_unmatched(
         &self,
         chosen: usize,
         path: &str,
         input: &MatchInput<'_>,
-    ) -> Vec<(&Route, String)> {
-        let Some(matcher) = &self.matcher else { return Vec::new() };
+    ) -> Vec<(usize, String)> {
         let normal = path::read(path).map(|read| read.normal.into_owned()).unwrap_or_default();
-        let rules = matcher.rules().iter().enumerate().filter(|(n, _)| *n != chosen);
-        rules
-            .map(|(n, rules)| {
-                let fits = || match chosen == self.no_route_index() {
-                    true => "it would match, but the path is ambiguous".to_owned(),
-                    false => {
-                        format!("it matches, but {} is more specific or comes first", self.get(chosen).name)
-                    }
-                };
-                (self.get(n), mismatch(rules, &normal, input).unwrap_or_else(fits))
-            })
-            .collect()
+        let mut buffer = [0; HOST_BYTES_MAX];
+        let name = input.host.and_then(|host| host_name(host, &mut buffer)).unwrap_or_default();
+        let others = self.iter().filter_map(|(n, _)| Some((n, self.rules(n).filter(|_| n != chosen)?)));
+        let is_listed = |(n, rules): &(usize, &Rules)| {
+            self.source(*n) == Source::File
+                || rules.hosts.is_empty()
+                || rules.hosts.iter().any(|h| h.matches(name))
+        };
+        let why = |(n, rules)| {
+            (n, mismatch(rules, &normal, input).unwrap_or_else(|| self.outranked(n, chosen, name)))
+        };
+        others.filter(is_listed).map(why).collect()
+    }
+
+    /// Explains why the route at `index` does not get a request for `host` that it matches.
+    fn outranked(&self, index: usize, chosen: usize, host: &str) -> String {
+        let (source, is_named) = (self.source(index), |by| self.covers(by, &Host::Exact(host.to_owned())));
+        let winner = &self.get(chosen).name;
+        match source {
+            Source::Stored | Source::Tag(_) if is_named(Source::File) => {
+                "the balancer's file names this host".to_owned()
+            }
+            Source::Tag(_) if is_named(Source::Stored) => "a stored route has this host".to_owned(),
+            _ if chosen == self.no_route_index() => "it would match, but the path is ambiguous".to_owned(),
+            Source::Tag(_) if self.get(index).name == *winner => {
+                "another declaration has the same match".to_owned()
+            }
+            _ => format!("it matches, but {winner} is more specific or comes first"),
+        }
     }
 
     /// Explains a result of [`Routes::find`].
@@ -89,8 +107,12 @@ fn mismatch(rules: &Rules, path: &str, input: &MatchInput<'_>) -> Option<String>
         return Some(format!("it requires the method {}", methods.join(" or ")));
     }
     let fails = |(name, rule): &&(String, ValueRule)| !(input.any_field)(name, &|value| rule.allows(value));
-    if let Some((name, _)) = rules.fields.iter().find(fails) {
-        return Some(format!("it requires a matching {name} header"));
+    match rules.fields.iter().find(fails) {
+        Some((name, ValueRule::Exact(scheme))) if name == SCHEME => {
+            return Some(format!("it requires {scheme}"));
+        }
+        Some((name, _)) => return Some(format!("it requires a matching {name} header")),
+        None => {}
     }
     (!rules.allow(input)).then(|| "it requires different query parameters".to_owned())
 }

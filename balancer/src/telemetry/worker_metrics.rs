@@ -12,9 +12,9 @@ use crate::report::Reporter;
 use crate::route::Route;
 use crate::telemetry::metrics::{LocalSeries, Metrics};
 
-/// A cache that grows beyond this size is cleared. It is far more than the combinations of endpoint, method and status in
-/// normal use.
-const CACHED_SERIES_MAX: usize = 8192;
+/// A cache that grows beyond this size is cleared. It holds the combinations of endpoint, method and status of
+/// several thousand busy routes.
+const CACHED_SERIES_MAX: usize = 32_768;
 
 /// The cache key of a series: route, endpoint, method and status.
 type RequestSeriesKey = (u64, u64, usize, u16);

@@ -1,7 +1,7 @@
 //! A node of the fake registry, with the instances that the balancer's tests register.
 
 use serde_json::{Value, json};
-use testkit::registry::{Catalog, Deploys, Node};
+use testkit::registry::{Catalog, Deploys, Node, Tables};
 use tokio::net::TcpStream;
 
 use crate::backend::unique_address;
@@ -43,6 +43,10 @@ impl Registry {
 
     pub fn deploys(&self) -> &Deploys {
         self.catalog.deploys()
+    }
+
+    pub fn tables(&self) -> &Tables {
+        self.catalog.tables()
     }
 
     pub fn revision(&self) -> u64 {

@@ -36,7 +36,7 @@ pub(super) async fn up(up: Up, dir: Option<PathBuf>) -> Result<()> {
     recent.sweep();
     let options = options(&up, dir.clone());
     let started = *STARTED.get_or_init(Instant::now);
-    let launch = launch(options.clone(), Features { secure: up.secure, adapters: up.adapters });
+    let launch = launch(options.clone(), Features { secure: up.secure, adapters: up.adapters, routes: true });
     let mut cluster = tokio::select! {
         // Dropping this future kills the processes that it started.
         launched = Box::pin(launch) => launched?,

@@ -19,7 +19,7 @@
 
 /** @typedef {{instances: string, percent: number, is_mirror: boolean, endpoints: number, in_rotation: number}} Target */
 
-/** @typedef {{name: string, conditions: string[], takes: string, targets: Target[]}} Route */
+/** @typedef {{name: string, source: string, owner?: string, problem?: string, conditions: string[], takes: string, targets: Target[]}} Route */
 
 /**
  * @typedef {object} Traffic
@@ -50,14 +50,15 @@
  * @property {Endpoint[]} endpoints
  * @property {number} endpoints_left_out
  * @property {Route[]} routes
+ * @property {number} routes_left_out
  */
 
 /**
  * @typedef {object} Explanation
  * @property {string} outcome
  * @property {string} why
- * @property {{name: string, why: string}} [route]
- * @property {{name: string, why: string}[]} routes_passed_over
+ * @property {{name: string, source: string, owner?: string, why: string}} [route]
+ * @property {{name: string, source: string, why: string}[]} routes_passed_over
  * @property {string} [picked]
  * @property {{id: string, service: string, verdict: string, why: string}[]} endpoints
  */

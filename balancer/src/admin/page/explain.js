@@ -2,6 +2,7 @@
 
 import { ApiError, fetchExplanation } from "./api.js";
 import { byId, element, emptyRow, fillRow, integer, span } from "./dom.js";
+import { sourceOf } from "./routes.js";
 
 /** The most routes and endpoints to list. The API returns all of them. */
 const ROWS_MAX = 50;
@@ -57,13 +58,13 @@ function table(headings, rows) {
 /** @param {import("./api.js").Explanation} explanation */
 function show({ outcome, why, route, picked, endpoints, routes_passed_over: otherRoutes }) {
   const facts = element("dl", "props", element("dt", "", "Outcome"), element("dd", "", pill(outcome), ` ${why}`));
-  if (route) facts.append(element("dt", "", "Route"), element("dd", "", element("b", "", route.name), `: ${route.why}`));
+  if (route) facts.append(element("dt", "", "Route"), element("dd", "", element("b", "", route.name), ` (${sourceOf(route)}): ${route.why}`));
   if (picked) facts.append(element("dt", "", "Endpoint"), element("dd", "", element("b", "", picked)));
   byId("explanation").replaceChildren(element("div", "body", facts));
   endpoints.sort((a, b) => VERDICT_ORDER.indexOf(a.verdict) - VERDICT_ORDER.indexOf(b.verdict));
   byId("verdicts").replaceChildren(
     ...table(["Endpoint", "Verdict", "Reason"], endpoints.map((e) => [[span(e.id), span(e.service, "why")], [pill(e.verdict)], [span(e.why)]])),
-    ...table(["Other route", "Why it does not apply"], otherRoutes.map((other) => [[span(other.name)], [span(other.why)]])),
+    ...table(["Other route", "Why it does not apply"], otherRoutes.map((other) => [[span(other.name), span(sourceOf(other), "why")], [span(other.why)]])),
   );
 }
 

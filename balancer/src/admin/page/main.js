@@ -68,6 +68,8 @@ function problem(overview) {
     return [endpoints.length ? "No endpoint can take requests. They are answered with 503." : "No instance is registered. Requests are answered with 503.", "bad"];
   }
   if (overview.endpoints_by_state.up === 0) return ["No endpoint is up. Requests go to the endpoints most likely to respond.", "bad"];
+  const broken = overview.routes.filter((route) => route.problem).length;
+  if (broken) return [`Requests get 503 on ${plural(broken, "route")} that this balancer cannot serve. The list of routes gives the reason.`, ""];
   const empty = overview.routes.filter(hasNoEndpoint).length;
   return [empty ? `Requests get 503 on ${plural(empty, "route")} without an endpoint. Register an instance there, or change the route.` : "", ""];
 }

@@ -13,10 +13,21 @@ const NO_ROUTE = "none";
  * @param {Route} route
  */
 export const hasNoEndpoint = (route) =>
-  route.targets.length > 0 && !route.targets.some((target) => !target.is_mirror && target.percent > 0 && target.in_rotation > 0);
+  !route.problem && route.targets.length > 0 && !route.targets.some((target) => !target.is_mirror && target.percent > 0 && target.in_rotation > 0);
+
+/**
+ * Says where a route is defined.
+ * @param {{source: string, owner?: string}} route
+ */
+export function sourceOf({ source, owner }) {
+  if (source === "file") return "configuration file";
+  if (source === "stored") return owner ? `stored by ${owner}` : "stored";
+  return `${source === "fabio" ? "Fabio" : "Traefik"} tags${owner ? ` of ${owner}` : ""}`;
+}
 
 /** @param {Route} route */
 function targetLines(route) {
+  if (route.problem) return [element("span", "", span("responds with 503", "pill bad"), span(route.problem, "why"))];
   if (route.targets.length === 0) return [span(route.takes.replace("no backend: ", ""), "dim")];
   return route.targets.map((target) => {
     const percent = `${Number(target.percent.toPrecision(3))} %`;
@@ -40,15 +51,17 @@ function matchLines(route) {
 
 /** @param {import("./api.js").Overview} overview */
 export function showRoutes(overview) {
-  const byName = new Map(overview.routes.map((route) => [route.name, route]));
   // The built-in route is listed only once it has had traffic.
-  const routes = Object.keys(overview.traffic.by_route).flatMap((name) => byName.get(name) ?? []);
+  const routes = overview.routes.filter((route) => Object.hasOwn(overview.traffic.by_route, route.name));
+  byId("more-routes").hidden = overview.routes_left_out === 0;
+  byId("more-routes").textContent = `${integer(overview.routes_left_out)} more routes are not shown. /v1/routes lists all of them.`;
   byId("no-routes").hidden = routes.length > 0;
-  const create = () => emptyRow([["", "id"], ["Match", ""], ["Target", ""], ["Requests/s", "n"], ["Failed/s", "n"], ["Requests", "n"]]);
-  syncChildren(byId("route-rows"), routes, (route) => route.name, create, (row, route) => {
+  const create = () => emptyRow([["", "id"], ["Source", ""], ["Match", ""], ["Target", ""], ["Requests/s", "n"], ["Failed/s", "n"], ["Requests", "n"]]);
+  syncChildren(byId("route-rows"), routes, (route) => `${routes.indexOf(route)} ${route.name}`, create, (row, route) => {
     const failed = perSecond((sample) => sample.traffic.by_route[route.name]?.errors);
     fillRow(row, [
       [span(route.name)],
+      [route.name === NO_ROUTE ? span("built in", "dim") : span(sourceOf(route))],
       [element("span", "lines", ...matchLines(route))],
       [element("span", "lines", ...targetLines(route))],
       [span(decimal(perSecond((sample) => sample.traffic.by_route[route.name]?.requests)))],

@@ -34,6 +34,7 @@ fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
         is_consul_check: false,
         fallback_address: None,
         ttl_ms: None,
+        tags: Default::default(),
     };
     let mut state = State::new(Policy::default());
     let now = std::time::Instant::now();

@@ -15,19 +15,24 @@ use crate::route::Routes;
 impl State {
     /// Replaces the routes. Endpoints whose configured protocol changes are recreated.
     pub fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
-        self.pools.set_routes(routes.clone(), now);
+        self.pools.set_routes(routes, now);
         for id in self.endpoints.by_id().keys().cloned().collect::<Vec<_>>() {
-            // The new routes may select other instances.
-            self.obstacles.touch(&id);
-            let member = &self.endpoints.by_id()[&id];
-            if member.endpoint.protocol != self.protocol(&member.record) {
-                self.recreate(&id, now);
-            } else if let Some(kept) = member.sessions {
-                let timeout = sessions::idle_timeout(&routes, &member.record);
-                if timeout != Some(kept.idle_timeout) {
-                    self.keep_sessions(&id, now);
-                    self.touch(&id);
-                }
+            self.review(&id, now);
+        }
+    }
+
+    /// Applies the current routes to the endpoint `id`.
+    pub(super) fn review(&mut self, id: &str, now: Instant) {
+        // The new routes may select other instances.
+        self.obstacles.touch(id);
+        let member = &self.endpoints.by_id()[id];
+        if member.endpoint.protocol != self.protocol(&member.record) {
+            self.recreate(id, now);
+        } else if let Some(kept) = member.sessions {
+            let timeout = sessions::idle_timeout(self.pools.routes(), &member.record);
+            if timeout != Some(kept.idle_timeout) {
+                self.keep_sessions(id, now);
+                self.touch(id);
             }
         }
     }
@@ -96,6 +101,9 @@ impl State {
     pub(super) fn put(&mut self, record: Record, written_at: Option<Instant>, now: Instant) {
         let (id, protocol, epoch) = (record.id.clone(), self.protocol(&record), self.epoch);
         let before = self.endpoints.by_id().get(&id);
+        if record.tags.read().or(before.and_then(|member| member.record.tags.read())).is_some() {
+            self.retagged.insert(record.service.as_str().into());
+        }
         let is_new_here = before.is_none_or(|member| member.record.url != record.url);
         let is_registration =
             is_new_here || before.is_some_and(|m| m.record.incarnation != record.incarnation);
@@ -139,6 +147,7 @@ impl State {
     pub(super) fn remove(&mut self, id: &str, now: Instant) {
         let Some(member) = self.endpoints.remove(id) else { return };
         self.pools.touch(&member);
+        self.retagged.extend(member.record.tags.read().map(|_| member.endpoint.service.clone()));
         self.occupancy.remove(&member);
         let newest = Place::of(&member).and_then(|place| self.occupancy.newest(&place).cloned());
         self.obstacles.retire(member.endpoint);

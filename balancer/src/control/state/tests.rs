@@ -65,6 +65,7 @@ fn record(id: &str, url: Option<&str>) -> Record {
         is_consul_check: false,
         fallback_address: None,
         ttl_ms: None,
+        tags: Default::default(),
     }
 }
 

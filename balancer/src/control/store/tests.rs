@@ -28,6 +28,7 @@ fn record() -> Record {
         is_consul_check: false,
         fallback_address: None,
         ttl_ms: None,
+        tags: Default::default(),
     }
 }
 

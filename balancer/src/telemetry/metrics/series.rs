@@ -10,7 +10,7 @@ use prometheus::core::{Collector, Metric};
 use super::local::{LocalSeries, LocalSeriesSet};
 use super::traffic::Traffic;
 use super::{Metrics, NO_BACKEND};
-use crate::pool::{Entry, HealthStatus, Pool};
+use crate::pool::{Entry, HealthStatus, Pool, hash};
 use crate::route::{Route, Routes};
 use crate::table::{Services, Table};
 
@@ -21,6 +21,8 @@ const METHODS: [&str; 9] = ["GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OP
 #[derive(Default)]
 pub struct Series {
     backends: HashMap<String, Backend>,
+    /// The backends that have series of each route.
+    by_route: HashMap<Arc<str>, HashSet<String>>,
     /// The worker-local parts of `balancer_upstream_seconds`, by service.
     upstream: HashMap<String, LocalSeriesSet>,
     /// The services of the last table passed to [`Metrics::follow`].
@@ -40,7 +42,8 @@ impl Series {
 
     /// Adds all worker-local counts to the shared series.
     fn flush(&self) {
-        let requests = self.backends.values().map(|backend| &backend.locals);
+        let requests =
+            self.backends.values().flat_map(|backend| backend.routes.values()).map(|of| &of.locals);
         requests.chain(self.upstream.values()).for_each(LocalSeriesSet::flush);
     }
 }
@@ -48,8 +51,14 @@ impl Series {
 #[derive(Default)]
 struct Backend {
     authority: String,
-    /// The route, strategy, method and status of each request series.
-    requests: Vec<(Arc<str>, &'static str, &'static str, String)>,
+    /// The request series, by route name.
+    routes: HashMap<Arc<str>, Requests>,
+}
+
+#[derive(Default)]
+struct Requests {
+    /// The strategy, method and status of each series.
+    labels: Vec<(&'static str, &'static str, String)>,
     /// The worker-local parts of those series.
     locals: LocalSeriesSet,
 }
@@ -59,7 +68,7 @@ impl Metrics {
     /// examined.
     pub fn follow(&self, table: &Table) {
         let mut series = self.series();
-        self.follow_routes(&mut series, &table.routes);
+        self.follow_routes(&mut series, table);
         let before = std::mem::replace(&mut series.services, table.services.clone());
         let pools = |of: &Services| table.changed.iter().filter_map(|name| of.get(name)).cloned().collect();
         let (stale, fresh): (Vec<Arc<Pool>>, Vec<Arc<Pool>>) = (pools(&before), pools(&table.services));
@@ -75,7 +84,7 @@ impl Metrics {
                     series.backends.get_mut(id).map(|backend| std::mem::take(&mut backend.authority));
                 self.remove_gauges(id, &authority.unwrap_or_default());
             } else if let Some(backend) = series.backends.remove(id) {
-                self.remove(id, backend, &mut series.gone);
+                self.remove(id, backend, &mut series);
             }
         }
         for name in table.changed.iter().filter(|name| !table.services.contains_key(*name)) {
@@ -93,26 +102,34 @@ impl Metrics {
         self.pool_revision.set(table.revision as i64);
     }
 
-    /// Removes the series of routes that no longer exist.
-    fn follow_routes(&self, series: &mut Series, routes: &Arc<Routes>) {
-        if series.routes.as_ref().is_some_and(|before| Arc::ptr_eq(before, routes)) {
-            return;
-        }
-        series.routes = Some(routes.clone());
-        let current: HashSet<(&str, &str)> =
-            routes.all().iter().map(|r| (&*r.name, r.load_balancing.strategy.name())).collect();
-        for (id, backend) in &mut series.backends {
-            backend.locals.flush();
-            backend.requests.retain(|(route, strategy, method, status)| {
-                let stays = current.contains(&(&**route, *strategy));
-                if !stays {
-                    let labels = [&**route, *method, status.as_str(), id.as_str(), *strategy];
-                    self.remove_requests(&labels, &mut series.gone);
+    /// Removes the series of routes that no longer exist. All routes are examined only if the file has changed.
+    fn follow_routes(&self, series: &mut Series, table: &Table) {
+        let routes = &table.routes;
+        let names: Vec<Arc<str>> = match series.routes.replace(routes.clone()) {
+            Some(before) if before.has_same_file(routes) => table.removed_routes.clone(),
+            _ => {
+                let counted = series.gone.by_route.keys().map(|name| name.as_str().into());
+                series.by_route.keys().cloned().chain(counted).collect()
+            }
+        };
+        for name in names {
+            for id in series.by_route.get(&name).into_iter().flatten() {
+                let Some(backend) = series.backends.get_mut(id) else { continue };
+                let Some(requests) = backend.routes.get_mut(&name) else { continue };
+                requests.locals.flush();
+                let is_gone = |(strategy, ..): &mut (&'static str, _, _)| !routes.has_route(&name, strategy);
+                for (strategy, method, status) in requests.labels.extract_if(.., is_gone) {
+                    self.remove_requests(&[&name, method, &status, id, strategy], &mut series.gone);
                 }
-                stays
-            });
+                if requests.labels.is_empty() {
+                    backend.routes.remove(&name);
+                }
+            }
+            if !routes.has_name(hash(name.as_bytes())) {
+                series.by_route.remove(&name);
+                series.gone.by_route.remove(&*name);
+            }
         }
-        series.gone.by_route.retain(|name, _| routes.all().iter().any(|r| *r.name == **name));
     }
 
     /// Returns a worker-local series for requests with these labels, or `None` if the backend or route is gone. This
@@ -128,15 +145,16 @@ impl Metrics {
         let strategy = route.load_balancing.strategy.name();
         let labels = [&*route.name, method, &status, backend, strategy];
         let mut series = self.series();
-        if series.routes.as_ref().is_some_and(|routes| !is_routed(routes, &route.name, strategy)) {
+        if series.routes.as_ref().is_some_and(|routes| !routes.has_route(&route.name, strategy)) {
             return None;
         }
-        let known = series.backends.get_mut(backend)?;
+        let known = series.backends.get_mut(backend)?.routes.entry(route.name.clone()).or_default();
         let total = self.requests.with_label_values(&labels);
         let local = known.locals.add(&self.request_duration.with_label_values(&labels), Some(total));
-        let entry = (route.name.clone(), strategy, method, status);
-        if !known.requests.contains(&entry) {
-            known.requests.push(entry);
+        let entry = (strategy, method, status);
+        if !known.labels.contains(&entry) {
+            known.labels.push(entry);
+            series.by_route.entry(route.name.clone()).or_default().insert(backend.to_owned());
         }
         Some(local)
     }
@@ -182,7 +200,8 @@ impl Metrics {
 
     /// Sets `balancer_healthy_endpoints` for each service that has endpoints or that a route names.
     fn count_healthy(&self, series: &mut Series, table: &Table) {
-        let named = table.routes.selectors().iter().filter_map(|selector| selector.service.clone());
+        let selectors = table.routes.selectors().iter().chain(table.routes.subsets().map(|of| &of.selector));
+        let named = selectors.filter_map(|selector| selector.service.clone());
         let mut counts: HashMap<Arc<str>, usize> = named.map(|service| (service, 0)).collect();
         for (service, pool) in table.services.iter() {
             counts.insert(
@@ -209,11 +228,16 @@ impl Metrics {
         traffic
     }
 
-    fn remove(&self, id: &str, backend: Backend, gone: &mut Traffic) {
+    fn remove(&self, id: &str, backend: Backend, series: &mut Series) {
         self.remove_gauges(id, &backend.authority);
-        backend.locals.flush();
-        for (route, strategy, method, status) in backend.requests {
-            self.remove_requests(&[&*route, method, status.as_str(), id, strategy], gone);
+        for (route, requests) in backend.routes {
+            requests.locals.flush();
+            for (strategy, method, status) in requests.labels {
+                self.remove_requests(&[&route, method, &status, id, strategy], &mut series.gone);
+            }
+            if let Some(backends) = series.by_route.get_mut(&route) {
+                backends.remove(id);
+            }
         }
     }
 
@@ -235,11 +259,6 @@ impl Metrics {
         // The data is consistent after every statement, so a poisoned lock is safe to use.
         self.series.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Whether there is a route of this name and strategy.
-fn is_routed(routes: &Routes, name: &str, strategy: &str) -> bool {
-    routes.all().iter().any(|r| *r.name == *name && r.load_balancing.strategy.name() == strategy)
 }
 
 /// Returns the index of `method` for [`Metrics::request`]. All unknown methods share one index.

@@ -64,7 +64,7 @@ test("the balancer's page signs in, shows routes and endpoints, and explains a r
     await expect(row(routes, "canary")).toContainText("90 % to instances of hello3 of 3 in rotation10 % to instances of nextno endpoints");
     await expect(row(routes, "reports")).toContainText("method GET or POSTpath /reportsinstances of reportsno endpoints");
     await expect(row(routes, "hidden")).toContainText("path = /metricsresponds with 404");
-    await expect(row(routes, "flaky")).toContainText(escaped(`${HOSTILE}path /flakyquery q = ${HOSTILE}`));
+    await expect(row(routes, "flaky")).toContainText(escaped(`${HOSTILE}configuration filepath /flakyquery q = ${HOSTILE}`));
     await expect(page.getByText("503 on 1 route without an endpoint")).toBeVisible();
   });
 

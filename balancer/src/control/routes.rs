@@ -1,0 +1,234 @@
+//! Follows the sources of routes for the control task: the file, the registry's table and the tags of instances.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use flux::tables::{Table, TableUpdate};
+use tracing::{info, warn};
+
+use super::Control;
+use super::record::{Change, Event};
+use super::store::Store;
+use crate::route::Routes;
+
+mod cache;
+mod merged;
+mod stored;
+mod tagged;
+
+use cache::Cache;
+use merged::Merged;
+use stored::Stored;
+use tagged::Tagged;
+
+#[cfg(test)]
+mod tests;
+
+/// How long the first catalog, or a file that turns on `registryRoutes`, waits for the stored routes. A registry that is
+/// too old never sends them.
+const STORED_ROUTES_WAIT: Duration = Duration::from_secs(3);
+
+/// With more selectors than this, the registry is told that all instances are selected. Their list is sent as a whole.
+const SELECTORS_REPORTED_MAX: usize = 1000;
+
+/// The routes of all sources, and the state of following them.
+pub struct RouteSources {
+    merged: Merged,
+    stored: Stored,
+    tagged: Tagged,
+    cache: Option<Cache>,
+    /// Whether the stored routes are followed, but have not arrived.
+    is_waiting: bool,
+    /// When to stop waiting for them.
+    wait_until: Option<Instant>,
+    /// The file's routes, if they take effect when the wait ends.
+    next_file: Option<Arc<Routes>>,
+    /// When to drop the stored routes that a registry with a new, empty table does not have.
+    hold_until: Option<Instant>,
+    hold: Duration,
+}
+
+impl RouteSources {
+    /// Starts without routes. If the registry loses its data, the stored routes are kept for `hold`.
+    pub fn new(store: Option<Store>, hold: Duration) -> RouteSources {
+        RouteSources {
+            merged: Merged::default(),
+            stored: Stored::default(),
+            tagged: Tagged::default(),
+            cache: store.map(Cache::start),
+            is_waiting: false,
+            wait_until: None,
+            next_file: None,
+            hold_until: None,
+            hold,
+        }
+    }
+
+    /// Whether the balancer must not count as ready yet, because stored routes are missing.
+    pub fn is_awaited(&mut self, now: Instant) -> bool {
+        if self.is_waiting && *self.wait_until.get_or_insert(now + STORED_ROUTES_WAIT) <= now {
+            warn!("the registry has not sent its routes; continuing without them until it does");
+            self.is_waiting = false;
+        }
+        self.is_waiting
+    }
+
+    /// Notes the revision of `change`, and reads the tags of its records.
+    pub fn prepare(&mut self, change: &mut Change) {
+        let (Change::Reset { revision, .. }
+        | Change::Events { revision, .. }
+        | Change::Progress { revision }) = change;
+        self.merged.catalog_revision = Some(*revision);
+        let formats = self.merged.formats();
+        match change {
+            Change::Reset { revision, records } => {
+                self.stored.catalog_replaced(*revision, &mut self.merged.notes);
+                records.iter_mut().for_each(|record| record.read_tags(&formats));
+            }
+            Change::Events { events, .. } => events.iter_mut().for_each(|event| match event {
+                Event::Put(record) => record.read_tags(&formats),
+                Event::Gone(_) => {}
+            }),
+            Change::Progress { .. } => {}
+        }
+    }
+
+    /// Waits until the stored routes are saved.
+    pub async fn finish(self) {
+        if let Some(cache) = self.cache {
+            cache.finish().await;
+        }
+    }
+}
+
+fn takes_stored(routes: &Routes) -> bool {
+    routes.sources().is_some_and(|sources| sources.stored)
+}
+
+impl Control {
+    /// Applies the routes of the file.
+    pub(super) fn set_routes(&mut self, file: Arc<Routes>, now: Instant) {
+        let sources = &mut self.sources;
+        let is_following = takes_stored(&sources.merged.routes) || sources.next_file.take().is_some();
+        if !takes_stored(&file) {
+            self.tables.unfollow(Table::Routes);
+            sources.stored.clear(&mut sources.merged);
+            (sources.is_waiting, sources.hold_until) = (false, None);
+        } else if !is_following {
+            self.tables.follow(Table::Routes);
+            (sources.is_waiting, sources.wait_until) = (true, None);
+        }
+        if sources.is_waiting && !takes_stored(&sources.merged.routes) && self.discovery.is_known() {
+            // Until then, the requests for stored routes would get 404.
+            sources.next_file = Some(file);
+            return;
+        }
+        let formats = sources.merged.formats();
+        let before = sources.merged.replace_file(&file);
+        sources.stored.reinstall(&before, &mut sources.merged);
+        sources.tagged.forget_routes();
+        self.state.set_routes(Arc::new(sources.merged.routes.clone()), now);
+        if sources.merged.formats() != formats {
+            self.state.read_tags(&sources.merged.formats(), now);
+        }
+        self.report_selectors();
+        self.merge_routes(now);
+    }
+
+    /// Loads the stored routes that an earlier process saved.
+    pub(super) fn restore_routes(&mut self, now: Instant) {
+        let Some(store) = self.store.as_ref().filter(|_| self.sources.is_waiting) else { return };
+        match store.load_routes() {
+            Ok(rows) if rows.is_empty() => {}
+            Ok(rows) => {
+                info!(routes = rows.len(), "stored routes restored from disk");
+                let RouteSources { stored, merged, .. } = &mut self.sources;
+                rows.iter().for_each(|(key, json)| stored.put(key, json, merged));
+                self.merge_routes(now);
+            }
+            Err(error) => warn!(%error, "cannot read the saved routes; starting without them"),
+        }
+    }
+
+    /// Applies a change of the registry's table of routes.
+    pub(super) fn apply_routes(&mut self, update: TableUpdate, now: Instant) {
+        self.sources.is_waiting = false;
+        let RouteSources { stored, merged, cache, hold, hold_until, .. } = &mut self.sources;
+        if update.position.revision == 0 && !stored.rows().is_empty() {
+            if hold_until.is_none() {
+                let time = humantime::format_duration(*hold);
+                warn!(%time, "the registry has never had routes and may have lost its data; keeping them for now");
+                *hold_until = Some(now + *hold);
+            }
+            return;
+        }
+        let replaces_all = hold_until.take().is_some() || update.reset;
+        if replaces_all {
+            let all = stored.rows().clone();
+            all.keys()
+                .filter(|key| !update.rows.contains_key(&***key))
+                .for_each(|key| stored.delete(key, merged));
+        }
+        for (key, row) in &update.rows {
+            match row {
+                Some(row) => stored.put(key, &String::from_utf8_lossy(&row.value), merged),
+                None => stored.delete(key, merged),
+            }
+        }
+        if replaces_all || !update.rows.is_empty() {
+            info!(revision = update.position.revision, changed = update.rows.len(), "stored routes changed");
+            cache.iter().for_each(|cache| cache.save(stored.rows()));
+        }
+        self.merge_routes(now);
+    }
+
+    /// Ends the waits that are over.
+    pub(super) fn check_route_timers(&mut self, now: Instant) {
+        let sources = &mut self.sources;
+        if sources.hold_until.take_if(|until| *until <= now).is_some() {
+            sources.stored.clear(&mut sources.merged);
+            sources.cache.iter().for_each(|cache| cache.save(sources.stored.rows()));
+            self.merge_routes(now);
+        }
+        if let Some(file) = self.sources.next_file.clone()
+            && !self.sources.is_awaited(now)
+        {
+            self.set_routes(file, now);
+        }
+    }
+
+    /// Brings the routes from tags up to date, and passes all changes on to the next table and its acknowledgement.
+    pub(super) fn merge_routes(&mut self, now: Instant) {
+        let RouteSources { stored, tagged, merged, .. } = &mut self.sources;
+        let mut services = self.state.take_retagged();
+        services.extend(tagged.take_affected(&stored.take_changed_hosts()));
+        for service in services {
+            tagged.update(&service, self.state.records_of(&service), stored, merged);
+        }
+        for service in std::mem::take(&mut merged.notes.rejecting) {
+            self.state.set_rejections(&service, stored.rejection(&service), tagged.rejections(&service));
+        }
+        for (key, problem) in merged.notes.problems.drain(..) {
+            self.tables.set_problem(Table::Routes, &key, problem);
+        }
+        if let Some(changes) = merged.changes.take() {
+            let selects_others = !changes.services.is_empty();
+            self.state.change_routes(Arc::new(merged.routes.clone()), changes, now);
+            if selects_others {
+                self.report_selectors();
+            }
+        }
+    }
+
+    /// Tells the registry which instances the routes select.
+    fn report_selectors(&self) {
+        let routes = &self.sources.merged.routes;
+        self.participant.report(|report| match routes.subsets().len() > SELECTORS_REPORTED_MAX {
+            true => report.set_selectors([(None, None)]),
+            false => {
+                let all = routes.selectors().iter().chain(routes.subsets().map(|subset| &subset.selector));
+                report.set_selectors(all.map(|of| (of.service.as_deref(), of.version.as_deref())));
+            }
+        });
+    }
+}

@@ -1,0 +1,82 @@
+//! The routes of all sources as the next table will have them, and what has changed since they were last passed on.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use flux::tables::{Problem, ProblemKind};
+use flux_routes::tags::Format;
+
+use crate::route::{Action, RouteChanges, Routes, Source};
+use crate::table::Table;
+
+pub struct Merged {
+    pub routes: Routes,
+    /// `None` while `routes` is unchanged.
+    pub changes: Option<RouteChanges>,
+    pub notes: Notes,
+    /// The revision of the catalog, once there is one.
+    pub catalog_revision: Option<u64>,
+}
+
+/// What the registry has still to be told.
+#[derive(Default)]
+pub struct Notes {
+    /// Changes to the reported routes, in order. `None` removes one.
+    pub problems: Vec<(String, Option<Problem>)>,
+    /// The services whose rejected routes may have changed.
+    pub rejecting: BTreeSet<Arc<str>>,
+}
+
+impl Notes {
+    /// Lists a route that only this balancer knows. `reason` is empty if it is served.
+    pub fn list(&mut self, key: String, reason: String) {
+        self.problems.push((key, Some(Problem { kind: ProblemKind::Notice, reason })));
+    }
+}
+
+/// Returns the key for [`Notes::list`].
+pub fn list_key(service: &str, source: Source, route: &str) -> String {
+    format!("{service}\t\t{}\t{}", source.name(), route.replace(char::is_control, " "))
+}
+
+impl Default for Merged {
+    fn default() -> Merged {
+        let routes = Routes::clone(&Table::default().routes);
+        Merged { routes, changes: None, notes: Notes::default(), catalog_revision: None }
+    }
+}
+
+impl Merged {
+    /// Returns the routes for a change, with the place where it is recorded.
+    pub fn change(&mut self) -> (&mut Routes, &mut RouteChanges) {
+        (&mut self.routes, self.changes.get_or_insert_default())
+    }
+
+    /// Starts again with only the routes of `file`, and returns the previous routes.
+    pub fn replace_file(&mut self, file: &Routes) -> Routes {
+        let before = std::mem::replace(&mut self.routes, file.clone());
+        self.notes.problems.extend(file_keys(&before).map(|key| (key, None)));
+        file_keys(file).for_each(|key| self.notes.list(key, String::new()));
+        before
+    }
+
+    pub fn formats(&self) -> Vec<Format> {
+        self.routes.sources().map(|sources| sources.formats.clone()).unwrap_or_default()
+    }
+
+    /// Whether a route of the file names `service`. The service then loses nothing if the file has its host.
+    pub fn file_serves(&self, service: &str) -> bool {
+        self.routes.selectors().iter().any(|selector| selector.service.as_deref() == Some(service))
+    }
+}
+
+/// Returns the keys under which the file's routes are listed.
+fn file_keys(routes: &Routes) -> impl Iterator<Item = String> {
+    let configured =
+        routes.all().iter().filter(|route| routes.has_matcher() && route.action != Action::NoRoute);
+    configured.map(|route| {
+        let service =
+            route.targets(0).next().and_then(|target| routes.selector(target.selector).service.as_deref());
+        list_key(service.unwrap_or_default(), Source::File, &route.name)
+    })
+}
