@@ -139,6 +139,7 @@ mod channel;
 pub mod cli;
 mod client;
 mod credentials;
+mod deploy_routing;
 mod env;
 mod error;
 mod failover;
@@ -169,6 +170,7 @@ pub use client::{
     AuditedHistory, Backup, Builder, Client, Identity, NewToken, ParticipantInfo, ParticipantState, TokenInfo,
 };
 pub use credentials::TokenFile;
+pub use deploy_routing::{DeployPhase, DeployRouting};
 pub use error::{Code, Error, ErrorKind};
 pub use instance::{Instance, Status, TTL_DEFAULT, WEIGHT_DEFAULT};
 pub use participant::{Participant, Report};

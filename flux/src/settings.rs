@@ -12,6 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
 use crate::access_failures::AccessFailures;
+use crate::deploy_routing::DeployRouting;
 use crate::failover::Dispatcher;
 use crate::transport::call::Call;
 use crate::{Answer, Code, Error};
@@ -42,6 +43,9 @@ pub struct ServiceSettings {
     /// Earlier values of `traffic`, newest first. While no version with a share is healthy, balancers follow the first
     /// of them that gives a share to a healthy version.
     pub previous_traffic: Vec<BTreeMap<String, u32>>,
+    /// The running deploy, which owns `traffic`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deploy: Option<DeployRouting>,
 }
 
 /// The settings of services at one settings revision.
@@ -93,6 +97,7 @@ impl Settings {
                 traffic: entry.traffic,
                 min_drain: Duration::from_millis(entry.min_drain_ms.into()),
                 previous_traffic: entry.previous_traffic.into_iter().map(|earlier| earlier.shares).collect(),
+                deploy: entry.deploy.map(DeployRouting::from_wire),
             };
             (entry.service, settings)
         };
