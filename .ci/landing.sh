@@ -32,6 +32,8 @@ no-dedupe S5,S8 run --script lost-responses
 post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
 early-drain-ack P1 deploys --time-limit-s 1
 drain-ignores-budget P2 deploys --time-limit-s 1
+stop-before-record P3 deploys --time-limit-s 1
+deploy-ends-early P4 deploys --time-limit-s 1
 END
 }
 

@@ -26,6 +26,7 @@ document:
     - { name: Deploys, description: Deploy barriers and service settings. }
     - { name: Routes, description: The routes of services. }
     - { name: Tables, description: Replicated records and the reports of balancers. }
+    - { name: Rollouts, description: Deploys of a version. }
     - { name: Overview, description: Views of the whole cluster. }
     - { name: Admin, description: "Members, leadership and backups." }
     - { name: Auth, description: Tokens and the caller's identity. }
@@ -36,6 +37,7 @@ document:
       bearer: { type: http, scheme: bearer, description: "A root token, or a token from `POST /v1/tokens`." }
     schemas:
       # These keys are added to the generated schemas.
+      FollowerCopy: { required: [version, state] }
       Instance: { required: [id, service, url] }
       Obstacle: { required: [instanceId, kind] }
       StoredToken: { required: [info, sha256] }
@@ -121,16 +123,34 @@ fields:
   Obstacle.instance_id: *name
   WaitReadyRequest.id: *name
   DrainRequest.id: *name
+  StartDeployRequest.service: *name
+  StartDeployRequest.version: { minLength: 1, maxLength: 128, pattern: '^[A-Za-z0-9]\.?([A-Za-z0-9_-]\.?)*$', examples: [v2] }
+  StartDeployRequest.steps: { maxItems: 10, items: { minimum: 1, maximum: 100 }, examples: [[10, 50, 100]] }
+  StartDeployRequest.hold_ms: &day { maximum: 86400000 }
+  StartDeployRequest.max_latency_ms: *day
+  StartDeployRequest.start_timeout_ms: { minimum: 1000, maximum: 86400000 }
+  StartDeployRequest.max_errors_ppm: { maximum: 1000000 }
+  PromoteDeployRequest.service: *name
+  RollBackDeployRequest.service: *name
+  FollowRequest.service: *name
+  FollowRequest.id: *name
+  FollowRequest.copies: { maxItems: 8 }
+  FollowerCopy.version: *name
   GetSettingsRequest.service: *name
   UpdateSettingsRequest.service: *name
   GetRotationRequest.id: *name
   JoinRequest.name: &label { maxLength: 256, pattern: *printable }
   JoinRequest.service: *label
+  StartDeployRequest.request_id: *label
+  RollBackDeployRequest.to: *label
+  ListDeploysRequest.service: *label
+  FollowRequest.host: *label
   ListInstancesRequest.service: *label
   WatchOpen.service: *label
   Selector.service: *label
   Selector.version: *label
   ListRotationRequest.service: *label
+  ListTrafficRequest.service: *label
   ListBarriersRequest.service: *label
   ListBarriersRequest.instance_id: *label
   Member.name: *label
@@ -144,6 +164,12 @@ fields:
   DeregisterRequest.client: *short
   Obstacle.reason: *short
   RegisterRequest.by: *short
+  StartDeployRequest.by: *short
+  StartDeployRequest.why: *short
+  PromoteDeployRequest.by: *short
+  PromoteDeployRequest.why: *short
+  RollBackDeployRequest.by: *short
+  RollBackDeployRequest.why: *short
   RegisterRequest.why: *short
   SetStatusRequest.by: *short
   SetStatusRequest.why: *short
@@ -316,9 +342,17 @@ routes:
   POST /v1/reports: { id: report, summary: Report a balancer's state, rpc: Tables.Report, required: [acknowledgement], errors: [409] }
   GET /v1/reports: { id: listReports, summary: List the reports of the balancers, rpc: Tables.ListReports, errors: [409] }
 
+  POST /v1/services/{service}/deploys:
+    { id: startDeploy, summary: Start a deploy, rpc: Rollouts.StartDeploy, required: [version], errors: [409] }
+  POST /v1/services/{service}/promote: { id: promoteDeploy, summary: Promote a deploy, rpc: Rollouts.PromoteDeploy, errors: [409] }
+  POST /v1/services/{service}/rollback: { id: rollBackDeploy, summary: Roll back a deploy, rpc: Rollouts.RollBackDeploy, errors: [409] }
+  GET /v1/deploys: { id: listDeploys, summary: List versions and deploys, rpc: Rollouts.ListDeploys, errors: [409] }
+  PUT /v1/services/{service}/followers/{id}: { id: follow, summary: Follow a service's deploys, rpc: Rollouts.Follow, errors: [409] }
+
   GET /v1/instances/{id}/rotation:
     { id: getRotation, summary: Get an instance's state at each balancer, rpc: Overview.GetRotation, errors: [409] }
   GET /v1/rotation: { id: listRotation, summary: Summarise the states at the balancers, rpc: Overview.ListRotation, errors: [409] }
+  GET /v1/traffic: { id: listTraffic, summary: Get the rate and failures of services, rpc: Traffic.ListTraffic, errors: [409] }
   GET /v1/barriers: { id: listBarriers, summary: List current and recent barriers, rpc: Overview.ListBarriers, errors: [409] }
   GET /v1/cluster: { id: listNodes, summary: Get the status of every node, rpc: Overview.ListNodes }
   POST /v1/cluster/leader: { id: moveLeader, summary: Transfer leadership through any node, rpc: Overview.MoveLeader, errors: [409] }

@@ -12,8 +12,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use balancer::attempts::AttemptCounters;
 use balancer::picker::{self, Key, PickRequest, Session, Settings, Strategy};
 use balancer::pool::{Address, Endpoint, Entry, HealthStatus, InFlight, Pool, RotationRules};
+use flux::attempts::RequestKind;
 
 const ROUNDS: usize = 41;
 const PICKS: u64 = 4_000;
@@ -83,6 +85,21 @@ fn round(settings: &Settings, keys: &Keys, pool: &Pool, picks: u64, rng: &mut fa
     now.elapsed().as_nanos() as f64 / picks as f64
 }
 
+/// Returns the mean nanoseconds to count an attempt for the registry, over the 500 ms between two collections at 50,000
+/// requests a second. It includes the collection.
+fn counting_round(pool: &Pool, attempts: u64, rng: &mut fastrand::Rng) -> f64 {
+    let counters = Arc::<AttemptCounters>::default();
+    let (local, entries) = (counters.local(), pool.entries());
+    let draw = |_| (rng.usize(..entries.len()), Duration::from_micros(rng.u64(500..50_000)));
+    let input: Vec<(usize, Duration)> = (0..attempts).map(draw).collect();
+    let began = Instant::now();
+    for (index, latency) in input {
+        local.attempt(&entries[index].endpoint, RequestKind::Safe, Some(latency), false);
+    }
+    black_box(counters.take_all());
+    began.elapsed().as_nanos() as f64 / attempts as f64
+}
+
 fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
@@ -117,6 +134,12 @@ fn main() -> ExitCode {
         let bound = if settings.strategy == Strategy::LeastConnections { BOUND_FULL_SCAN } else { BOUND };
         over |= figures[2] > bound;
     }
+    let attempts = if is_test { PICKS_IN_TESTS } else { 25_000 };
+    print!("{:<28}", "counting an attempt");
+    for (pool, _held) in &pools {
+        print!("{:>8.0}", median((0..rounds).map(|_| counting_round(pool, attempts, &mut rng)).collect()));
+    }
+    println!();
     let began = Instant::now();
     let fresh = pool(1000, &mut rng).0;
     let build = began.elapsed();

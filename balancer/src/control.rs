@@ -21,6 +21,7 @@ pub mod state;
 mod status;
 pub mod store;
 pub mod tables;
+pub mod traffic;
 
 pub use status::DiscoveryStatus;
 
@@ -318,7 +319,12 @@ impl Control {
     }
 
     fn apply_settings(&mut self, settings: flux::Settings) {
-        let revision = settings.revision;
+        let (revision, deploys) = (settings.revision, discovery::deploys(&settings));
+        if deploys != *self.state.deploys() {
+            info!(revision, running = deploys.len(), "deploys changed");
+            self.unsaved = true;
+            self.state.set_deploys(deploys);
+        }
         let (previous, traffic) = (discovery::previous_traffic(&settings), discovery::traffic(settings));
         if traffic != *self.state.traffic() || previous != *self.state.previous_traffic() {
             info!(revision, services = traffic.len(), "traffic shares changed");
@@ -436,6 +442,7 @@ impl Control {
         let mut saved = Saved::new(self.state.revision(), self.state.records().cloned().collect());
         saved.traffic = self.state.traffic().clone();
         saved.previous_traffic = self.state.previous_traffic().clone();
+        saved.deploys = self.state.deploys().clone();
         saved.addresses = self.state.hosts().known();
         let store = store.clone();
         self.saving.spawn_blocking(move || {
@@ -468,6 +475,7 @@ impl Control {
                 self.apply_change(reset, Instant::now());
                 self.state.set_traffic(saved.traffic, 0);
                 self.state.set_previous_traffic(saved.previous_traffic);
+                self.state.set_deploys(saved.deploys);
                 self.state.hosts().restore(saved.addresses);
                 self.publish();
                 let _ = self.discovery.restored.set((Instant::now(), age));

@@ -53,6 +53,23 @@ pub fn overload_status(fields: &Fields) -> Option<StatusCode> {
     }
 }
 
+/// Whether the head of a response ends its call with an error of the server.
+pub fn head_has_server_error(fields: &Fields) -> bool {
+    is_call(fields) && fields.get_all(b"grpc-status").next().is_some_and(is_server_error)
+}
+
+/// Whether the trailer `lines` of a response end its call with an error of the server.
+pub fn trailer_has_server_error(lines: &[u8]) -> bool {
+    let mut statuses = lines.split(|&b| b == b'\n').filter_map(|line| line.strip_prefix(b"grpc-status:"));
+    statuses.next().is_some_and(|status| is_server_error(status.trim_ascii()))
+}
+
+/// Whether a status is UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE or DATA_LOSS, which are those
+/// that map to a 5xx.
+fn is_server_error(status: &[u8]) -> bool {
+    matches!(status, b"2" | b"4" | b"12" | b"13" | b"14" | b"15")
+}
+
 /// Converts the head of a local reply to a `Trailers-Only` response, with the body `text` as its message.
 pub fn trailers_only(mut response: Response<()>, text: &[u8]) -> Response<()> {
     let status = status(response.status());

@@ -7,7 +7,7 @@
 //!         ├─▶ local_reply, select (pick), failure, mirror      the decisions of each phase
 //!         ├─▶ failover, stream_drain                           reactions to an endpoint that goes down or drains
 //!         ├─▶ relay                                            the state of both body transfers
-//!         └─▶ context ─▶ headers, affinity, worker             the state of a request and of its thread
+//!         └─▶ context ─▶ headers, affinity, deploy, worker     the state of a request and of its thread
 //! ```
 //!
 //! One task serves an HTTP/1 connection or an HTTP/2 stream and also drives the upstream connection. A request between
@@ -18,6 +18,7 @@ mod cache_control;
 mod context;
 mod date;
 mod debug_headers;
+mod deploy;
 mod downstream;
 mod endpoint_monitor;
 mod exchange;

@@ -18,6 +18,8 @@
 pub mod admin;
 mod admin_tokens;
 #[doc(hidden)]
+pub mod attempts;
+#[doc(hidden)]
 pub mod cidr;
 mod clock;
 #[doc(hidden)]

@@ -16,7 +16,7 @@ mod split;
 pub use crate::pool::{hash, mix};
 pub use flux_routes::values::HashOn;
 pub use session::{COOKIE_AGE, SecretTooShort, Session, Signer};
-pub use split::pick_with_splits;
+pub use split::{GOLDEN_STEP, pick_with_splits};
 
 #[cfg(test)]
 mod tests;

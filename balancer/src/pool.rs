@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 mod address;
+mod deploy;
 mod endpoint;
 mod health;
 mod host;
@@ -26,6 +27,7 @@ mod tls;
 mod zones;
 
 pub use address::{Address, AddressError};
+pub use deploy::{Deploy, DeployPhase, PIN_COOKIE_PREFIX, RequestTraits, Side};
 pub use endpoint::{Endpoint, InFlight};
 pub use flux_routes::hashing::{hash, mix};
 pub use health::HealthStatus;
@@ -127,6 +129,8 @@ pub struct Pool {
     load: AtomicU64,
     /// The traffic splits of the pool's services. Empty if the selector names a version.
     splits: Splits,
+    /// Whether one of `splits` has a deploy.
+    has_deploy: bool,
 }
 
 /// Adding this to `Pool::load` increments its upper half and decrements its lower half.
@@ -181,7 +185,12 @@ impl Pool {
 
     /// Sets the traffic splits of the pool's services.
     pub fn with_splits(self, splits: Splits) -> Pool {
-        Pool { splits, ..self }
+        Pool { has_deploy: splits.values().any(|split| split.deploy.is_some()), splits, ..self }
+    }
+
+    /// Whether one of the pool's services is being deployed.
+    pub fn has_deploy(&self) -> bool {
+        self.has_deploy
     }
 
     /// Returns the traffic splits of the pool's services.

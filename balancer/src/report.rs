@@ -3,10 +3,12 @@
 //! A worker must never wait for the control task, so reports are dropped when the channel is full. A lost report costs
 //! at most one more failed attempt, which is retried. Successes are not reported; the endpoints' counters record them.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use tokio::sync::mpsc;
 
+use crate::attempts::AttemptCounters;
 use crate::pool::Endpoint;
 
 /// The capacity of the channel. With this many reports pending, the control task has enough evidence.
@@ -59,6 +61,8 @@ impl Report {
 pub struct Reporter {
     sender: mpsc::Sender<Report>,
     dropped: prometheus::IntCounter,
+    /// The counts for the registry, which must be exact and so bypass the channel.
+    pub attempts: Arc<AttemptCounters>,
 }
 
 impl Reporter {
@@ -73,5 +77,5 @@ impl Reporter {
 /// Creates the channel. `dropped` counts the reports that did not fit.
 pub fn channel(dropped: prometheus::IntCounter) -> (Reporter, mpsc::Receiver<Report>) {
     let (sender, receiver) = mpsc::channel(QUEUED_MAX);
-    (Reporter { sender, dropped }, receiver)
+    (Reporter { sender, dropped, attempts: Arc::default() }, receiver)
 }

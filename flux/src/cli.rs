@@ -8,6 +8,7 @@ mod barriers;
 mod cluster;
 mod console;
 mod credential_flags;
+mod deploys;
 mod doctor;
 mod error;
 mod health_flags;
@@ -25,6 +26,7 @@ mod service;
 mod snapshot;
 mod tls;
 mod tokens;
+mod traffic;
 mod values;
 mod write;
 
@@ -107,6 +109,16 @@ enum Command {
     Run(Box<run::Run>),
     /// Replace the program of a `registryctl run` on this machine, and wait for the result. Exits with 1 if it fails.
     Reload(run::Reload),
+    /// Deploy a version of a service step by step, and roll it back if it fails.
+    #[command(after_help = deploys::DEPLOY_HELP)]
+    Deploy(deploys::Start),
+    /// List the running and recent deploys, or follow one.
+    Deploys(deploys::List),
+    /// Complete the running deploy of a service, without its remaining holds.
+    Promote(deploys::Promote),
+    /// End the running deploy of a service, or else return to its previous version.
+    #[command(after_help = deploys::ROLLBACK_HELP)]
+    Rollback(deploys::RollBack),
     /// Wait until an instance is in rotation at every balancer. Exits with 4 at the deadline.
     Wait(barriers::Wait),
     /// Deregister an instance. Exits with 3 if it is not registered.
@@ -151,7 +163,7 @@ enum Command {
     Tls(tls::Command),
 }
 
-const AFTER_HELP: &str = "Exit codes: 0 success, 1 other error, 2 invalid usage, 3 not found, 4 unavailable or timed out, 5 access denied, 6 conflict or refused, 130 interrupted.";
+const AFTER_HELP: &str = "Exit codes: 0 success, 1 other error, 2 invalid usage, 3 not found, 4 unavailable or timed out, 5 access denied, 6 conflict or refused, 7 deploy rolled back, 8 deploy waiting for promotion, 130 interrupted.";
 
 /// The client, options and output streams shared by all commands.
 struct Session<'a> {
@@ -181,6 +193,8 @@ struct Session<'a> {
 /// | 4 | The registry is unavailable, or the command timed out |
 /// | 5 | A token is missing, invalid or lacks a grant, or a certificate was rejected |
 /// | 6 | A conflict, or a refused operation such as restoring a corrupt backup |
+/// | 7 | A deploy was rolled back |
+/// | 8 | A deploy waits for `promote` or `rollback` |
 /// | 130 | Interrupted |
 ///
 /// The `run` command otherwise returns the exit code of its program. It installs a handler for SIGHUP.
@@ -307,6 +321,10 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Status(what) => write::set_status(session, &what.target, what.status.into()).await,
         Command::Run(flags) => Box::pin(run::run(session, flags)).await,
         Command::Reload(what) => run::reload(session, what).await,
+        Command::Deploy(what) => deploys::start(session, what).await,
+        Command::Deploys(what) => deploys::list(session, what).await,
+        Command::Promote(what) => deploys::promote(session, what).await,
+        Command::Rollback(what) => deploys::roll_back(session, what).await,
         Command::Wait(what) => barriers::wait(session, what).await,
         Command::Drain(what) => barriers::drain(session, what).await,
         Command::Service(command) => service::run(session, command).await,

@@ -3,7 +3,9 @@
 mod backup;
 mod builder;
 mod deploys;
+mod rollouts;
 mod tokens;
+mod traffic;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +16,10 @@ pub use self::backup::Backup;
 pub use self::builder::Builder;
 pub use self::deploys::{ParticipantInfo, ParticipantState};
 pub use self::tokens::{AuditedHistory, Identity, NewToken, TokenInfo};
+pub use self::traffic::{
+    AttemptTally, InstanceTraffic, ServiceTraffic, Traffic, TrafficPoint, TrafficQuery, TrafficSummary,
+    VersionTraffic,
+};
 #[cfg(doc)]
 use crate::Code;
 use crate::failover::Dispatcher;

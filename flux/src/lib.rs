@@ -119,7 +119,7 @@
 //! `protocol` is `grpc` or `http`, and `status` is `success` or `failure`. `operation` is one of `register`,
 //! `heartbeat`, `deregister`, `get_healthy_services` (any list call), `set_status`, `get`, `list_services`, `members`,
 //! `status`, `change_members`, `history`, `restore`, `snapshot`, `release_leases`, `roster`, `acknowledge`, `barrier`,
-//! `settings`, `routes`, `tables` and `tokens`.
+//! `deploys`, `settings`, `routes`, `tables`, `traffic` and `tokens`.
 //!
 //! Logs are emitted through [`tracing`].
 //!
@@ -139,10 +139,12 @@ mod channel;
 pub mod cli;
 mod client;
 mod credentials;
+mod deploy;
 mod deploy_routing;
 mod env;
 mod error;
 mod failover;
+mod follower;
 mod instance;
 mod leader_hint;
 mod metrics;
@@ -167,13 +169,25 @@ mod write_options;
 pub use barrier::{Barrier, BarrierOutcome, BarrierReport, Budget, DEADLINE_DEFAULT, Unconfirmed};
 pub use channel::Channel;
 pub use client::{
+    AttemptTally, InstanceTraffic, ServiceTraffic, Traffic, TrafficPoint, TrafficQuery, TrafficSummary,
+    VersionTraffic,
+};
+pub use client::{
     AuditedHistory, Backup, Builder, Client, Identity, NewToken, ParticipantInfo, ParticipantState, TokenInfo,
 };
 pub use credentials::TokenFile;
+pub use deploy::{
+    Deploy, DeployChange, DeployHost, DeployOptions, DeployOutcome, DeployStage, ServiceDeploys,
+    check_version,
+};
 pub use deploy_routing::{DeployPhase, DeployRouting};
 pub use error::{Code, Error, ErrorKind};
+pub use follower::{Assignment, CopyReport, CopyState, FOLLOWER_KEY, Follower};
 pub use instance::{Instance, Status, TTL_DEFAULT, WEIGHT_DEFAULT};
 pub use participant::{Participant, Report};
+// The balancer counts with this. It is not part of the stable API.
+#[doc(hidden)]
+pub use participant::attempts;
 pub use pipeline::Pipeline;
 pub use protocol::Transport;
 pub use registration::{DRAIN_MIN, Registration, RegistrationState, ShutdownOptions};

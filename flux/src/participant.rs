@@ -1,5 +1,6 @@
 //! Takes part in deploy barriers: joins the roster, acknowledges what this process has applied, and leaves.
 
+pub mod attempts;
 mod report;
 mod tables;
 
@@ -233,7 +234,16 @@ impl Task {
                 Err(error) if error.code() == Code::Unimplemented => {
                     self.extend_from = Instant::now() + EXTENSION_PAUSE;
                 }
-                result => return Ok(result?.value.result()),
+                result => {
+                    let result = result.map(|answer| answer.value.result());
+                    // A batch that the registry rejects must not block the acknowledgements.
+                    let is_rejected =
+                        |error: &Error| error.code() == Code::InvalidArgument && !error.is_access_error();
+                    if result.as_ref().map_or_else(is_rejected, |result| *result == Acknowledged::Accepted) {
+                        self.shared.report().attempts.finish();
+                    }
+                    return result;
+                }
             }
         }
         Ok(Box::pin(self.dispatcher.call_as(&mut self.bearer, &request, CALL_TIMEOUT)).await?.value.result())
@@ -246,7 +256,11 @@ impl Task {
             report.resend_all();
         }
         let id = self.shared.join.id.clone();
-        (wire::AcknowledgeRequest { id, seq: self.seq, base_seq, ..report.take() }, report.tables.take())
+        let (mut extended, traffic) = (report.tables.take(), report.attempts.batch(Instant::now()));
+        if let Some(extended) = &mut extended {
+            extended.traffic = traffic;
+        }
+        (wire::AcknowledgeRequest { id, seq: self.seq, base_seq, ..report.take() }, extended)
     }
 
     async fn changes(&self) {

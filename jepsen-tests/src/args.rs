@@ -26,7 +26,7 @@ pub enum Command {
     /// Send requests through balancers while backends, balancers and nodes are restarted and killed, and check every
     /// request. As root, with `ip` (iproute2) and /dev/net/tun, network partitions are injected too.
     Proxy(ProxyArgs),
-    /// Restart instances through the deploy barriers while nodes and balancers fail, and check every drain.
+    /// Restart instances and deploy versions while nodes and balancers fail, and check every drain and deploy.
     Deploys(DeploysArgs),
     /// Repeatedly cut the power to the nodes' disks and check that no acknowledged write is lost. Requires root.
     PowerCuts(PowerCutsArgs),

@@ -15,6 +15,8 @@
 /** @typedef {View | string | false | null | undefined | Children} Child */
 /** @typedef {Child[]} Children */
 
+const SVG_TAGS = new Set(["svg", "path"]);
+
 /** @type {WeakMap<Node, View>} */
 const rendered = new WeakMap();
 
@@ -94,7 +96,7 @@ function patch(node, view) {
     if (node && node.nodeValue !== text) node.nodeValue = text;
     return node ?? document.createTextNode(text);
   }
-  const element = node instanceof HTMLElement ? node : document.createElement(view.tag);
+  const element = node instanceof HTMLElement || node instanceof SVGElement ? node : create(view.tag);
   const before = rendered.get(element)?.props ?? {};
   rendered.set(element, view);
   // A select needs its options before its value.
@@ -105,8 +107,13 @@ function patch(node, view) {
   return element;
 }
 
+/** @param {string} tag */
+function create(tag) {
+  return SVG_TAGS.has(tag) ? document.createElementNS("http://www.w3.org/2000/svg", tag) : document.createElement(tag);
+}
+
 /**
- * @param {HTMLElement} element
+ * @param {HTMLElement | SVGElement} element
  * @param {string} name
  * @param {Props[string]} value
  */

@@ -1,6 +1,7 @@
 // Formats and orders numbers, times and names.
 
 const NUMBER = new Intl.NumberFormat("en");
+const MEASURED = new Intl.NumberFormat("en", { maximumSignificantDigits: 2, maximumFractionDigits: 0, roundingPriority: "morePrecision" });
 const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const DATE = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "medium" });
 const COLLATOR = new Intl.Collator("en", { numeric: true });
@@ -34,6 +35,15 @@ export function preciseDuration(ms) {
   if (ms < 1000) return `${Math.round(ms)} ms`;
   return ms < 10_000 ? `${(ms / 1000).toFixed(1)} s` : duration(ms);
 }
+
+/** @param {number} rate */
+export const perSecond = (rate) => `${MEASURED.format(rate)}/s`;
+
+/** @param {number} fraction */
+export const percent = (fraction) => `${MEASURED.format(fraction * 100)}%`;
+
+/** @param {number} ms */
+export const latency = (ms) => (ms < 1000 ? `${MEASURED.format(ms)} ms` : `${MEASURED.format(ms / 1000)} s`);
 
 /**
  * Formats a Unix time in the local time zone, with the date unless it is today.

@@ -8,7 +8,9 @@ import { session, startSession } from "./data/session.js";
 import { h, printable, render } from "./dom.js";
 import { redraw, startDrawing } from "./redraw.js";
 import { currentRoute, href } from "./router.js";
+import { barriersPage } from "./views/barriers.js";
 import { clusterPage } from "./views/cluster.js";
+import { deployPage } from "./views/deploy.js";
 import { deploysPage } from "./views/deploys.js";
 import { instancePage } from "./views/instance.js";
 import { instancesPage } from "./views/instances.js";
@@ -23,12 +25,15 @@ import { signInPage } from "./views/sign-in.js";
  * @param {Route} route
  * @returns {Page}
  */
-function pageFor({ section, name }) {
+function pageFor({ section, name, query }) {
   const { phase, identity, watch } = session;
   if (phase === "signed-out" || (section === "sign-in" && identity.authenticationEnabled)) return signInPage();
-  // These two need no catalog, so they also work on a node that cannot serve the watch.
+  // These need no catalog, so they also work on a node that cannot serve the watch.
   if (phase === "active" && section === "cluster" && !name) return clusterPage();
-  if (phase === "active" && section === "deploys" && !name) return deploysPage();
+  if (phase === "active" && section === "deploys") {
+    if (name) return deployPage(name, query.get("id"));
+    return query.get("view") === "barriers" ? barriersPage() : deploysPage();
+  }
   const { catalog, error = session.error } = watch;
   if (!catalog) {
     if (!error) return messagePage("Loading", "Reading the catalog…");

@@ -4,9 +4,9 @@ use failpoints::Bug;
 use flux_probe::{Definition, key};
 
 use super::record::{
-    Change, Event, InstanceStatus, PreviousTraffic, Record, RouteTags, TTL_MS_DEFAULT, Traffic,
+    Change, Deploys, Event, InstanceStatus, PreviousTraffic, Record, RouteTags, TTL_MS_DEFAULT, Traffic,
 };
-use crate::pool::Protocol;
+use crate::pool::{Deploy, DeployPhase, Protocol};
 
 /// The metadata key for the IP address to use if the host name of the URL does not resolve.
 const FALLBACK_ADDRESS: &str = "fallback-address";
@@ -34,6 +34,22 @@ pub fn traffic(settings: flux::Settings) -> Traffic {
 pub fn previous_traffic(settings: &flux::Settings) -> PreviousTraffic {
     let services = settings.services.iter().filter(|(_, settings)| !settings.previous_traffic.is_empty());
     services.map(|(service, settings)| (service.clone(), settings.previous_traffic.clone())).collect()
+}
+
+/// Returns the deploys whose old version is not being stopped.
+pub fn deploys(settings: &flux::Settings) -> Deploys {
+    let running = |(service, settings): (&String, &flux::ServiceSettings)| {
+        let deploy = settings.deploy.as_ref()?;
+        let (old, new) = (deploy.old_version.clone(), deploy.new_version.clone());
+        let phase = match deploy.phase {
+            flux::DeployPhase::Trial => DeployPhase::Trial(deploy.trial_share),
+            flux::DeployPhase::Steps => DeployPhase::Step(settings.traffic.get(&new).copied().unwrap_or(0)),
+            flux::DeployPhase::Finishing | flux::DeployPhase::Done => return None,
+            _ => DeployPhase::Closed,
+        };
+        Some((service.clone(), Deploy { id: deploy.id, old, new, phase, pins: deploy.pin }))
+    };
+    settings.services.iter().filter_map(running).collect()
 }
 
 fn event(event: &flux::Event) -> Event {

@@ -242,6 +242,9 @@ impl EndpointState {
         if *self.zone != *record.zone {
             self.zone = record.zone.as_str().into();
         }
+        if self.record.version != record.version {
+            self.endpoint.set_version(&record.version);
+        }
         self.record = record;
         self.expires_at = None;
         if is_new_incarnation || self.record.intent != InstanceStatus::Drain {

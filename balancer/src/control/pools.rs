@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Policy};
-use super::record::{PreviousTraffic, Traffic};
+use super::record::{Deploys, PreviousTraffic, Traffic};
 use crate::pool::{Pool, Split, Splits};
 use crate::route::{Routes, Selector};
 use crate::table::Table;
@@ -37,6 +37,7 @@ pub struct Pools {
     /// The `traffic` settings.
     traffic: Traffic,
     previous_traffic: PreviousTraffic,
+    deploys: Deploys,
     /// The splits of the last table: one for each service that has both a setting and endpoints.
     splits: Splits,
 }
@@ -53,6 +54,7 @@ impl Pools {
             ejectable: BTreeMap::new(),
             traffic: Traffic::new(),
             previous_traffic: PreviousTraffic::new(),
+            deploys: Deploys::new(),
             splits: Splits::new(),
         }
     }
@@ -119,6 +121,20 @@ impl Pools {
         self.is_current = false;
     }
 
+    /// Returns the running deploys.
+    pub fn deploys(&self) -> &Deploys {
+        &self.deploys
+    }
+
+    /// Replaces the running deploys.
+    pub fn set_deploys(&mut self, deploys: Deploys) {
+        let services = self.deploys.keys().chain(deploys.keys());
+        let changed = services.filter(|service| self.deploys.get(*service) != deploys.get(*service));
+        self.touched.extend(changed.map(|service| Arc::from(service.as_str())));
+        self.deploys = deploys;
+        self.is_current = false;
+    }
+
     /// Drops the pools of the previous routes once they have expired.
     pub fn tick(&mut self, now: Instant) {
         if self.former_until.is_some_and(|until| until <= now) {
@@ -156,7 +172,8 @@ impl Pools {
             let endpoints = endpoints.matching(&selector(None)).count();
             if endpoints > 0 {
                 let previous = self.previous_traffic.get(&**service).map_or(&[][..], Vec::as_slice);
-                let split = Split::new(shares, previous, endpoints, pool_of);
+                let deploy = self.deploys.get(&**service).cloned();
+                let split = Split { deploy, ..Split::new(shares, previous, endpoints, pool_of) };
                 self.splits.insert(service.clone(), Arc::new(split));
             }
         }

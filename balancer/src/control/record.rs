@@ -7,7 +7,7 @@ use std::time::Duration;
 use flux_probe::Definition;
 pub use flux_probe::Kind as Probe;
 
-use crate::pool::{Protocol, Shares};
+use crate::pool::{Deploy, Protocol, Shares};
 
 mod tags;
 
@@ -21,6 +21,9 @@ pub type Traffic = BTreeMap<String, Shares>;
 
 /// The earlier `traffic` settings by service, newest first.
 pub type PreviousTraffic = BTreeMap<String, Vec<Shares>>;
+
+/// The running deploys by service.
+pub type Deploys = BTreeMap<String, Deploy>;
 
 /// A registered instance, reduced to the fields that the balancer uses.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -23,7 +23,7 @@ use super::hosts::Hosts;
 use super::obstacles::{Obstacle, Obstacles};
 use super::occupancy::Occupancy;
 use super::pools::Pools;
-use super::record::{Change, Event, PreviousTraffic, Record, Traffic};
+use super::record::{Change, Deploys, Event, PreviousTraffic, Record, Traffic};
 use crate::pool::{AllowedNetworks, Endpoint, HealthStatus, PendingQueue, UpstreamTls};
 use crate::report::Report;
 use crate::table::Table;
@@ -339,6 +339,16 @@ impl State {
     /// Replaces the `traffic` settings with those of the settings revision `revision`.
     pub fn set_traffic(&mut self, traffic: Traffic, revision: u64) {
         self.pools.set_traffic(traffic, revision);
+    }
+
+    /// Returns the running deploys.
+    pub fn deploys(&self) -> &Deploys {
+        self.pools.deploys()
+    }
+
+    /// Replaces the running deploys.
+    pub fn set_deploys(&mut self, deploys: Deploys) {
+        self.pools.set_deploys(deploys);
     }
 
     /// Returns the health changes since the last call.

@@ -11,7 +11,7 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::hosts::KnownAddresses;
-use super::record::{PreviousTraffic, Record, Traffic};
+use super::record::{Deploys, PreviousTraffic, Record, Traffic};
 use crate::pool::Protocol;
 
 /// The format version. A file with another version is ignored.
@@ -35,6 +35,9 @@ pub struct Saved {
     /// The previous shares of those services.
     #[serde(default, skip_serializing_if = "PreviousTraffic::is_empty")]
     pub previous_traffic: PreviousTraffic,
+    /// The running deploys, so that failed requests are still repeated after a restart.
+    #[serde(default, skip_serializing_if = "Deploys::is_empty")]
+    pub deploys: Deploys,
     /// The last addresses of the host names in `records`.
     #[serde(default, skip_serializing_if = "KnownAddresses::is_empty")]
     pub addresses: KnownAddresses,
@@ -53,6 +56,7 @@ impl Saved {
             records,
             traffic: Traffic::new(),
             previous_traffic: PreviousTraffic::new(),
+            deploys: Deploys::new(),
             addresses: KnownAddresses::new(),
         }
     }

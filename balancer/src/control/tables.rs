@@ -9,7 +9,9 @@ use futures_util::future::select_all;
 /// one fails and names this balancer.
 const FEATURES: &[&str] = &[
     // The extended acknowledgement itself.
-    "reports", "routes",
+    "reports",
+    "routes",
+    "deploys",
 ];
 
 /// The followed tables, and what is still to be acknowledged about them.

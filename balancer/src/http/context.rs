@@ -9,6 +9,7 @@ use balancer_http1::Request;
 use http::StatusCode;
 
 use super::affinity::Affinity;
+use super::deploy::{self, DeployState};
 use super::headers::{self, UpstreamRequestParts};
 use super::worker::Worker;
 use super::{head_lines, max_forwards, prefix};
@@ -43,6 +44,8 @@ pub struct RequestContext {
     pub metrics: RequestMetrics,
     /// The hash key or session that ties the request to an endpoint.
     pub affinity: Affinity,
+    /// Present if the route leads to a service that is being deployed.
+    pub deploy: Option<Box<DeployState>>,
     /// The request target, if the route rewrites it.
     rewritten_target: Option<String>,
     /// The request ID, if the client did not send a valid one.
@@ -64,7 +67,9 @@ impl RequestContext {
             let random = uuid::Builder::from_random_bytes(fastrand::u128(..).to_ne_bytes());
             random.into_uuid().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned()
         });
-        let metrics = RequestMetrics::start(&worker.local_metrics, &local, route_index, &request.method);
+        let is_safe = deploy::is_safe(request);
+        let metrics =
+            RequestMetrics::start(&worker.local_metrics, &local, route_index, &request.method, is_safe);
         let target_draw = match (affinity.key(), route.is_split()) {
             (_, false) => 0,
             (None, true) => fastrand::u64(..),
@@ -76,6 +81,7 @@ impl RequestContext {
             mirror: route.mirror.filter(is_sampled).map(|mirror| mirror.selector),
             deadline: route.limits.total.map(|total| metrics.started() + total),
             rewritten_target: route.rewrite.target(request.target()),
+            deploy: DeployState::of(&local.table, route, request),
             worker: worker.clone(),
             local,
             route_index,

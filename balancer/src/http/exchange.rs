@@ -44,6 +44,7 @@ use crate::upstream::reuse::SentRequest;
 use crate::{clock, grpc};
 
 mod ending;
+mod repeat;
 mod upgrade;
 
 /// Maximum number of 1xx responses in one attempt. Servers send only a few, and the client might not read them.
@@ -126,7 +127,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 Selection::LocalReply(reply) => return self.reply(reply).await,
             };
             selection = match self.attempt(&endpoint, is_retry).await {
-                Ok(upstream) => return self.respond(&endpoint, upstream).await,
+                Ok(upstream) => match self.repeat_after_response(&endpoint) {
+                    Some(selection) => selection,
+                    None => return self.respond(&endpoint, upstream).await,
+                },
                 Err(AttemptError::Client(error)) => match self.client_error_reply(error) {
                     Some(reply) => Selection::LocalReply(reply),
                     None => return self.client_closed(),
@@ -142,7 +146,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 Err(AttemptError::Upstream(fault, detail)) => {
                     self.downstream.bindings().unbind(&endpoint);
                     let body = self.body_for_retry();
-                    self.selector.after_failure(&mut self.context, &endpoint, fault, &detail, body)
+                    self.repeat_after_fault(&endpoint, fault, &detail).unwrap_or_else(|| {
+                        self.selector.after_failure(&mut self.context, &endpoint, fault, &detail, body)
+                    })
                 }
             };
             is_retry = true;
@@ -276,6 +282,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         if let Poll::Ready(error) = self.poll_endpoint_state(cx, endpoint) {
             return Poll::Ready(Err(error));
         }
+        if let Poll::Ready(error) = self.poll_overdue(cx, endpoint) {
+            return Poll::Ready(Err(error));
+        }
         self.poll_attempt_timeout(cx, upstream).map(Err)
     }
 
@@ -324,6 +333,8 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                     break format!("sent more than {INTERIM_RESPONSES_MAX} interim responses");
                 }
                 StatusCode::CONTINUE => self.send_continue(cx),
+                // The final response may come from another version.
+                _ if self.may_repeat() => {}
                 _ => self.downstream.send_interim(cx, self.response),
             }
             self.interim_responses += 1;
@@ -400,6 +411,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         };
         if let Err(reason) = poll_fn(|cx| self.poll_response_body(cx, &mut upstream, &mut download)).await {
             return self.abort_response(reason, &upstream);
+        }
+        if grpc::trailer_has_server_error(download.decoder.trailer()) {
+            self.context.metrics.count_failure(false);
         }
         let is_drained = self.upload.complete && upstream.input.is_empty() && upstream.output.is_empty();
         if download.is_cut() {

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::time::Instant;
 
 use super::context::RequestContext;
+use super::deploy;
 use crate::picker::{self, Key, PickError, PickRequest, Strategy};
 use crate::pool::{Endpoint, InFlight, Pool};
 use crate::route::{Route, Target};
@@ -79,7 +80,11 @@ fn from_pool(
     for _ in 0..RACES_MAX {
         let (turn, draw) = (turn_of(pool), fastrand::u64(..));
         let request = PickRequest { turn, draw, now, key: context.affinity.key(), tried };
-        let entry = picker::pick_with_splits(settings, pool, &request, &turn_of).map_err(Miss::Pick)?;
+        let mut picked = picker::pick_with_splits(settings, pool, &request, &turn_of);
+        if let Some(deploy) = &context.deploy {
+            picked = deploy.steer(settings, pool, &request, &turn_of, picked);
+        }
+        let entry = picked.map_err(Miss::Pick)?;
         if entry.keeps_sessions && context.affinity.is_new_unsigned() {
             return Err(if may_redraw { Miss::Draining } else { Miss::Pick(PickError::NoEndpoint) });
         }
@@ -101,6 +106,9 @@ pub fn fallback(context: &mut RequestContext, tried: &[u64]) -> Option<InFlight>
     selectors(context, route, &latest.table).find_map(|selector| {
         let pool = local.table.pool(selector, &latest.table);
         let entry = picker::pick_fallback(&route.load_balancing, pool, fastrand::usize(..), tried)?;
+        if deploy::is_off_limits(pool, &entry.endpoint) {
+            return None;
+        }
         let in_flight = entry.endpoint.try_begin(route.load_balancing.requests_max)?;
         context.affinity.update_session(route, pool, entry);
         Some(in_flight)
@@ -114,6 +122,7 @@ pub fn is_eligible(context: &RequestContext, endpoint: &Endpoint) -> bool {
         let pool = context.local.table.pool(target.selector, &latest.table);
         let index = pool.index_of(endpoint.id_hash);
         index.is_some_and(|i| pool.entries()[i].endpoint.key == endpoint.key && pool.is_eligible(i))
+            && !deploy::is_off_limits(pool, endpoint)
     })
 }
 

@@ -26,6 +26,13 @@ pub fn finish(
         head_lines::append(head, "set-cookie", &cookie);
         cache_control::make_private(head);
     }
+    if let (Some(deploy), Some(endpoint)) = (&context.deploy, context.metrics.endpoint())
+        && let Some(cookie) =
+            deploy.set_cookie(&context.worker.table.latest().table, endpoint, client.scheme == "https")
+    {
+        head_lines::append(head, "set-cookie", cookie.as_bytes());
+        cache_control::make_private(head);
+    }
     match response.status.as_u16() {
         201 | 202 | 300..=303 | 307 | 308 => location::rewrite(context, request, head),
         _ if response.status == StatusCode::UPGRADE_REQUIRED && client.protocol == "HTTP/1.1" => {

@@ -105,9 +105,15 @@ impl UpstreamSelector {
         context.attempt_failed(endpoint, detail);
         self.tried.push(endpoint.key);
         let fault = if context.is_past_deadline() { Fault::Timeout } else { fault };
+        if !fault.may_be_harmless() && fault != Fault::InvalidForHttp2 {
+            context.metrics.count_failure(fault == Fault::Timeout);
+        }
         if let Some(selection) = self.try_retry(context, fault, body) {
             debug!(upstream = %endpoint.id, detail, "retrying a request");
             return selection;
+        }
+        if fault.may_be_harmless() {
+            context.metrics.count_failure(false);
         }
         context.set_reason(fault.reason());
         let (status, summary) = match fault {
@@ -119,6 +125,20 @@ impl UpstreamSelector {
             status,
             format!("{summary}: backend {} {detail}", endpoint.id),
         ))
+    }
+
+    /// Starts an attempt at `picked` after one at `endpoint` failed, without using a retry or the budget.
+    pub fn repeat(
+        &mut self,
+        context: &mut RequestContext,
+        endpoint: &Endpoint,
+        detail: &str,
+        picked: Result<InFlight, PickError>,
+    ) -> Selection {
+        context.attempt_failed(endpoint, detail);
+        self.tried.push(endpoint.key);
+        debug!(upstream = %endpoint.id, detail, "repeating a request during a deploy");
+        self.start(context, picked)
     }
 
     /// Starts a retry. Returns `None` if the retry rules or the retry budget forbid it, or if no endpoint is left.

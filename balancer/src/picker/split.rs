@@ -8,7 +8,7 @@ use super::{Key, PickError, PickRequest, Settings, mix, pick};
 use crate::pool::{Entry, Pool, Split};
 
 /// 2^64 divided by the golden ratio. Its multiples are spread evenly, so even a few requests follow the shares closely.
-const GOLDEN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+pub const GOLDEN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Makes the choice of a version independent of the other choices that are derived from a key.
 const KEY_SALT: u64 = u64::from_be_bytes(*b"versions");

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
@@ -48,6 +48,8 @@ pub struct Endpoint {
     pub tls: Option<Box<TlsTarget>>,
     /// The index of the host's address that last accepted a connection.
     pub preferred_address: AtomicUsize,
+    /// The instance's version, which a new registration can change.
+    version: RwLock<Arc<str>>,
     /// See [`Endpoint::close`].
     closed: AtomicBool,
     /// Receives the id when the endpoint is closed and its last request ends.
@@ -88,6 +90,7 @@ impl Endpoint {
             networks: AllowedNetworks::default(),
             tls: None,
             preferred_address: AtomicUsize::new(0),
+            version: RwLock::default(),
             closed: AtomicBool::new(false),
             idle: OnceLock::new(),
             load: Load::default(),
@@ -123,6 +126,16 @@ impl Endpoint {
     /// Sets how to make TLS connections.
     pub fn with_tls(self, tls: Option<TlsTarget>) -> Endpoint {
         Endpoint { tls: tls.map(Box::new), ..self }
+    }
+
+    /// Returns the instance's version, or an empty string.
+    pub fn version(&self) -> Arc<str> {
+        self.version.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets the instance's version.
+    pub fn set_version(&self, version: &str) {
+        *self.version.write().unwrap_or_else(PoisonError::into_inner) = version.into();
     }
 
     /// Makes [`Endpoint::try_begin`] fail, and returns the number of requests in flight. That number includes every
@@ -183,6 +196,13 @@ impl Endpoint {
     /// Returns the sum of the response times.
     pub fn response_time(&self) -> Duration {
         Duration::from_micros(self.load.response_micros.load(Ordering::Relaxed))
+    }
+
+    /// Returns 20 times the mean response time, or `None` without a response. Whatever their distribution, at most 5 % of
+    /// the responses have taken that long (Markov's inequality).
+    pub fn unusual_wait(&self) -> Option<Duration> {
+        let mean = self.load.response_micros.load(Ordering::Relaxed).checked_div(self.response_count())?;
+        Some(Duration::from_micros(mean) * 20)
     }
 
     /// Counts an attempt that failed or got a 5xx response.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Endpoint, HealthStatus, Pool};
+use super::{Deploy, Endpoint, HealthStatus, Pool};
 
 /// Percentages by version.
 pub type Shares = BTreeMap<String, u32>;
@@ -18,6 +18,8 @@ pub struct Split {
     pub versions: Vec<Version>,
     /// The number of the service's endpoints, of any version.
     pub endpoints: usize,
+    /// The deploy that sets the shares, if any. They name both of its versions.
+    pub deploy: Option<Deploy>,
 }
 
 /// One version with its share of the traffic.
@@ -59,7 +61,22 @@ impl Split {
             let active_percent = if is_healthy(&pool) { deciding_percent } else { 0 };
             Version { name: name.clone(), percent, deciding_percent, active_percent, pool }
         };
-        Split { versions: pools.into_iter().map(version).collect(), endpoints }
+        Split { versions: pools.into_iter().map(version).collect(), endpoints, deploy: None }
+    }
+
+    /// Returns the endpoints of `version`.
+    pub fn pool(&self, version: &str) -> Option<&Pool> {
+        self.versions.iter().find(|known| known.name == version).map(|known| &known.pool)
+    }
+
+    /// Returns the endpoints of `version`, if one of them is up.
+    pub fn healthy_pool(&self, version: &str) -> Option<&Pool> {
+        self.pool(version).filter(|pool| pool.rotation().any(|entry| entry.health == HealthStatus::Up))
+    }
+
+    /// Whether `endpoint` is one of those of `version`.
+    pub fn is_of(&self, version: &str, endpoint: &Endpoint) -> bool {
+        self.pool(version).is_some_and(|pool| pool.index_of(endpoint.id_hash).is_some())
     }
 
     /// Returns the same shares for the endpoints that `narrow` keeps of each version.

@@ -27,7 +27,7 @@ use crate::config::{Config, Limits, Loaded};
 use crate::control::probe::Prober;
 use crate::control::resolver::{Resolver, ResolverSettings};
 use crate::control::store::Store;
-use crate::control::{Control, DiscoveryStatus, Parts};
+use crate::control::{Control, DiscoveryStatus, Parts, traffic};
 use crate::http::Shared;
 use crate::net::listeners::ListenerSockets;
 use crate::pool::{PendingQueue, UpstreamTls};
@@ -104,6 +104,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         tasks.spawn(opened.map(|()| flux_runtime::systemd::ready()));
     }
 
+    tasks.spawn(traffic::report(reporter.attempts.clone(), control.participant()));
     let shared = worker_state(config, limits, reporter, &admin, &exporters, &common);
     let (threads, liveness) = server::spawn(&listeners, config.workers, &shared, &stop)?;
     let workers = Workers::new(threads);

@@ -77,6 +77,8 @@ pub struct Metrics {
     pub retries: IntCounterVec,
     /// Requests that were not retried because the retry budget was exhausted.
     pub retries_unaffordable: IntCounter,
+    /// Requests that were repeated on the old version of a deploy.
+    pub repeats: IntCounter,
     /// Requests that the balancer itself rejected, by reason.
     pub refused: IntCounterVec,
     /// Certificate reloads, by result.
@@ -168,6 +170,11 @@ impl Metrics {
                 r,
                 "balancer_retries_unaffordable_total",
                 "Requests not retried because the retry budget was exhausted",
+            ),
+            repeats: counter(
+                r,
+                "balancer_deploy_repeats_total",
+                "Requests that a deploy's new version failed, and that were repeated on its old version",
             ),
             refused: counters(r, "balancer_refused_total", "Requests rejected by the balancer", &["reason"]),
             tls_reloads: counters(

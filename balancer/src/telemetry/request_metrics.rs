@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use balancer_http1::Response;
+use flux::attempts::RequestKind;
 use http::{Method, StatusCode};
 
 use super::worker_metrics::WorkerMetrics;
@@ -21,6 +22,9 @@ use crate::{clock, grpc};
 /// The status recorded when the client closes before a response starts, as in nginx.
 const CLIENT_CLOSED: u16 = 499;
 
+/// A client that gives up sooner than this has not timed out.
+const CLIENT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
 /// Measures one request from its head to the end of its response.
 pub struct RequestMetrics {
     worker: Rc<WorkerMetrics>,
@@ -28,6 +32,8 @@ pub struct RequestMetrics {
     route: usize,
     started: Instant,
     method: usize,
+    /// How the next attempt is counted for the registry.
+    kind: RequestKind,
     status: u16,
     attempt: Option<Attempt>,
     /// Whether the request was queued or attempted. Until then, an attempt reuses `started` instead of reading the clock.
@@ -43,6 +49,16 @@ struct Attempt {
     observed: Cell<bool>,
     /// Whether the attempt has been counted among the endpoint's errors.
     has_failed: Cell<bool>,
+    kind: RequestKind,
+    counted: Cell<Counted>,
+}
+
+/// How an attempt has been counted for the registry.
+#[derive(Clone, Copy)]
+enum Counted {
+    NotYet,
+    AsSuccess,
+    AsFailure,
 }
 
 impl Attempt {
@@ -60,6 +76,7 @@ impl RequestMetrics {
         local: &Rc<LocalTable>,
         route: usize,
         method: &Method,
+        is_safe: bool,
     ) -> RequestMetrics {
         RequestMetrics {
             worker: worker.clone(),
@@ -67,6 +84,7 @@ impl RequestMetrics {
             route,
             started: clock::refresh(),
             method: method_index(method),
+            kind: if is_safe { RequestKind::Safe } else { RequestKind::Other },
             status: CLIENT_CLOSED,
             attempt: None,
             has_waited: false,
@@ -95,8 +113,37 @@ impl RequestMetrics {
         let started = if self.has_waited { clock::refresh() } else { self.started };
         self.has_waited = true;
         self.attempts += 1;
-        self.attempt =
-            Some(Attempt { in_flight, started, observed: Cell::new(false), has_failed: Cell::new(false) });
+        self.attempt = Some(Attempt {
+            in_flight,
+            started,
+            observed: Cell::new(false),
+            has_failed: Cell::new(false),
+            kind: self.kind,
+            counted: Cell::new(Counted::NotYet),
+        });
+    }
+
+    /// Counts all further attempts as repetitions on the old version of a deploy.
+    pub fn start_repetition(&mut self) {
+        self.kind = RequestKind::Repeated;
+    }
+
+    /// Counts the current attempt as failed for the registry, once. The duration of a timeout is its latency.
+    pub fn count_failure(&self, is_timeout: bool) {
+        if let Some(attempt) = &self.attempt {
+            self.count(attempt, is_timeout.then(|| attempt.started.elapsed()), true);
+        }
+    }
+
+    /// Counts an attempt when its response begins, because waiting for the end would hide the successes of long streams.
+    fn count(&self, attempt: &Attempt, latency: Option<Duration>, failed: bool) {
+        let (counters, endpoint) = (&self.worker.attempts, attempt.in_flight.endpoint());
+        match attempt.counted.get() {
+            Counted::NotYet => counters.attempt(endpoint, attempt.kind, latency, failed),
+            Counted::AsSuccess if failed => counters.late_failure(endpoint, attempt.kind),
+            Counted::AsSuccess | Counted::AsFailure => return,
+        }
+        attempt.counted.set(if failed { Counted::AsFailure } else { Counted::AsSuccess });
     }
 
     /// Ends the current attempt, if any, and returns its slot.
@@ -111,6 +158,7 @@ impl RequestMetrics {
         self.worker.reporter.report(Report::new(attempt.in_flight.endpoint(), failure, attempt.started));
         if failure != Failure::Reset {
             attempt.count_error();
+            self.count_failure(failure == Failure::Timeout);
             self.observe_latency(attempt, Some(true));
         }
     }
@@ -121,6 +169,8 @@ impl RequestMetrics {
         let endpoint = attempt.in_flight.endpoint();
         let took = clock::refresh().duration_since(attempt.started);
         self.worker.observe_upstream(endpoint, took);
+        let is_error = response.status.is_server_error() || grpc::head_has_server_error(&response.fields);
+        self.count(attempt, Some(took), is_error);
         let status = match response.status {
             StatusCode::OK => grpc::overload_status(&response.fields).unwrap_or(response.status),
             status => status,
@@ -142,6 +192,11 @@ impl RequestMetrics {
     pub fn attempt_abandoned(&self) {
         if let Some(attempt) = &self.attempt {
             self.observe_latency(attempt, None);
+            // Long polls end like this too, but their endpoint is always slow.
+            let unusual = attempt.in_flight.endpoint().unusual_wait().unwrap_or_default();
+            if attempt.started.elapsed() >= unusual.max(CLIENT_TIMEOUT_MIN) {
+                self.count_failure(true);
+            }
         }
     }
 

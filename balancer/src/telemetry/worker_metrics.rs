@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use foldhash::fast::RandomState;
 
+use crate::attempts::LocalCounters;
 use crate::pool::Endpoint;
 use crate::report::Reporter;
 use crate::route::Route;
@@ -26,6 +27,8 @@ pub struct WorkerMetrics {
     metrics: Arc<Metrics>,
     /// Sends endpoint failures to the control plane.
     pub reporter: Reporter,
+    /// The counts for the registry.
+    pub attempts: LocalCounters,
     /// Whether a 502, 503 or 504 response counts as a failure of its endpoint.
     pub gateway_failures: bool,
     request_series: SeriesCache<RequestSeriesKey>,
@@ -38,6 +41,7 @@ impl WorkerMetrics {
     pub fn new(metrics: Arc<Metrics>, reporter: Reporter, gateway_failures: bool) -> WorkerMetrics {
         WorkerMetrics {
             metrics,
+            attempts: reporter.attempts.local(),
             reporter,
             gateway_failures,
             request_series: RefCell::default(),

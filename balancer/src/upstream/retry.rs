@@ -42,6 +42,11 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// Whether a healthy endpoint can cause this, by closing a connection that it takes to be idle.
+    pub fn may_be_harmless(self) -> bool {
+        matches!(self, Fault::Unsent | Fault::Declined | Fault::Stale)
+    }
+
     /// Returns the reason code.
     pub fn reason(self) -> Reason {
         match self {

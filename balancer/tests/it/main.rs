@@ -18,6 +18,7 @@ mod client;
 mod closing;
 mod configuration;
 mod connection_reuse;
+mod deploys;
 mod endpoint_changes;
 mod forwarding;
 mod h2c;

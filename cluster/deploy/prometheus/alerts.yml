@@ -104,6 +104,14 @@ groups:
           summary: At least one balancer has no healthy instance of {{ $labels.service }}.
           runbook: docs/reference/alerts.md#no-healthy-instance
 
+      - alert: ServiceFailing
+        expr: max by (service) (registry_service_failing{job="registry"}) == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: At least 5 % of the requests to {{ $labels.service }} fail.
+          runbook: docs/reference/alerts.md#failing-service
+
       - alert: RegistryCertificateExpiring
         expr: registry_certificate_expiry_timestamp_seconds{job="registry"} - time() < 14 * 86400
         for: 5m

@@ -203,6 +203,22 @@ tests:
               summary: At least one balancer has no healthy instance of web.
               runbook: docs/reference/alerts.md#no-healthy-instance
 
+  - name: a service keeps failing across a change of leader, and another fails for a minute
+    interval: 1m
+    input_series:
+      - { series: 'registry_service_failing{job="registry", instance="n1", service="web"}', values: '0 1 1 stale' }
+      - { series: 'registry_service_failing{job="registry", instance="n2", service="web"}', values: '_x3 1x3' }
+      - { series: 'registry_service_failing{job="registry", instance="n2", service="pay"}', values: '_x3 1 0x2' }
+    alert_rule_test:
+      - { alertname: ServiceFailing, eval_time: 2m, exp_alerts: [] }
+      - alertname: ServiceFailing
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { service: web, severity: critical }
+            exp_annotations:
+              summary: At least 5 % of the requests to web fail.
+              runbook: docs/reference/alerts.md#failing-service
+
   - name: certificates expire 14 days and 10 minutes after the start
     interval: 1m
     input_series:

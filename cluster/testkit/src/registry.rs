@@ -7,6 +7,7 @@ mod node;
 mod pipeline;
 mod rest;
 mod server;
+mod settings;
 mod tables;
 mod tables_grpc;
 

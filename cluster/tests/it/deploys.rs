@@ -4,6 +4,7 @@ mod barriers;
 mod rotation;
 mod run;
 mod sdk;
+mod traffic;
 
 use std::{collections::BTreeSet, process::Stdio, time::Duration};
 

@@ -78,6 +78,10 @@ bugs! {
     LongLeaderLease = "long-leader-lease",
     /// Followers wait for the election timeout although the leader refuses connections.
     NoEarlyElection = "no-early-election",
+    /// Followers stop the old version of a deploy at the step to 100 %, before the new one is recorded.
+    StopBeforeRecord = "stop-before-record",
+    /// A deploy ends without waiting for its followers to stop the losing version.
+    DeployEndsEarly = "deploy-ends-early",
 }
 
 impl Display for Bug {

@@ -1,6 +1,7 @@
 //! The `doctor` command, which examines a live cluster and prints its findings. `checks` judges what this module reads.
 
 mod checks;
+mod traffic;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -15,7 +16,7 @@ use super::console::printable;
 use super::output::{line, unix_ms};
 use super::{CliError, Session};
 use crate::credentials::Bearer;
-use crate::{Client, Error, Member};
+use crate::{Client, Error, Member, TrafficQuery};
 
 /// A node that does not respond within this time counts as unreachable.
 const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(3);
@@ -29,7 +30,16 @@ pub(super) struct Doctor {
 
 pub(super) async fn run(session: &mut Session<'_>, what: &Doctor) -> Result<(), CliError> {
     let findings = match session.client.members().await {
-        Ok(members) => checks::judge(&Box::pin(observe(session, members.cluster_id, members.value)).await),
+        Ok(members) => {
+            let (cluster, counted) = tokio::join!(
+                Box::pin(observe(session, members.cluster_id, members.value)),
+                Box::pin(session.client.traffic(TrafficQuery::default())),
+            );
+            let mut findings = checks::judge(&cluster);
+            // If the leader cannot be asked, the check of the balancers says so.
+            findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value)));
+            findings
+        }
         Err(error) => {
             let (_, message, remedy) =
                 CliError::call("cannot list the nodes", error).explain(session.endpoints);

@@ -34,9 +34,8 @@ impl Output {
         if self.json {
             return line(&json!({"revision": answer.revision, "services": answer.value}));
         }
-        let rows =
-            answer.value.iter().map(|s| vec![s.name.clone(), s.instances.to_string(), s.up.to_string()]);
-        table(&["SERVICE", "INSTANCES", "UP"], rows.collect())
+        let (header, rows) = service_rows(&answer.value);
+        table(&header, rows)
     }
 
     pub(super) fn instances(&self, answer: &Answer<Vec<Instance>>) -> String {
@@ -243,8 +242,20 @@ impl Output {
     }
 }
 
-/// Formats instances. The last two columns appear only if one was registered through Consul's or Eureka's API.
+/// Returns the header and the rows of a table of services.
+pub(super) fn service_rows(services: &[ServiceSummary]) -> (Vec<&'static str>, Vec<Vec<String>>) {
+    let rows = services.iter().map(|s| vec![s.name.clone(), s.instances.to_string(), s.up.to_string()]);
+    (vec!["SERVICE", "INSTANCES", "UP"], rows.collect())
+}
+
 fn instance_table(instances: &[Instance]) -> String {
+    let (header, rows) = instance_rows(instances);
+    table(&header, rows)
+}
+
+/// Returns the header and the rows of a table of instances. The last two columns appear only if one was registered
+/// through Consul's or Eureka's API.
+pub(super) fn instance_rows(instances: &[Instance]) -> (Vec<&'static str>, Vec<Vec<String>>) {
     const HEADER: [&str; 9] =
         ["ID", "SERVICE", "STATUS", "URL", "WEIGHT", "ZONE", "VERSION", "PROTOCOL", "HEALTH"];
     let is_native = instances.iter().all(|instance| instance.registered_through().is_none());
@@ -256,7 +267,7 @@ fn instance_table(instances: &[Instance]) -> String {
         let cells = [&*i.id, &i.service, status(i), &i.url, &weight, &i.zone, &i.version, protocol, health];
         cells.into_iter().take(columns).map(str::to_owned).collect()
     };
-    table(&HEADER[..columns], instances.iter().map(row).collect())
+    (HEADER[..columns].to_vec(), instances.iter().map(row).collect())
 }
 
 /// Returns the status for a table, which tells a failing check from a drain.

@@ -7,8 +7,8 @@ use clap::builder::NonEmptyStringValueParser;
 
 use super::instance_flags::StatusName;
 use super::write::not_registered;
-use super::{CliError, Session};
-use crate::{Code, Instance, Status, Update};
+use super::{CliError, Session, traffic};
+use crate::{Code, Instance, Status, TrafficQuery, Update};
 
 /// How often a disconnected watch prints a warning.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
@@ -57,7 +57,8 @@ pub(super) struct History {
 pub(super) async fn services(session: &mut Session<'_>) -> Result<(), CliError> {
     let answer = session.client.services().await;
     let answer = answer.map_err(|error| CliError::call("cannot list services", error))?;
-    session.print(&session.output.services(&answer))
+    let counted = traffic::read(session, TrafficQuery::default()).await;
+    session.print(&traffic::services(&session.output, &answer, &counted))
 }
 
 pub(super) async fn instances(session: &mut Session<'_>, what: &Instances) -> Result<(), CliError> {
@@ -74,7 +75,9 @@ pub(super) async fn instances(session: &mut Session<'_>, what: &Instances) -> Re
         return Err(CliError::NoService { service: service.clone(), what });
     }
     answer.value.retain(|instance| what.selects(instance));
-    session.print(&session.output.instances(&answer))
+    let query = TrafficQuery::default().service(service.unwrap_or_default()).instances();
+    let counted = if what.at.is_none() { traffic::read(session, query).await } else { Vec::new() };
+    session.print(&traffic::instances(&session.output, &answer, &counted))
 }
 
 pub(super) async fn get(session: &mut Session<'_>, id: &str) -> Result<(), CliError> {

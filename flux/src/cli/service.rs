@@ -12,7 +12,7 @@ use super::output::{line, table};
 use super::routes::{self, ChangeFlags};
 use super::values::duration;
 use super::{CliError, Session, barriers};
-use crate::{BarrierReport, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
+use crate::{BarrierReport, Code, Error, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
 
 /// The registry's limit for `--min-drain`.
 const MIN_DRAIN_MAX: Duration = Duration::from_secs(3_600);
@@ -120,7 +120,14 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         true => client.set_service_settings(service, change).await,
         false => client.service_settings(service).await,
     };
-    let settings = answer.map_err(|error| CliError::call(format!("cannot change {service:?}"), error))?.value;
+    let failed = |error: Error| match error.code() {
+        // The registry's refusals name their own remedy.
+        Code::Precondition => {
+            CliError::Refused { what: format!("cannot change {service:?}: {error}"), hint: String::new() }
+        }
+        _ => CliError::call(format!("cannot change {service:?}"), error),
+    };
+    let settings = answer.map_err(failed)?.value;
     let (mut report, mut served, mut stored) = (None, None, None);
     if let Some(new) = &new_routes {
         let revision = new.store(session, &client).await?;
@@ -198,7 +205,7 @@ fn print(
     stored: Option<&[RouteInfo]>,
     report: Option<&BarrierReport>,
 ) -> Result<(), CliError> {
-    let ServiceSettings { min_ready, traffic, min_drain, previous_traffic } =
+    let ServiceSettings { min_ready, traffic, min_drain, previous_traffic, .. } =
         settings.services.get(service).cloned().unwrap_or_default();
     if session.output.json {
         let mut value = json!({

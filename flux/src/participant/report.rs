@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use proto::registry::v1 as wire;
 use wire::obstacle::Kind;
 
+use super::attempts::{AttemptCounts, AttemptTarget, Outbox};
 use super::tables::TablesReport;
 use crate::tables::{Position, Problem, Table};
 
@@ -39,6 +40,7 @@ pub struct Report {
     selectors: Option<wire::Selectors>,
     selectors_changed: bool,
     pub(super) tables: TablesReport,
+    pub(super) attempts: Outbox,
 }
 
 /// These are not part of the stable API.
@@ -80,6 +82,11 @@ impl Report {
     /// Replaces all problems of a table, by key.
     pub fn set_problems(&mut self, table: Table, problems: impl IntoIterator<Item = (String, Problem)>) {
         self.tables.set_problems(table, problems);
+    }
+
+    /// Adds to the counts for the leader, and sends them without delay.
+    pub fn add_attempts(&mut self, target: AttemptTarget, counts: &AttemptCounts) {
+        self.attempts.add(target, counts, tokio::time::Instant::now());
     }
 
     /// Sends an acknowledgement without waiting for the next periodic one.
@@ -169,6 +176,7 @@ impl Report {
             || self.selectors_changed
             || !self.changed.is_empty()
             || self.tables.has_changes()
+            || self.attempts.is_due
     }
 
     /// Forgets what the registry has been sent, so that the next calls send every obstacle.

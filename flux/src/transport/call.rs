@@ -3,7 +3,9 @@
 pub(crate) mod auth;
 mod deploys;
 mod routes;
+mod rollouts;
 mod tables;
+mod traffic;
 
 use std::future::Future;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::{Findings, Report, coverage, nodes};
+use super::{Findings, Report, coverage, nodes, rollouts};
 use crate::deploy_log::{Change, Drain, Event, Request, State};
 use crate::history::{CheckedCounts, History};
 
@@ -49,6 +49,7 @@ pub fn analyze(history: &History, events: &[Event]) -> Report {
     let tally = check(events, &mut findings);
     let mut gates = coverage::missed(history, &[], 0, &CheckedCounts::default());
     gates.extend(missed(events, tally));
+    gates.extend(rollouts::check(events, &mut findings));
     Report {
         operations: 0,
         ok: 0,
@@ -144,7 +145,7 @@ fn check_budget(events: &[Event], findings: &mut Findings) -> u64 {
                     findings.add("P2", what);
                 }
             }
-            Event::Request(_) | Event::Ready { .. } | Event::Drain(_) => {}
+            _ => {}
         }
     }
     checked

@@ -13,6 +13,7 @@ mod nodes;
 mod proxy;
 mod random;
 mod revisions;
+mod rollouts;
 mod script;
 mod watches;
 mod wgl;

@@ -4,6 +4,7 @@
 //! deployer   restarts one instance repeatedly
 //! faults     plans and injects the faults
 //! requests   the instances' HTTP servers, and the clients of the balancers
+//! rollouts   deploys versions of a second service to its hosts
 //! ```
 
 use std::fs::File;
@@ -35,6 +36,7 @@ use crate::plan;
 mod deployer;
 mod faults;
 mod requests;
+mod rollouts;
 
 use faults::Fault;
 
@@ -194,6 +196,14 @@ async fn drive(
         let deploy = deployer::run(client.clone(), instance, rng, log.clone(), stop_deploying.clone());
         deployers.push(spawn_worker(name, deploy));
     }
+    for host in rollouts::HOSTS {
+        workers.push(spawn_worker(
+            host.into(),
+            rollouts::follow(host, client.clone(), log.clone(), stop.clone()),
+        ));
+    }
+    let versions = rollouts::deploy(client.clone(), log.clone(), stop_deploying.clone());
+    deployers.push(spawn_worker("the deployer of versions".into(), versions));
 
     sleep(WARM_UP).await;
     let rng = plan::rng(seed, "targets");

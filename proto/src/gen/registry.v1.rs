@@ -7195,6 +7195,28 @@ pub struct SettingsEntry {
     /// the first of them that gives a share to a healthy version.
     #[prost(message, repeated, tag = "5")]
     pub previous_traffic: ::prost::alloc::vec::Vec<TrafficShares>,
+    /// Set while a deploy is running.
+    #[prost(message, optional, tag = "6")]
+    pub deploy: ::core::option::Option<DeployRouting>,
+}
+/// What a balancer needs to know about a running deploy. It changes together with the shares.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeployRouting {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(string, tag = "2")]
+    pub old_version: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub new_version: ::prost::alloc::string::String,
+    #[prost(enumeration = "DeployPhase", tag = "4")]
+    pub phase: i32,
+    /// The percentage of safe requests that the new version gets in the trial phase. Its share in `traffic` is then 0.
+    #[prost(uint32, tag = "5")]
+    pub trial_share: u32,
+    /// Whether a cookie keeps browsers on their version.
+    #[prost(bool, tag = "6")]
+    pub pin: bool,
 }
 /// One division of a service's traffic.
 #[non_exhaustive]
@@ -7281,6 +7303,54 @@ pub struct ListSettingsResponse {
 pub struct BackupSettingsEntries {
     #[prost(message, repeated, tag = "2")]
     pub entries: ::prost::alloc::vec::Vec<SettingsEntry>,
+}
+/// The phases of a deploy. See docs/reference/deploys.md.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeployPhase {
+    Unspecified = 0,
+    /// The new version starts beside the old one, and gets no requests.
+    Starting = 1,
+    /// The new version gets a share of the requests that are safe to repeat.
+    Trial = 2,
+    /// The new version gets a share of all requests.
+    Steps = 3,
+    /// The new version is recorded, and the old copies stop.
+    Finishing = 4,
+    /// The old version gets all requests, and the new copies stop.
+    RollingBack = 5,
+    /// The deploy has ended.
+    Done = 6,
+}
+impl DeployPhase {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DEPLOY_PHASE_UNSPECIFIED",
+            Self::Starting => "STARTING",
+            Self::Trial => "TRIAL",
+            Self::Steps => "STEPS",
+            Self::Finishing => "FINISHING",
+            Self::RollingBack => "ROLLING_BACK",
+            Self::Done => "DONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEPLOY_PHASE_UNSPECIFIED" => Some(Self::Unspecified),
+            "STARTING" => Some(Self::Starting),
+            "TRIAL" => Some(Self::Trial),
+            "STEPS" => Some(Self::Steps),
+            "FINISHING" => Some(Self::Finishing),
+            "ROLLING_BACK" => Some(Self::RollingBack),
+            "DONE" => Some(Self::Done),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod settings_client {
@@ -7755,6 +7825,1555 @@ pub mod settings_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartDeployRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// 1 to 128 letters, digits, dots, hyphens and underscores. It starts with a letter or digit, and has no "..".
+    #[prost(string, tag = "2")]
+    pub version: ::prost::alloc::string::String,
+    /// The new version's increasing shares in percent. 100 is added if it is missing. The default is 10, 50, 100.
+    #[prost(uint32, repeated, tag = "3")]
+    pub steps: ::prost::alloc::vec::Vec<u32>,
+    /// The duration of the trial and of each step. The default is 20 s.
+    #[prost(uint32, optional, tag = "4")]
+    pub hold_ms: ::core::option::Option<u32>,
+    /// By how many millionths the new version's failure share may exceed the old one's. The default is 10000, or 1 point.
+    #[prost(uint32, optional, tag = "5")]
+    pub max_errors_ppm: ::core::option::Option<u32>,
+    /// The limit of the new version's p95 latency. 0 means none.
+    #[prost(uint32, tag = "6")]
+    pub max_latency_ms: u32,
+    /// Wait for a promotion before the step to 100 % if the new version has had fewer requests.
+    #[prost(uint32, tag = "7")]
+    pub min_requests: u32,
+    /// Always wait for a promotion before the step to 100 %.
+    #[prost(bool, tag = "8")]
+    pub manual: bool,
+    /// Do not keep browsers on their version with a cookie.
+    #[prost(bool, tag = "9")]
+    pub no_pin: bool,
+    /// How long the new version may take to become ready everywhere, at least 1 s. The default is 10 min.
+    #[prost(uint32, optional, tag = "10")]
+    pub start_timeout_ms: ::core::option::Option<u32>,
+    /// A unique text. A later call with the same one returns this deploy, also after it has ended.
+    #[prost(string, tag = "11")]
+    pub request_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "12")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "13")]
+    pub why: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteDeployRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// 0 means the latest deploy.
+    #[prost(uint64, tag = "2")]
+    pub deploy_id: u64,
+    #[prost(string, tag = "3")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub why: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollBackDeployRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The deploy to undo. 0 means the latest one.
+    #[prost(uint64, tag = "2")]
+    pub deploy_id: u64,
+    /// An earlier version to return to, instead of the one that the deploy replaced.
+    #[prost(string, tag = "3")]
+    pub to: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub why: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeployResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether this call changed anything.
+    #[prost(bool, tag = "2")]
+    pub changed: bool,
+    /// The recorded version.
+    #[prost(string, tag = "3")]
+    pub current_version: ::prost::alloc::string::String,
+    /// The deploy that the call concerns. It is absent if the service already had the version.
+    #[prost(message, optional, tag = "4")]
+    pub deploy: ::core::option::Option<Deploy>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDeploysRequest {
+    /// Empty means all readable services.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The most deploys to return for each service. The default and the maximum are 20.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDeploysResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The services that have been deployed, by name.
+    #[prost(message, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<ServiceDeploys>,
+    /// Whether older deploys or idle services were left out, to keep the response to 500 deploys.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceDeploys {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The version that followers run.
+    #[prost(string, tag = "2")]
+    pub current_version: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub previous_version: ::prost::alloc::string::String,
+    /// Newest first.
+    #[prost(message, repeated, tag = "4")]
+    pub deploys: ::prost::alloc::vec::Vec<Deploy>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Deploy {
+    /// Counts the service's deploys from 1.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// Empty if the service had no version.
+    #[prost(string, tag = "3")]
+    pub from_version: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub to_version: ::prost::alloc::string::String,
+    #[prost(enumeration = "DeployPhase", tag = "5")]
+    pub phase: i32,
+    /// The new version's percentage: of the safe requests in the trial, and otherwise of all.
+    #[prost(uint32, tag = "6")]
+    pub share: u32,
+    /// Set once the deploy is decided. It is complete when `phase` is DONE.
+    #[prost(enumeration = "deploy::Outcome", tag = "7")]
+    pub outcome: i32,
+    /// Whether it waits for a promotion or a rollback.
+    #[prost(bool, tag = "8")]
+    pub awaits_promotion: bool,
+    /// The evidence for a rollback, or why it waits for a promotion.
+    #[prost(string, tag = "9")]
+    pub reason: ::prost::alloc::string::String,
+    /// Whether the new version has had enough requests to be judged: `min_requests`, or else 20.
+    #[prost(bool, tag = "10")]
+    pub judged: bool,
+    /// For a return to an earlier version, the deploy that it undoes.
+    #[prost(uint64, tag = "11")]
+    pub undoes: u64,
+    /// What it is waiting for. Empty during a hold and at the end.
+    #[prost(string, tag = "12")]
+    pub waiting_for: ::prost::alloc::string::String,
+    /// What is left of the current hold.
+    #[prost(uint32, tag = "13")]
+    pub hold_left_ms: u32,
+    /// The stages so far. The last is the current one.
+    #[prost(message, repeated, tag = "14")]
+    pub stages: ::prost::alloc::vec::Vec<DeployStage>,
+    /// The hosts, those that need attention first: up to 100 while it runs, and 16 afterwards.
+    #[prost(message, repeated, tag = "15")]
+    pub hosts: ::prost::alloc::vec::Vec<DeployHost>,
+    /// Facts that limit what the result means.
+    #[prost(string, repeated, tag = "16")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ids of the losing version's instances that other tools started, and must now stop.
+    #[prost(string, repeated, tag = "17")]
+    pub to_stop: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "18")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "19")]
+    pub why: ::prost::alloc::string::String,
+    /// The settings, as in `StartDeployRequest`.
+    #[prost(uint32, repeated, tag = "20")]
+    pub steps: ::prost::alloc::vec::Vec<u32>,
+    #[prost(uint32, tag = "21")]
+    pub hold_ms: u32,
+    #[prost(uint32, tag = "22")]
+    pub max_errors_ppm: u32,
+    #[prost(uint32, tag = "23")]
+    pub max_latency_ms: u32,
+    #[prost(uint32, tag = "24")]
+    pub min_requests: u32,
+    #[prost(bool, tag = "25")]
+    pub manual: bool,
+}
+/// Nested message and enum types in `Deploy`.
+pub mod deploy {
+    #[non_exhaustive]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Outcome {
+        Unspecified = 0,
+        /// The new version is the recorded one.
+        Promoted = 1,
+        /// The old version stays.
+        RolledBack = 2,
+    }
+    impl Outcome {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "OUTCOME_UNSPECIFIED",
+                Self::Promoted => "PROMOTED",
+                Self::RolledBack => "ROLLED_BACK",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
+                "PROMOTED" => Some(Self::Promoted),
+                "ROLLED_BACK" => Some(Self::RolledBack),
+                _ => None,
+            }
+        }
+    }
+}
+/// A period of a deploy with one phase and one share, and the requests in it.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeployStage {
+    #[prost(enumeration = "DeployPhase", tag = "1")]
+    pub phase: i32,
+    #[prost(uint32, tag = "2")]
+    pub share: u32,
+    /// Unix time in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub began_at_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub old_requests: u64,
+    #[prost(uint64, tag = "5")]
+    pub old_failures: u64,
+    #[prost(uint64, tag = "6")]
+    pub new_requests: u64,
+    #[prost(uint64, tag = "7")]
+    pub new_failures: u64,
+}
+/// A follower, or the instances that other tools have started at one address.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeployHost {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Whether it is a follower.
+    #[prost(bool, tag = "2")]
+    pub follows: bool,
+    #[prost(enumeration = "deploy_host::State", tag = "3")]
+    pub state: i32,
+    #[prost(string, tag = "4")]
+    pub detail: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `DeployHost`.
+pub mod deploy_host {
+    #[non_exhaustive]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// It has no copy of the new version.
+        Waiting = 1,
+        /// Its copy is not ready yet.
+        Starting = 2,
+        Ready = 3,
+        /// Its copy could not start, or has exited.
+        Failed = 4,
+        /// It has stopped reporting, and is not waited for.
+        Vanished = 5,
+        /// It still runs the losing version.
+        Stopping = 6,
+        /// It runs only the winning version.
+        Done = 7,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Waiting => "WAITING",
+                Self::Starting => "STARTING",
+                Self::Ready => "READY",
+                Self::Failed => "FAILED",
+                Self::Vanished => "VANISHED",
+                Self::Stopping => "STOPPING",
+                Self::Done => "DONE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "WAITING" => Some(Self::Waiting),
+                "STARTING" => Some(Self::Starting),
+                "READY" => Some(Self::Ready),
+                "FAILED" => Some(Self::Failed),
+                "VANISHED" => Some(Self::Vanished),
+                "STOPPING" => Some(Self::Stopping),
+                "DONE" => Some(Self::Done),
+                _ => None,
+            }
+        }
+    }
+}
+/// The complete state of a follower. Each of its instances must have its id in the metadata, under `flux-follower`.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FollowRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Unique to this process.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// The name shown to users.
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    /// Increases with every call, from 1. The leader ignores a report that is older than one that it has seen.
+    #[prost(uint64, tag = "4")]
+    pub seq: u64,
+    /// The `revision` of the last response. The call is held only while that is current.
+    #[prost(uint64, tag = "5")]
+    pub known_revision: u64,
+    /// The `revision` and `deploy_id` of the response that the follower has acted on.
+    #[prost(uint64, tag = "6")]
+    pub revision: u64,
+    #[prost(uint64, tag = "7")]
+    pub deploy_id: u64,
+    /// At most 8.
+    #[prost(message, repeated, tag = "8")]
+    pub copies: ::prost::alloc::vec::Vec<FollowerCopy>,
+    /// Whether the follower is stopping. Deploys then do not wait for it.
+    #[prost(bool, tag = "9")]
+    pub leaving: bool,
+}
+/// One copy of a follower's program.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowerCopy {
+    #[prost(string, tag = "1")]
+    pub version: ::prost::alloc::string::String,
+    #[prost(enumeration = "follower_copy::State", tag = "2")]
+    pub state: i32,
+    /// The evidence of a failure, such as "exited with 3". The first 256 bytes are kept.
+    #[prost(string, tag = "3")]
+    pub detail: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `FollowerCopy`.
+pub mod follower_copy {
+    #[non_exhaustive]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        Starting = 1,
+        /// It is registered and in rotation.
+        Ready = 2,
+        /// It could not start, or has exited.
+        Failed = 3,
+        Stopping = 4,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Starting => "STARTING",
+                Self::Ready => "READY",
+                Self::Failed => "FAILED",
+                Self::Stopping => "STOPPING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STARTING" => Some(Self::Starting),
+                "READY" => Some(Self::Ready),
+                "FAILED" => Some(Self::Failed),
+                "STOPPING" => Some(Self::Stopping),
+                _ => None,
+            }
+        }
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The recorded version, or empty if there is none.
+    #[prost(string, tag = "2")]
+    pub version: ::prost::alloc::string::String,
+    /// A version to run beside it, or empty.
+    #[prost(string, tag = "3")]
+    pub candidate: ::prost::alloc::string::String,
+    /// The running deploy, or 0.
+    #[prost(uint64, tag = "4")]
+    pub deploy_id: u64,
+    /// Changes whenever one of the fields above does.
+    #[prost(uint64, tag = "5")]
+    pub revision: u64,
+}
+/// Generated client implementations.
+pub mod rollouts_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Starts, follows and ends deploys. The leader advances them, so a client need not stay connected.
+    ///
+    /// Every node accepts every call, and every call is safe to repeat. The calls need feature level 4.
+    ///
+    /// REST routes:
+    ///
+    ///   StartDeploy     POST /v1/services/{service}/deploys
+    ///   PromoteDeploy   POST /v1/services/{service}/promote
+    ///   RollBackDeploy  POST /v1/services/{service}/rollback
+    ///   ListDeploys     GET  /v1/deploys
+    ///   Follow          PUT  /v1/services/{service}/followers/{id}
+    #[derive(Debug, Clone)]
+    pub struct RolloutsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RolloutsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RolloutsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RolloutsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RolloutsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Starts a deploy and returns at once. If one to this version is running, or the service already runs this version,
+        /// nothing changes.
+        pub async fn start_deploy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartDeployRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeployResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Rollouts/StartDeploy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Rollouts", "StartDeploy"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes a deploy skip its remaining holds and any wait for a promotion.
+        pub async fn promote_deploy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteDeployRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeployResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Rollouts/PromoteDeploy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Rollouts", "PromoteDeploy"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Rolls back an undecided deploy, or starts a return to the version that a promoted one replaced. If the deploy has
+        /// been rolled back or undone, nothing changes.
+        pub async fn roll_back_deploy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RollBackDeployRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeployResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Rollouts/RollBackDeploy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Rollouts", "RollBackDeploy"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the recorded versions and the deploys. The read is linearizable.
+        pub async fn list_deploys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDeploysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeploysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Rollouts/ListDeploys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Rollouts", "ListDeploys"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reports what a follower runs, and returns what it must run. The leader holds the call for up to 2 s while that
+        /// does not change. Call it again as soon as it returns.
+        pub async fn follow(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FollowRequest>,
+        ) -> std::result::Result<tonic::Response<super::FollowResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Rollouts/Follow",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Rollouts", "Follow"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod rollouts_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RolloutsServer.
+    #[async_trait]
+    pub trait Rollouts: std::marker::Send + std::marker::Sync + 'static {
+        /// Starts a deploy and returns at once. If one to this version is running, or the service already runs this version,
+        /// nothing changes.
+        async fn start_deploy(
+            &self,
+            request: tonic::Request<super::StartDeployRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeployResponse>, tonic::Status>;
+        /// Makes a deploy skip its remaining holds and any wait for a promotion.
+        async fn promote_deploy(
+            &self,
+            request: tonic::Request<super::PromoteDeployRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeployResponse>, tonic::Status>;
+        /// Rolls back an undecided deploy, or starts a return to the version that a promoted one replaced. If the deploy has
+        /// been rolled back or undone, nothing changes.
+        async fn roll_back_deploy(
+            &self,
+            request: tonic::Request<super::RollBackDeployRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeployResponse>, tonic::Status>;
+        /// Lists the recorded versions and the deploys. The read is linearizable.
+        async fn list_deploys(
+            &self,
+            request: tonic::Request<super::ListDeploysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeploysResponse>,
+            tonic::Status,
+        >;
+        /// Reports what a follower runs, and returns what it must run. The leader holds the call for up to 2 s while that
+        /// does not change. Call it again as soon as it returns.
+        async fn follow(
+            &self,
+            request: tonic::Request<super::FollowRequest>,
+        ) -> std::result::Result<tonic::Response<super::FollowResponse>, tonic::Status>;
+    }
+    /// Starts, follows and ends deploys. The leader advances them, so a client need not stay connected.
+    ///
+    /// Every node accepts every call, and every call is safe to repeat. The calls need feature level 4.
+    ///
+    /// REST routes:
+    ///
+    ///   StartDeploy     POST /v1/services/{service}/deploys
+    ///   PromoteDeploy   POST /v1/services/{service}/promote
+    ///   RollBackDeploy  POST /v1/services/{service}/rollback
+    ///   ListDeploys     GET  /v1/deploys
+    ///   Follow          PUT  /v1/services/{service}/followers/{id}
+    #[derive(Debug)]
+    pub struct RolloutsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RolloutsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RolloutsServer<T>
+    where
+        T: Rollouts,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/registry.v1.Rollouts/StartDeploy" => {
+                    #[allow(non_camel_case_types)]
+                    struct StartDeploySvc<T: Rollouts>(pub Arc<T>);
+                    impl<
+                        T: Rollouts,
+                    > tonic::server::UnaryService<super::StartDeployRequest>
+                    for StartDeploySvc<T> {
+                        type Response = super::DeployResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StartDeployRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Rollouts>::start_deploy(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StartDeploySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Rollouts/PromoteDeploy" => {
+                    #[allow(non_camel_case_types)]
+                    struct PromoteDeploySvc<T: Rollouts>(pub Arc<T>);
+                    impl<
+                        T: Rollouts,
+                    > tonic::server::UnaryService<super::PromoteDeployRequest>
+                    for PromoteDeploySvc<T> {
+                        type Response = super::DeployResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PromoteDeployRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Rollouts>::promote_deploy(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PromoteDeploySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Rollouts/RollBackDeploy" => {
+                    #[allow(non_camel_case_types)]
+                    struct RollBackDeploySvc<T: Rollouts>(pub Arc<T>);
+                    impl<
+                        T: Rollouts,
+                    > tonic::server::UnaryService<super::RollBackDeployRequest>
+                    for RollBackDeploySvc<T> {
+                        type Response = super::DeployResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RollBackDeployRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Rollouts>::roll_back_deploy(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RollBackDeploySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Rollouts/ListDeploys" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDeploysSvc<T: Rollouts>(pub Arc<T>);
+                    impl<
+                        T: Rollouts,
+                    > tonic::server::UnaryService<super::ListDeploysRequest>
+                    for ListDeploysSvc<T> {
+                        type Response = super::ListDeploysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDeploysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Rollouts>::list_deploys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDeploysSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Rollouts/Follow" => {
+                    #[allow(non_camel_case_types)]
+                    struct FollowSvc<T: Rollouts>(pub Arc<T>);
+                    impl<T: Rollouts> tonic::server::UnaryService<super::FollowRequest>
+                    for FollowSvc<T> {
+                        type Response = super::FollowResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FollowRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Rollouts>::follow(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FollowSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RolloutsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "registry.v1.Rollouts";
+    impl<T> tonic::server::NamedService for RolloutsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTrafficRequest {
+    /// Empty selects all services.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Lists every instance that has had traffic in the last minute, instead of only the failing ones.
+    #[prost(bool, tag = "2")]
+    pub instances: bool,
+    /// Adds each version's history. It needs `service`.
+    #[prost(bool, tag = "3")]
+    pub history: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTrafficResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Ordered by name.
+    #[prost(message, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<ServiceTraffic>,
+    /// When the leader began to count, in Unix milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub since_ms: u64,
+    /// The time of this response, on the same clock.
+    #[prost(uint64, tag = "4")]
+    pub now_ms: u64,
+    /// The time that one point of a history covers.
+    #[prost(uint32, tag = "5")]
+    pub step_ms: u32,
+    /// Whether a limit excluded a version or an instance.
+    #[prost(bool, tag = "6")]
+    pub more: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceTraffic {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The sum of all versions.
+    #[prost(message, optional, tag = "2")]
+    pub summary: ::core::option::Option<TrafficSummary>,
+    /// The versions that have had traffic in the last 15 minutes, ordered by name.
+    #[prost(message, repeated, tag = "3")]
+    pub versions: ::prost::alloc::vec::Vec<VersionTraffic>,
+    /// Only registered instances are listed.
+    #[prost(message, repeated, tag = "4")]
+    pub instances: ::prost::alloc::vec::Vec<InstanceTraffic>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VersionTraffic {
+    /// Empty for the instances without a version.
+    #[prost(string, tag = "1")]
+    pub version: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub summary: ::core::option::Option<TrafficSummary>,
+    /// The steps that had traffic, oldest first. The last one may be in progress.
+    #[prost(message, repeated, tag = "3")]
+    pub history: ::prost::alloc::vec::Vec<TrafficPoint>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InstanceTraffic {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub version: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub summary: ::core::option::Option<TrafficSummary>,
+}
+/// The attempts of the last minute, at all balancers. A request that is retried makes several attempts.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct TrafficSummary {
+    #[prost(uint64, tag = "1")]
+    pub attempts: u64,
+    /// The attempts that ended in a 5xx, a gRPC server error, a timeout or a broken connection.
+    #[prost(uint64, tag = "2")]
+    pub failures: u64,
+    /// Attempts per second.
+    #[prost(double, tag = "3")]
+    pub rate: f64,
+    /// The failed fraction, from 0 to 1.
+    #[prost(double, tag = "4")]
+    pub failure_share: f64,
+    /// Whether at least 3 attempts and 5 % of them failed. Versions without a registered instance do not count.
+    #[prost(bool, tag = "5")]
+    pub failing: bool,
+    /// Percentiles of the time to the response head. Absent if no attempt was timed.
+    #[prost(double, optional, tag = "6")]
+    pub p50_ms: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "7")]
+    pub p95_ms: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "8")]
+    pub p99_ms: ::core::option::Option<f64>,
+    /// GET and HEAD requests without a body, apart from those in `repeats`.
+    #[prost(message, optional, tag = "9")]
+    pub safe: ::core::option::Option<AttemptTally>,
+    /// All other requests.
+    #[prost(message, optional, tag = "10")]
+    pub other: ::core::option::Option<AttemptTally>,
+    /// Safe requests that a deploy's new version failed, and that were repeated on its old version.
+    #[prost(message, optional, tag = "11")]
+    pub repeats: ::core::option::Option<AttemptTally>,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptTally {
+    #[prost(uint64, tag = "1")]
+    pub attempts: u64,
+    /// At most `attempts`.
+    #[prost(uint64, tag = "2")]
+    pub failures: u64,
+}
+/// The attempts of one step.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct TrafficPoint {
+    /// The start of the step, in Unix milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub attempts: u64,
+    #[prost(uint64, tag = "3")]
+    pub failures: u64,
+    /// Absent if no attempt was timed.
+    #[prost(double, optional, tag = "4")]
+    pub p95_ms: ::core::option::Option<f64>,
+}
+/// The attempts that a participant has made since its previous batch. It repeats a batch with the same number and samples
+/// until a report with it is accepted.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TrafficBatch {
+    /// The leader ignores a batch whose number is not above the participant's previous one.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// How long ago the participant closed the batch. The leader ignores a batch that is older than a minute.
+    #[prost(uint32, tag = "2")]
+    pub age_ms: u32,
+    /// At most 1000.
+    #[prost(message, repeated, tag = "3")]
+    pub samples: ::prost::alloc::vec::Vec<TrafficSample>,
+}
+/// The attempts at one instance. `TrafficSummary` describes the kinds.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TrafficSample {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub version: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub instance_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub safe: ::core::option::Option<AttemptTally>,
+    #[prost(message, optional, tag = "5")]
+    pub other: ::core::option::Option<AttemptTally>,
+    #[prost(message, optional, tag = "6")]
+    pub repeats: ::core::option::Option<AttemptTally>,
+    #[prost(message, repeated, tag = "7")]
+    pub latency: ::prost::alloc::vec::Vec<LatencyBucket>,
+}
+/// A number of attempts with a similar time to the response head.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LatencyBucket {
+    /// The lower bound.
+    #[prost(uint32, tag = "1")]
+    pub micros: u32,
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
+}
+/// Generated client implementations.
+pub mod traffic_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Shows the rate, failures and latency of services. Every node accepts the call.
+    ///
+    /// REST routes:
+    ///
+    ///   ListTraffic  GET /v1/traffic
+    #[derive(Debug, Clone)]
+    pub struct TrafficClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl TrafficClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> TrafficClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TrafficClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TrafficClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Describes the services that have had traffic in the last 15 minutes. The counts exist only in the leader's memory,
+        /// so they start again after each election.
+        pub async fn list_traffic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTrafficRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTrafficResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Traffic/ListTraffic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Traffic", "ListTraffic"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod traffic_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with TrafficServer.
+    #[async_trait]
+    pub trait Traffic: std::marker::Send + std::marker::Sync + 'static {
+        /// Describes the services that have had traffic in the last 15 minutes. The counts exist only in the leader's memory,
+        /// so they start again after each election.
+        async fn list_traffic(
+            &self,
+            request: tonic::Request<super::ListTrafficRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTrafficResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Shows the rate, failures and latency of services. Every node accepts the call.
+    ///
+    /// REST routes:
+    ///
+    ///   ListTraffic  GET /v1/traffic
+    #[derive(Debug)]
+    pub struct TrafficServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> TrafficServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for TrafficServer<T>
+    where
+        T: Traffic,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/registry.v1.Traffic/ListTraffic" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListTrafficSvc<T: Traffic>(pub Arc<T>);
+                    impl<
+                        T: Traffic,
+                    > tonic::server::UnaryService<super::ListTrafficRequest>
+                    for ListTrafficSvc<T> {
+                        type Response = super::ListTrafficResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTrafficRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Traffic>::list_traffic(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTrafficSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for TrafficServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "registry.v1.Traffic";
+    impl<T> tonic::server::NamedService for TrafficServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A row of a table, or its deletion.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8016,6 +9635,9 @@ pub struct ReportRequest {
     /// The scheme and port of each listener for HTTP clients, such as `https:443`. The limits are those of `features`.
     #[prost(string, repeated, tag = "5")]
     pub listeners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The attempts that the participant has made at instances.
+    #[prost(message, optional, tag = "10")]
+    pub traffic: ::core::option::Option<TrafficBatch>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -6,6 +6,7 @@
 //! nodes, so a change to one needs a new feature level.
 
 mod budget;
+mod deploys;
 mod log;
 mod rotation;
 mod selectors;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use self::{budget::ReadySets, tables::Served};
 pub use self::{
     budget::{Budget, DrainPlan},
+    deploys::Readiness,
     log::{BarrierFilter, BarrierList, BarrierLog, BarrierRecord, BarrierState, Confirmation, LISTED_MAX},
     rotation::{Rotation, RotationList, RotationState, RotationSummary},
     selectors::{SELECTOR_BYTES_MAX, Selectors},

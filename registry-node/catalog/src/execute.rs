@@ -6,7 +6,7 @@ use failpoints::Bug;
 
 use super::{
     Catalog, Command, DEPLOYS_LEVEL, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, Outcome,
-    Provenance, Record, Refusal, Spec, Status, clip_output, hash::SpecHash,
+    Provenance, Record, Refusal, Spec, Status, clip_output, hash::SpecHash, tables::Table,
 };
 
 impl Catalog {
@@ -40,6 +40,9 @@ impl Catalog {
                 }
             }
             Command::Leave { id } => (Outcome::Left { found: self.roster.leave(id) }, Vec::new()),
+            Command::SetSettings { service, change } if self.deploy_refuses(service, change) => {
+                refused(Refusal::Forbidden)
+            }
             Command::SetSettings { service, change } => match self.change_settings(service, change) {
                 Some(settings) => {
                     (Outcome::SettingsSet { settings, revision: self.settings.revision() }, Vec::new())
@@ -58,6 +61,7 @@ impl Catalog {
             Command::SetRoutes(change) => {
                 (self.set_routes(change).map_or_else(Outcome::Refused, Outcome::RowsWritten), Vec::new())
             }
+            Command::WriteRows { table: Table::Deploys, writes } => self.write_deploys(writes, cause),
             Command::WriteRows { table, writes } => (
                 self.write_rows(*table, writes).map_or_else(Outcome::Refused, Outcome::RowsWritten),
                 Vec::new(),
@@ -246,13 +250,17 @@ impl Catalog {
             }
             Ok(record) => record,
         };
-        // A critical instance receives no traffic, so draining it costs the service nothing.
-        if let Some(ready) = ready.filter(|_| record.spec.effective_status() == Status::Up) {
+        // An instance that is critical or has no share receives no traffic, so draining it costs the service nothing.
+        if let Some(ready) = ready.filter(|_| record.spec.effective_status() == Status::Up)
+            && let counts = self.counts_for_budget(record.service())
+            && counts(&record)
+        {
             let min_ready = self.settings.min_ready(record.service()) as usize;
             let ready: BTreeSet<&u64> = ready.iter().collect();
             let still_ready = self.members(record.service()).filter(|other| {
                 other.spec.effective_status() == Status::Up
                     && other.spec.id != *id
+                    && counts(other)
                     && ready.contains(&other.mod_rev)
             });
             if still_ready.take(min_ready).count() < min_ready {

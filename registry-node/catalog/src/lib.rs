@@ -12,13 +12,14 @@
 //! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs. `cow_map`
 //! is the map that makes a catalog cheap to clone.
 //!
-//! [`history`] (recent events), [`lessor`] (lease deadlines) and [`barriers`] (acknowledgements) are pure too, but are
+//! [`history`] (recent events), [`lessor`] (lease deadlines), [`barriers`] (acknowledgements) and [`traffic`] are pure too, but are
 //! not replicated.
 
 pub mod barriers;
 mod codec;
 mod conflict;
 mod cow_map;
+pub mod deploys;
 mod execute;
 mod grants;
 mod guard;
@@ -37,6 +38,7 @@ mod settings;
 mod snapshot;
 pub mod tables;
 mod tokens;
+pub mod traffic;
 mod types;
 
 #[cfg(test)]

@@ -206,6 +206,17 @@ impl SettingsTable {
         }
     }
 
+    /// Stores the settings of a service at a new revision, even if they are unchanged or exceed the size limit.
+    pub(crate) fn replace(&mut self, service: &ServiceName, settings: Settings) {
+        self.revision += 1;
+        self.insert(service, settings);
+    }
+
+    /// Returns whether the settings have reached their size limit.
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes >= SETTINGS_BYTES_MAX
+    }
+
     /// Raises the revision to at least `revision`.
     pub(crate) fn skip_to(&mut self, revision: u64) {
         self.revision = self.revision.max(revision);

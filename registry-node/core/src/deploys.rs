@@ -9,7 +9,9 @@ mod latency;
 mod message;
 mod nodes;
 mod readers;
+mod rollouts;
 mod tables;
+mod traffic;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock},
@@ -24,13 +26,15 @@ use registry_catalog::{
         Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, Extension, Failure, Goal, State,
         Tracker,
     },
+    deploys::Driver,
+    traffic::TrafficLog,
 };
 use registry_envelope as envelope;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
-pub(crate) use self::message::{Call, Reply, Response};
+pub(crate) use self::message::{Call, Reply, Response, RolloutCall, RolloutResponse};
 use self::{latency::Observed, readers::Readers};
 pub use self::{message::NodeReport, readers::ReadApi};
 use crate::{
@@ -68,6 +72,8 @@ struct Inner {
     memory: Mutex<Option<Term>>,
     /// Wakes the waiting calls when the tracker changes.
     changed: ordered_watch::Sender<()>,
+    /// Changes when a service to which [`Term::traffic`] has a subscription gets new samples.
+    counted: ordered_watch::Sender<()>,
     readers: Mutex<Readers>,
 }
 
@@ -77,6 +83,8 @@ struct Term {
     tracker: Tracker,
     log: BarrierLog,
     observed: Observed,
+    driver: Driver,
+    traffic: TrafficLog,
 }
 
 /// Wakes a waiting call. Changes are buffered from its creation on, so none is missed between two looks.
@@ -121,6 +129,7 @@ impl Coordinator {
             lost_after,
             memory,
             changed,
+            counted: ordered_watch::channel(()).0,
             readers,
         }))
     }
@@ -187,6 +196,10 @@ impl Coordinator {
             Call::ListBarriers(filter) => Ok(Response::Barriers(
                 inner.read(|term, _, now| term.log.list(&term.tracker, filter, now)).await?,
             )),
+            Call::Traffic(filter) => Ok(Response::Traffic(
+                inner.read(|term, catalog, now| term.traffic.list(catalog, filter, now)).await?,
+            )),
+            Call::Rollout(call) => Ok(Response::Rollout(Box::pin(inner.serve_rollout(term()?, call)).await?)),
             Call::Check(call) => Ok(Response::Checked { found: inner.checks.serve(term()?, call).await? }),
             Call::Status => Ok(Response::Status(Box::new(inner.consensus.status().into()))),
             Call::Readers(service) => Ok(Response::Readers(self.own_readers(service))),
@@ -197,7 +210,7 @@ impl Coordinator {
         Ok(Reply { revision: inner.watchable.revision(), result })
     }
 
-    /// Tracks silent participants and removes those that are overdue. Never returns.
+    /// Tracks silent participants, removes those that are overdue, and advances deploys. Never returns.
     pub async fn run(self) {
         let inner = &*self.0;
         let watch = async {
@@ -213,7 +226,7 @@ impl Coordinator {
                 inner.remove_overdue().await;
             }
         };
-        tokio::join!(biased; watch, remove);
+        tokio::join!(biased; watch, remove, Box::pin(inner.drive_deploys()));
     }
 }
 
@@ -244,6 +257,8 @@ impl Inner {
                 tracker: Tracker::new(catalog, self.lost_after, now),
                 log: BarrierLog::new(Cause::default().now().at_ms),
                 observed: Observed::default(),
+                driver: Driver::default(),
+                traffic: TrafficLog::new(now, Cause::default().now().at_ms),
             });
             let before = term.tracker.version();
             term.tracker.sync(catalog, now);
@@ -291,6 +306,9 @@ impl Inner {
         if let Err(Failure::FutureRevision { .. } | Failure::FutureSettings { .. }) = recorded {
             self.confirm(term).await?;
             recorded = record()?;
+        }
+        if let Some(batch) = extension.and_then(|extension| extension.traffic.clone()) {
+            self.record_traffic(term, &ack.id, batch)?;
         }
         self.consensus.await_lease(term).await?;
         Ok(recorded.map(|(receipt, newly_acknowledged)| {
@@ -382,9 +400,10 @@ impl Inner {
     fn tick(&self) {
         const STATES: [State; 3] = [State::Connected, State::Unreachable, State::Lost];
         let ticked = self.consensus.confirmed_term().ok_or(Error::NoLeader).and_then(|term| {
-            self.look(term, |Term { tracker, log, .. }, _| {
+            self.look(term, |Term { tracker, log, traffic, .. }, _| {
                 let now = Instant::now().into_std();
                 tracker.tick(now);
+                traffic.tick(now);
                 (STATES.map(|state| tracker.count(state)), log.tick(tracker, now))
             })
         });

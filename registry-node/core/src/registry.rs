@@ -24,8 +24,10 @@ mod proposals;
 mod quota;
 mod reads;
 mod routes;
+mod rollouts;
 mod tables;
 mod tokens;
+mod traffic;
 mod watches;
 mod writes;
 
@@ -45,6 +47,7 @@ pub use self::{
     pages::PageRequest,
     pipeline::{CallResponse, Done, Pipeline},
     routes::{RoutesChanged, RoutesQuery, RoutesRequest, SavedRoute},
+    rollouts::{DeployChange, DeployList},
     tables::{RestoredRows, RowsPage, RowsRequest},
     tokens::{NewToken, RestoredTokens},
     watches::Watcher,

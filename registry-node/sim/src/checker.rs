@@ -112,6 +112,8 @@ pub struct Counts {
     pub drains_with_lost: u64,
     /// Guarded drains that reached their deadline.
     pub budget_waits: u64,
+    /// Deploys and rollbacks that were started.
+    pub deploys: u64,
     /// Acknowledged reports of TTL checks, missed TTLs, and removals of critical instances.
     pub reports: u64,
     pub misses: u64,

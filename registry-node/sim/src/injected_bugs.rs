@@ -25,6 +25,7 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::ReadWithoutQuorum | Bug::NoGrace => 50,
         Bug::ExpireUnchecked | Bug::SilentInstall | Bug::CompactionOffByOne => 200,
         Bug::DrainIgnoresBudget => 100,
+        Bug::StopBeforeRecord | Bug::DeployEndsEarly => 100,
         Bug::ElectionWithoutPreVote | Bug::LongLeaderLease | Bug::NoEarlyElection => 100,
         Bug::DrainSkipsSilent => 200,
         Bug::VoteNotPersisted => 500,

@@ -27,6 +27,7 @@ mod injected_bugs;
 mod injected_fault;
 mod net;
 mod params;
+mod rollouts;
 mod run;
 mod tables;
 mod trace;
@@ -288,6 +289,7 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.counts.outages), "outages"),
         (sum(|r| r.counts.drains), "drains confirmed"),
         (sum(|r| r.counts.drains_with_lost), "with a lost participant"),
+        (sum(|r| r.counts.deploys), "deploys"),
         (sum(|r| r.counts.budget_waits), "drains over budget"),
         (sum(|r| r.counts.reports), "check reports"),
         (sum(|r| r.counts.misses), "missed TTLs"),

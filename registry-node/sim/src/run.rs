@@ -23,6 +23,7 @@ use crate::{
     deploys,
     net::{Net, NetworkConditions},
     params::TTL,
+    rollouts::{Rollouts, SETTLES_WITHIN},
     tables,
     world::{Faults, RECOVERY, RunOptions, TICK, World},
 };
@@ -98,6 +99,7 @@ impl World {
         deploys::start(seed, &self.cluster, &self.trace, &self.stop);
         checks::start(seed, &self.cluster, &self.trace, &self.stop);
         tables::start(seed, &self.cluster, &self.trace, &self.stop);
+        let rollouts = Rollouts::start(seed, &self.cluster, &self.trace, &self.stop);
         self.check_failover(seed).await;
         let chaos = Duration::from_millis(self.rng.u64(1_000..4_000));
         self.net.set_refusing(seed.is_multiple_of(3));
@@ -112,6 +114,9 @@ impl World {
         }
         if self.rng.u32(..6) == 0 && self.params.voters > 1 && self.faults.members == 0 {
             self.check_late_expiry().await;
+        }
+        if let Some(rollouts) = rollouts {
+            self.check_deploys_end(&rollouts).await;
         }
         self.check_recovery().await;
     }
@@ -509,6 +514,23 @@ impl World {
         self.wait(RECOVERY, |world| world.leader().is_some()).await;
         self.end_all_faults();
         self.wait_until(Instant::now() + ms(300)).await;
+    }
+
+    /// P4: after all faults end, the running deploy ends and all hosts run the recorded version.
+    async fn check_deploys_end(&mut self, rollouts: &Rollouts) {
+        self.end_all_faults();
+        let has_settled = |world: &mut Self| {
+            // Restart nodes whose join got no response, as an operator would.
+            world.cluster.checker().members().iter().for_each(|id| world.cluster.start(*id));
+            rollouts.settle()
+        };
+        if !self.wait(SETTLES_WITHIN, has_settled).await {
+            let refused = self.cluster.refused();
+            let up: Vec<u64> = self.cluster.ids().into_iter().filter(|id| !refused.contains(id)).collect();
+            self.report_no_progress(&up, |states| {
+                format!("P4: a deploy has not ended on one version within {SETTLES_WITHIN:?}: {states}")
+            });
+        }
     }
 
     /// C3, E2, S7: after all faults end, requests succeed, the catalogs converge and dead instances expire.

@@ -202,9 +202,14 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let mut extras = Extras::default();
-    extras.set_all_settings(
-        backup.catalog.settings().iter().map(|(service, of)| settings(service, of)).collect(),
-    );
+    let saved = |(service, of): (&ServiceName, &Settings)| match backup.catalog.versions(service).shares() {
+        // Restoring the service's deploys sets these shares again.
+        Some(_) => {
+            settings(service, &Settings { traffic: Default::default(), previous_traffic: Vec::new(), ..*of })
+        }
+        None => settings(service, of),
+    };
+    extras.set_all_settings(backup.catalog.settings().iter().map(saved).collect());
     extras.tokens = backup.catalog.tokens().iter().map(|token| token::stored(token)).collect();
     extras.tables = backup::saved_rows(&backup);
     let records = backup.records().into_iter();

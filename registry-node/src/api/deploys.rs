@@ -6,8 +6,10 @@ mod client;
 mod convert;
 mod overview;
 mod routes;
+mod rollouts;
 mod settings;
 mod tables;
+mod traffic;
 
 use axum::{
     Router, extract,
@@ -44,9 +46,11 @@ pub fn routes(api: &Api) -> Router<Api> {
         .route("/v1/instances/{id}/drain", post(rest!(drain)))
         .route("/v1/settings/wait", post(rest!(wait_settings)))
         .route_service("/registry.v1.Deploys/{*call}", MapRequest::new(service, timed))
+        .merge(rollouts::routes(api))
         .merge(settings::routes(api))
         .merge(routes::routes(api))
         .merge(tables::routes(api))
+        .merge(traffic::routes(api))
         .merge(overview::routes(api))
 }
 
@@ -55,6 +59,7 @@ const OTHER_OPERATIONS: &[fn(&http::Method, &str) -> Option<&'static str>] = &[
     // Each is asked in turn.
     |_, path| overview::operation(path),
     routes::operation,
+    rollouts::operation,
     tables::operation,
 ];
 
@@ -74,6 +79,7 @@ pub fn operation(method: &http::Method, path: &str) -> Option<&'static str> {
             "get_settings"
         }
         "ListServiceSettings" | "/registry.v1.Settings/ListSettings" | "/v1/settings" => "list_settings",
+        "/registry.v1.Traffic/ListTraffic" | "/v1/traffic" => "list_traffic",
         "WaitSettings" | "/v1/settings/wait" => "wait_settings",
         _ => OTHER_OPERATIONS.iter().find_map(|operation| operation(method, path))?,
     })
@@ -84,7 +90,7 @@ pub fn operation(method: &http::Method, path: &str) -> Option<&'static str> {
 pub fn waits(operation: &str) -> bool {
     matches!(
         operation,
-        "wait_ready" | "drain" | "list_settings" | "wait_settings" | "read_rows" | "wait_table"
+        "wait_ready" | "drain" | "follow" | "list_settings" | "wait_settings" | "read_rows" | "wait_table"
     )
 }
 

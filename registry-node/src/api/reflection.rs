@@ -23,8 +23,10 @@ pub const SERVICES: &[&str] = &[
     "registry.v1.Overview",
     "registry.v1.Registry",
     "registry.v1.Routes",
+    "registry.v1.Rollouts",
     "registry.v1.Settings",
     "registry.v1.Tables",
+    "registry.v1.Traffic",
     "serviceregistry.ServiceRegistry",
 ];
 

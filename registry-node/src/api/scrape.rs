@@ -5,13 +5,13 @@ use std::sync::Arc;
 use prometheus::TextEncoder;
 use registry_catalog::{Record, Status};
 use registry_core::{
-    metrics::NodeGauges,
+    metrics::{NodeGauges, traffic},
     registry::{Error, Registry, Role, Statistics},
 };
 
 use super::Api;
 
-/// Returns the metrics in the Prometheus text format. The legacy gauges cover only the services that the caller may read.
+/// Returns the metrics in the Prometheus text format. The legacy gauges and the traffic cover only the services that the caller may read.
 pub async fn exposition(api: &Api, registry: &Registry) -> Result<String, Error> {
     api.metrics.note(&node_gauges(registry)?);
     let own = TextEncoder::new().encode_to_string(&api.metrics.gather());
@@ -25,6 +25,10 @@ pub async fn exposition(api: &Api, registry: &Registry) -> Result<String, Error>
                 write_instance_gauges(&records, &mut text);
             }
             write_count_gauges(records.len(), &mut text);
+        }
+        if let Some(list) = reader.own_traffic() {
+            let encoded = TextEncoder::new().encode_utf8(&traffic::gather(&list), &mut text);
+            encoded.expect("gathered families have a name and a metric");
         }
         text
     };

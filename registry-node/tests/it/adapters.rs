@@ -4,6 +4,7 @@ mod backup;
 mod consul_agent;
 mod consul_critical;
 mod consul_reads;
+mod deploys;
 mod dns;
 mod drains;
 mod eureka;

@@ -67,6 +67,8 @@ mod reads;
 #[cfg(feature = "system-tests")]
 mod registryctl;
 #[cfg(feature = "system-tests")]
+mod rollouts;
+#[cfg(feature = "system-tests")]
 mod startup;
 #[cfg(feature = "system-tests")]
 mod systemd;

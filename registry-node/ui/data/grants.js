@@ -3,7 +3,7 @@
 /** @import { Identity } from "./types.js" */
 
 /** The roles that allow each action, besides `admin`. */
-const ROLES = { status: ["operate", "register"], deregister: ["register"], traffic: ["operate"] };
+const ROLES = { status: ["operate", "register"], deregister: ["register"], traffic: ["operate"], deploy: ["deploy"] };
 
 /**
  * @param {Identity} identity

@@ -29,6 +29,12 @@ export function foreign({ metadata = {} }) {
 export const stateOf = (instance) => (foreign(instance)?.isUnhealthy ? "UNHEALTHY" : instance.status);
 
 /**
+ * Returns whether an instance is up although one of its checks warns.
+ * @param {Instance} instance
+ */
+export const warns = (instance) => instance.status === "UP" && foreign(instance)?.health === "warning";
+
+/**
  * Returns the metadata without the read-only keys.
  * @param {Instance} instance
  */

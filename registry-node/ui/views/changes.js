@@ -5,7 +5,7 @@
 import { foreign, stateOf } from "../data/health.js";
 import { h } from "../dom.js";
 import { toNumber, words } from "../format.js";
-import { clock, joined, link, note, pill, statePill, text } from "./parts.js";
+import { clock, joined, link, note, pill, statusPill, text } from "./parts.js";
 
 /** @type {(keyof Instance)[]} */
 const COMPARED = ["service", "url", "version", "zone", "weight", "healthPath", "ttlMs", "host", "port", "tags", "metadata"];
@@ -17,7 +17,7 @@ const COMPARED = ["service", "url", "version", "zone", "weight", "healthPath", "
 function describe({ event: { kind, instance }, previous }) {
   if (kind === "EXPIRE") return { state: pill("bad", "expired"), summary: foreign(instance)?.isPersistent ? "had a critical check for too long" : "sent no heartbeat within its TTL" };
   if (kind === "DELETE") return { state: pill("calm", "removed"), summary: "deregistered" };
-  const state = statePill(stateOf(instance));
+  const state = statusPill(instance);
   if (!previous) return { state, summary: "registered" };
   if (previous.regRev === instance.regRev) {
     const [before, now] = [foreign(previous), foreign(instance)];

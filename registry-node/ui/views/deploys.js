@@ -1,46 +1,86 @@
-// Deploy barriers in progress, and recent ones.
+// The running and recent deploys of all services.
 
-/** @import { Polled } from "../data/polls.js" */
-/** @import { BarrierList } from "../data/types.js" */
+/** @import { Child } from "../dom.js" */
+/** @import { Deploy } from "../data/deploys.js" */
 /** @import { Page } from "./parts.js" */
-import { session } from "../data/session.js";
+import { beganAt, isJudged, isRunning, pollDeploys } from "../data/deploys.js";
 import { h } from "../dom.js";
-import { plural, toNumber } from "../format.js";
-import { barrierTimeline, inProgress } from "./barrier.js";
+import { duration, integer, toNumber, words } from "../format.js";
+import { href } from "../router.js";
 import { filtered, paged, searchBox, searchTerms } from "./list.js";
-import { card, clock, code, empty, heading, whenLoaded } from "./parts.js";
-
-const PAGE_SIZE = 20;
+import { card, clock, code, empty, heading, note, pill, table, text, whenLoaded } from "./parts.js";
 
 /** @returns {Page} */
 export function deploysPage() {
-  /** @type {Polled<BarrierList>} */
-  const polled = session.polls.get("barriers?limit=256", { everyMs: 500 });
-  const { barriers = [], more, sinceMs } = polled.data ?? {};
+  const polled = pollDeploys();
+  const all = (polled.data?.services ?? []).flatMap(({ deploys = [] }) => deploys);
   const terms = searchTerms();
-  const found = barriers.filter(({ service, instanceId, by, why }) =>
-    terms.every((term) => [service, instanceId, by, why].join(" ").toLowerCase().includes(term)));
-  const running = found.filter(inProgress);
-  const { shown, chips } = filtered(found.filter((barrier) => !inProgress(barrier)), {
-    confirmed: ({ state }) => state === "CONFIRMED",
-    "not confirmed": ({ state }) => state !== "CONFIRMED",
+  const found = all
+    .filter(({ service, fromVersion, toVersion, by, why }) =>
+      terms.every((term) => [service, fromVersion, toVersion, by, why].join(" ").toLowerCase().includes(term)))
+    .sort((a, b) => Number(isRunning(b)) - Number(isRunning(a)) || beganAt(b) - beganAt(a));
+  const { shown, chips } = filtered(found, {
+    running: isRunning,
+    promoted: ({ outcome }) => outcome === "PROMOTED",
+    "rolled back": ({ outcome }) => outcome === "ROLLED_BACK",
   });
   const facts = [
-    "A barrier waits until every balancer has put an instance in rotation, or has finished its last request to it.",
-    sinceMs && [" This list starts at the last election, ", clock(toNumber(sinceMs)), "."],
+    "A deploy moves a service's requests to a new version step by step, and rolls back if that fails. Single drains and ready checks are under ",
+    h("a", { href: `${href("deploys")}?view=barriers` }, "all barriers"), ".",
   ];
   return {
     title: "Deploys",
     content: [
-      heading("Deploys", { facts, actions: barriers.length > 0 && searchBox("Search service, instance, reason") }),
-      card("In progress", null, whenLoaded(polled, () => running.length > 0
-        ? [barrierTimeline(running.slice(0, PAGE_SIZE)), running.length > PAGE_SIZE && empty(`${plural(running.length - PAGE_SIZE, "more barrier")} in progress. Search to find one.`)]
-        : empty(terms.length > 0 ? "No matching barrier is in progress." : "No barrier is in progress."))),
-      polled.data && card("Recent", barriers.length > 0 && chips,
-        barriers.some((barrier) => !inProgress(barrier))
-          ? paged(shown, "barrier", barrierTimeline, PAGE_SIZE)
-          : empty("No barrier has ended yet. Drain an instance from its page, or run ", code("registryctl drain ID --wait"), "."),
-        more && h("p", { key: "more", class: "empty" }, "Older barriers are not shown.")),
+      heading("Deploys", { facts, actions: all.length > 0 && searchBox("Search service, version, reason") }),
+      card("All deploys", all.length > 0 && chips,
+        whenLoaded(polled, () => (all.length > 0
+          ? paged(shown, "deploy", deploysTable)
+          : empty("No service has been deployed yet. Run ", code("registryctl deploy SERVICE VERSION"), "."))),
+        polled.data?.more && h("p", { key: "more", class: "empty" }, "Older deploys are on the page of each service's deploy.")),
     ],
   };
+}
+
+/** @param {Deploy[]} deploys */
+export function deploysTable(deploys) {
+  return table(deploys, ({ service, id }) => `${id} ${service}`, [
+    { title: "Deploy", kind: "id", cell: ({ service, id, fromVersion, toVersion }) => [
+      h("a", { href: `${href("deploys", service)}?id=${id}` }, text(service), " ", text(toVersion)),
+      fromVersion && note("from ", text(fromVersion)),
+    ] },
+    { title: "State", cell: deployState },
+    { title: "Result", kind: "wide", cell: verdict },
+    { title: "Started", cell: (deploy) => [clock(beganAt(deploy)), deploy.by && note("by ", text(deploy.by))] },
+  ]);
+}
+
+/** @param {Deploy} deploy */
+export function deployState({ phase, share = 0, outcome, awaitsPromotion, judged, undoes, stages }) {
+  if (awaitsPromotion) return pill("warn", `waiting at ${share}%`);
+  if (phase === "TRIAL") return pill("busy", `trial at ${share}%`);
+  if (phase === "STEPS") return pill("busy", `step at ${share}%`);
+  if (phase !== "DONE") return pill(phase === "ROLLING_BACK" ? "bad" : "busy", words(phase));
+  if (outcome === "ROLLED_BACK") return pill("bad", "rolled back");
+  if (undoes || stages.length === 1) return pill("calm", undoes ? "returned" : "recorded");
+  return judged ? pill("good", "promoted") : pill("warn", "promoted, not judged");
+}
+
+/**
+ * States the evidence for the result of a deploy, or what it is waiting for.
+ * @param {Deploy} deploy
+ * @returns {Child}
+ */
+export function verdict(deploy) {
+  const { outcome, reason, undoes, waitingFor, holdLeftMs, stages } = deploy;
+  if (reason) return text(reason);
+  if (isRunning(deploy) && waitingFor) return ["Waiting for ", text(waitingFor)];
+  if (undoes) return `Undoes deploy ${undoes}`;
+  if (stages.length === 1) return outcome && "Only the version was recorded";
+  /** @param {"oldRequests" | "oldFailures" | "newRequests" | "newFailures"} key */
+  const sum = (key) => integer(stages.filter(isJudged).reduce((total, stage) => total + toNumber(stage[key]), 0));
+  return [
+    text(deploy.toVersion), ` failed ${sum("newFailures")} of ${sum("newRequests")} requests, `,
+    text(deploy.fromVersion), ` ${sum("oldFailures")} of ${sum("oldRequests")}`,
+    holdLeftMs ? `; ${duration(holdLeftMs)} left in this hold` : "",
+  ];
 }

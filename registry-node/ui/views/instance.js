@@ -7,7 +7,7 @@
 /** @import { Page } from "./parts.js" */
 import { instanceActions } from "../actions/instance.js";
 import { path } from "../data/api.js";
-import { foreign, ownMetadata, stateOf } from "../data/health.js";
+import { foreign, ownMetadata } from "../data/health.js";
 import { session } from "../data/session.js";
 import { h } from "../dom.js";
 import { compareNames, integer, preciseDuration, toNumber } from "../format.js";
@@ -15,7 +15,7 @@ import { href } from "../router.js";
 import { barrierTimeline } from "./barrier.js";
 import { changeLog } from "./changes.js";
 import { paged } from "./list.js";
-import { card, clock, empty, heading, joined, link, pill, statePill, table, text, whenLoaded } from "./parts.js";
+import { card, clock, empty, heading, joined, link, pill, statePill, statusPill, table, text, whenLoaded } from "./parts.js";
 
 /** @type {Record<string, string | undefined>} Explains the states for which a balancer gives no reason. */
 const MEANINGS = { IN_ROTATION: "receives requests", DRAINED: "has no requests and gets no new ones" };
@@ -38,7 +38,7 @@ export function instancePage(catalog, id) {
     content: [
       heading(id, {
         trail: [services, link("services", instance.service)],
-        state: statePill(stateOf(instance)),
+        state: statusPill(instance),
         actions: instanceActions(instance),
         facts: joined(["last changed ", clock(toNumber(atMs))], by && ["by ", text(by)], why && h("q", {}, text(why))),
       }),

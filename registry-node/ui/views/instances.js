@@ -3,18 +3,20 @@
 /** @import { Child } from "../dom.js" */
 /** @import { Catalog, Group } from "../data/catalog.js" */
 /** @import { RotationIndex } from "../data/rotation.js" */
+/** @import { TrafficSummary } from "../data/traffic.js" */
 /** @import { Instance } from "../data/types.js" */
 /** @import { Column, Page } from "./parts.js" */
 import { matches } from "../data/catalog.js";
-import { foreign, stateOf } from "../data/health.js";
+import { foreign, stateOf, warns } from "../data/health.js";
 import { rotation } from "../data/rotation.js";
+import { traffic } from "../data/traffic.js";
 import { h } from "../dom.js";
 import { compareNames, integer, plural } from "../format.js";
 import { currentRoute, setQuery } from "../router.js";
 import { filtered, paged, searchBox, searchTerms } from "./list.js";
-import { card, heading, joined, link, note, pill, statePill, table, text } from "./parts.js";
+import { card, heading, joined, link, note, pill, statePill, statusPill, table, text } from "./parts.js";
 import { firstSteps } from "./services.js";
-import { reasonAt } from "./summary.js";
+import { failures, reasonAt } from "./summary.js";
 
 /** With more versions than this, the search replaces the menu. */
 const VERSION_CHOICES_MAX = 100;
@@ -37,12 +39,14 @@ export function instancesCard(group, service, whenEmpty) {
   const title = service ? "Instances" : "All instances";
   if (group.counts.total === 0) return card(title, null, whenEmpty);
   const balancers = rotation(service);
+  const failing = new Map([...traffic(service).values()].flatMap(({ instances = [] }) => instances.map(({ id, summary }) => [id, summary])));
   const terms = searchTerms();
   const version = currentRoute().query.get("version") ?? "";
   const found = group.instances.filter((instance) => (!version || instance.version === version) && matches(instance, terms));
   const { shown, chips } = filtered(found, {
     up: ({ status }) => status === "UP",
     "not ready": (instance) => balancers?.isNotReady(instance) ?? false,
+    failing: ({ id }) => failing.has(id),
     unhealthy: (instance) => stateOf(instance) === "UNHEALTHY",
     draining: (instance) => stateOf(instance) === "DRAINING",
     maintenance: ({ status }) => status === "MAINTENANCE",
@@ -50,7 +54,7 @@ export function instancesCard(group, service, whenEmpty) {
   /** @type {Column<Instance>[]} */
   const columns = [
     { title: "Instance", kind: "id", cell: (instance) => [link("instances", instance.id), note(joined(text(instance.url ?? "no URL"), foreign(instance)?.protocol))] },
-    { title: "Status", cell: (instance) => statePill(stateOf(instance)) },
+    { title: "Status", cell: (instance) => statusCell(instance, failing.get(instance.id)) },
     service
       ? { title: "Weight", kind: "n", cell: ({ weight }) => integer(weight) }
       : { title: "Service", cell: (instance) => link("services", instance.service) },
@@ -60,6 +64,16 @@ export function instancesCard(group, service, whenEmpty) {
   ];
   return card(title, [chips, searchBox("Search id, URL, zone, tags"), versionMenu(group, version)],
     paged(shown, "instance", (page) => table(page, ({ id }) => id, columns)));
+}
+
+/**
+ * @param {Instance} instance
+ * @param {TrafficSummary | undefined} failing Its traffic, if it is failing.
+ * @returns {Child}
+ */
+function statusCell(instance, failing) {
+  if (failing && instance.status === "UP") return [pill("bad", "failing"), note(failures(failing))];
+  return [statusPill(instance), warns(instance) && note(text(foreign(instance)?.reason))];
 }
 
 /**

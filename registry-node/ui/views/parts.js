@@ -3,6 +3,8 @@
 /** @import { Child, Children, View } from "../dom.js" */
 /** @import { ApiError } from "../data/api.js" */
 /** @import { Polled } from "../data/polls.js" */
+/** @import { Instance } from "../data/types.js" */
+import { stateOf, warns } from "../data/health.js";
 import { session } from "../data/session.js";
 import { h } from "../dom.js";
 import { duration, time, words } from "../format.js";
@@ -51,6 +53,9 @@ export const pill = (tone, label) => h("span", { class: `pill ${tone}` }, label)
 
 /** @param {string} state An enum value of the API. */
 export const statePill = (state) => pill(TONES[state] ?? "calm", words(state));
+
+/** @param {Instance} instance */
+export const statusPill = (instance) => (warns(instance) ? pill("warn", "warning") : statePill(stateOf(instance)));
 
 /**
  * @param {string} label

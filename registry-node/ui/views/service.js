@@ -7,9 +7,11 @@ import { Group } from "../data/catalog.js";
 import { allows } from "../data/grants.js";
 import { rotation } from "../data/rotation.js";
 import { session } from "../data/session.js";
+import { traffic } from "../data/traffic.js";
 import { h } from "../dom.js";
 import { integer, plural } from "../format.js";
 import { href } from "../router.js";
+import { trafficCharts } from "./charts.js";
 import { instancesCard } from "./instances.js";
 import { button, card, empty, explain, heading, joined, messagePage, note, pill, table, text } from "./parts.js";
 import { routesOf, serviceRoutesCard } from "./routes.js";
@@ -31,12 +33,12 @@ export function servicePage(catalog, name) {
       session.identity.authenticationEnabled && ", or your token may not read it", ". This page updates when one registers. See all ", back, ".");
   }
   const group = catalog.services.get(name) ?? new Group();
-  const state = serviceState(name, group, rotation(name));
+  const state = serviceState(name, group, rotation(name), traffic(name).get(name));
   const facts = joined(
     `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
     settings?.minReady ? `a drain keeps at least ${integer(settings.minReady)} ready` : "",
     settings?.minDrainMs ? `a drain lasts at least ${settings.minDrainMs / 1000} s` : "",
-    h("a", { href: `${href("deploys")}?${new URLSearchParams({ q: name })}` }, "deploys of this service"));
+    h("a", { href: href("deploys", name) }, "deploys of this service"));
   const versions = versionsCard(name, group);
   const instances = instancesCard(group, name, empty("No instance is registered. The service's settings stay until they are reset."));
   return {
@@ -44,6 +46,7 @@ export function servicePage(catalog, name) {
     content: [
       heading(name, { trail: [back], state: pill(state.tone, state.label), facts }),
       serviceRoutesCard(name, routes),
+      card("Requests", h("span", { class: "dim hint push" }, "at all balancers, for up to 15 minutes"), trafficCharts(name)),
       versionsOf(name, group).some(({ version }) => version) ? [versions, instances] : [instances, versions],
     ],
   };

@@ -7,9 +7,11 @@
 import { Group, matches } from "../data/catalog.js";
 import { rotation } from "../data/rotation.js";
 import { session } from "../data/session.js";
+import { traffic } from "../data/traffic.js";
 import { h } from "../dom.js";
 import { compareNames, integer, plural, words } from "../format.js";
 import { changeLog } from "./changes.js";
+import { figures } from "./charts.js";
 import { filtered, paged, searchBox, searchTerms } from "./list.js";
 import { card, empty, heading, link, note, pill, table, text, tiles } from "./parts.js";
 import { serviceState, versionsOf } from "./summary.js";
@@ -22,10 +24,11 @@ const VERSIONS_SHOWN = 4;
  */
 export function servicesPage(catalog) {
   const balancers = rotation();
+  const counted = traffic();
   const names = new Set([...catalog.services.keys(), ...session.settings.byService.keys()]);
   const services = [...names].map((name) => {
     const group = catalog.services.get(name) ?? new Group();
-    return { name, group, state: serviceState(name, group, balancers) };
+    return { name, group, summary: counted.get(name)?.summary, state: serviceState(name, group, balancers, counted.get(name)) };
   });
   /** @type {(service: typeof services[0]) => boolean} */
   const needsAttention = ({ state }) => state.tone === "warn" || state.tone === "bad";
@@ -59,6 +62,7 @@ export function servicesPage(catalog) {
           table(page, ({ name }) => name, [
             { title: "Service", kind: "id", cell: ({ name }) => link("services", name) },
             { title: "State", kind: "wide", cell: ({ state }) => [pill(state.tone, state.label), state.reason && note(state.reason)] },
+            { title: "Requests", kind: "wide", cell: ({ summary }) => (summary?.attempts ? h("span", { class: "num" }, figures(summary)) : h("span", { class: "dim" }, "no requests")) },
             { title: "Instances", kind: "wide", cell: ({ group }) => countsBar(group.counts) },
             { title: "Versions and traffic", kind: "wide", cell: ({ name, group }) => versionTags(name, group) },
           ]))),

@@ -3,6 +3,7 @@
 /** @import { Child } from "../dom.js" */
 /** @import { Group } from "../data/catalog.js" */
 /** @import { RotationIndex } from "../data/rotation.js" */
+/** @import { ServiceTraffic, TrafficSummary } from "../data/traffic.js" */
 /** @import { Rotation } from "../data/types.js" */
 /** @import { Tone } from "./parts.js" */
 import { noInstances } from "../data/catalog.js";
@@ -16,21 +17,31 @@ import { text } from "./parts.js";
  */
 export const reasonAt = ({ id, name, state, reason }) => [text(name || id), ": ", text(reason || words(state))];
 
+/** @param {TrafficSummary} summary */
+export const failures = (summary) => `${integer(summary.failures)} of ${integer(summary.attempts)} requests failed in the last minute`;
+
 /**
  * @param {string} name
  * @param {Group} group
  * @param {RotationIndex | undefined} rotation
+ * @param {ServiceTraffic | undefined} traffic
  * @returns {{ tone: Tone, label: string, reason?: Child }}
  */
-export function serviceState(name, { counts }, rotation) {
+export function serviceState(name, { counts, warnings }, rotation, traffic) {
   if (counts.total === 0) return { tone: "warn", label: "no instances" };
   if (counts.UP === 0) return { tone: "bad", label: "none up" };
+  if (traffic?.summary.failing) return { tone: "bad", label: "failing", reason: failures(traffic.summary) };
   if (counts.UNHEALTHY > 0) return { tone: "warn", label: `${integer(counts.UNHEALTHY)} unhealthy` };
   const { versions = [], notReady = [] } = rotation?.service(name) ?? {};
   if (notReady[0]?.exception) {
     const tone = notReady.length >= counts.UP ? "bad" : "warn";
     return { tone, label: `${integer(notReady.length)} not ready`, reason: reasonAt(notReady[0].exception) };
   }
+  if (traffic?.instances) {
+    const [{ id, summary }] = traffic.instances;
+    return { tone: "warn", label: `${integer(traffic.instances.length)} failing`, reason: [text(id), ": ", failures(summary)] };
+  }
+  if (warnings > 0) return { tone: "warn", label: `${integer(warnings)} with a warning` };
   if (versions.some(({ inRotation }) => inRotation) && !rotation?.incomplete) return { tone: "good", label: "in rotation" };
   if (versions.length > 0 && versions.every(({ exception }) => exception?.state === "NOT_ROUTED")) {
     return { tone: "calm", label: "not routed", reason: "no balancer has a route to it" };

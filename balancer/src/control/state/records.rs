@@ -239,6 +239,7 @@ impl State {
             .with_tls(tls)
             .with_protocol(self.protocol(record))
             .with_queue(self.pending_queue.clone());
+        endpoint.set_version(&record.version);
         self.next_key += 1;
         (endpoint, unusable)
     }

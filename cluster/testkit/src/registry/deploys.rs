@@ -24,6 +24,8 @@ pub struct Roster {
     pub obstacles: BTreeMap<String, String>,
     /// Each `traffic` setting that the service `web` has had. Their number is the settings revision.
     pub(super) traffic: Vec<wire::ServiceSettings>,
+    /// The settings of the last [`Deploys::set_deploy`].
+    pub(super) deploy: Option<wire::SettingsEntry>,
 }
 
 impl Deploys {
@@ -43,6 +45,14 @@ impl Deploys {
         roster
             .traffic
             .push(serde_json::from_value(json!({"service": "web", "traffic": shares})).expect("shares"));
+        roster.traffic.len() as u64
+    }
+
+    /// Sets the settings of a service, which may include a deploy, and returns the settings revision. Only gRPC serves them.
+    pub fn set_deploy(&self, settings: Value) -> u64 {
+        let mut roster = self.roster();
+        roster.deploy = Some(serde_json::from_value(settings).expect("a settings entry"));
+        roster.traffic.push(wire::ServiceSettings::default());
         roster.traffic.len() as u64
     }
 }

@@ -13,7 +13,7 @@ use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use proto::registry::v1::{
     admin_server::AdminServer, deploys_server::DeploysServer, registry_server::RegistryServer,
-    tables_server::TablesServer,
+    settings_server::SettingsServer, tables_server::TablesServer,
 };
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -57,6 +57,7 @@ impl Node {
         let grpc = Routes::new(RegistryServer::new(node.clone()))
             .add_service(AdminServer::new(node.clone()))
             .add_service(DeploysServer::new(node.clone()))
+            .add_service(SettingsServer::new(node.clone()))
             .add_service(TablesServer::new(node.clone()));
         let app = grpc.into_axum_router().merge(rest::routes(node.clone()));
         let (app, server) = (app.layer(middleware::from_fn_with_state(node.clone(), gateway)), node.clone());

@@ -28,8 +28,25 @@ pub struct TablesReport {
     pub revisions: BTreeMap<String, u64>,
     /// `KIND: reason` by table and key.
     pub problems: BTreeMap<(String, String), String>,
+    /// The sums of its attempts and failures, by version and kind, such as `v1 safe`.
+    pub attempts: BTreeMap<String, (u64, u64)>,
+    last_batch: u64,
     /// Its last call.
     pub last: wire::ReportRequest,
+}
+
+impl TablesReport {
+    fn add(&mut self, batch: &wire::TrafficBatch) {
+        self.last_batch = batch.number;
+        for sample in &batch.samples {
+            for (kind, tally) in [("safe", sample.safe), ("other", sample.other), ("repeats", sample.repeats)]
+            {
+                let Some(tally) = tally else { continue };
+                let sum = self.attempts.entry(format!("{} {kind}", sample.version)).or_default();
+                *sum = (sum.0 + tally.attempts, sum.1 + tally.failures);
+            }
+        }
+    }
 }
 
 impl Tables {

@@ -97,6 +97,9 @@ impl wire::tables_server::Tables for Node {
                     }
                 };
             }
+            if let Some(batch) = request.traffic.as_ref().filter(|batch| batch.number > report.last_batch) {
+                report.add(batch);
+            }
             report.last = request;
         });
         Ok(response.into())

@@ -85,6 +85,7 @@ impl<'a> Schemas<'a> {
             Kind::Bool => return json!({ "type": "boolean" }),
             Kind::String => return json!({ "type": "string" }),
             Kind::Bytes => return json!({ "type": "string", "contentEncoding": "base64" }),
+            Kind::Double => return json!({ "type": "number", "format": "double" }),
             Kind::Uint32 => {
                 return json!({ "type": "integer", "format": "int64", "minimum": 0, "maximum": u32::MAX });
             }

@@ -1,7 +1,8 @@
 //! Decides whether a guarded drain may proceed under its service's `min_ready`.
 //!
 //! An instance is ready if it is up, no check is critical, and every connected participant has acknowledged its
-//! `mod_rev` without a `NotReady` obstacle. An instance that is not ready drains at once. While the leader cannot tell,
+//! `mod_rev` without a `NotReady` obstacle. An instance that is not ready, or whose version has no share, drains at once.
+//! While the leader cannot tell,
 //! the instance neither counts as ready nor drains at once.
 
 use std::{
@@ -55,8 +56,8 @@ pub(super) struct ReadySets {
 
 #[derive(Debug)]
 struct ReadySet {
-    /// The tracker version and catalog revision that `ready` reflects.
-    as_of: Option<(u64, u64)>,
+    /// The tracker version, catalog revision and settings revision that `ready` reflects.
+    as_of: Option<(u64, u64, u64)>,
     /// Sorted by id.
     ready: Vec<Arc<Record>>,
     /// The `mod_rev` of each current record that has been ready. A flapping instance is progress only once.
@@ -90,7 +91,7 @@ impl Tracker {
             return Ok(DrainPlan::Propose(record, None));
         }
         let min_ready = catalog.settings().min_ready(record.service()) as usize;
-        if min_ready == 0 {
+        if min_ready == 0 || !catalog.counts_for_budget(record.service())(&record) {
             return Ok(DrainPlan::Propose(record, Some(Vec::new())));
         }
         let ready = &self.ready_set(catalog, record.service(), now).ready;
@@ -157,7 +158,7 @@ impl Tracker {
     }
 
     fn ready_set(&mut self, catalog: &Catalog, service: &ServiceName, now: Instant) -> &ReadySet {
-        let as_of = Some((self.version, catalog.revision()));
+        let as_of = Some((self.version, catalog.revision(), catalog.settings().revision()));
         let stale = self.ready_sets.services.get(service).is_none_or(|set| set.as_of != as_of);
         let ready = stale.then(|| self.find_ready(catalog, service));
         let new =
@@ -184,8 +185,10 @@ impl Tracker {
             acknowledged = acknowledged.min(report.revision);
             not_ready.extend(report.not_ready());
         }
+        let counts = catalog.counts_for_budget(service);
         let is_ready = |record: &&Arc<Record>| {
             record.spec.effective_status() == Status::Up
+                && counts(record)
                 && record.mod_rev <= acknowledged
                 && !not_ready.contains(&record.spec.id)
                 && !self.ready_sets.proposed.contains_key(&record.mod_rev)

@@ -29,6 +29,12 @@ impl Selectors {
         pairs.map(|(service, version)| 32 + service.len() + version.len()).sum()
     }
 
+    /// Returns a version of `service` that a route names.
+    pub(super) fn named_version(&self, service: &str) -> Option<&str> {
+        let versions = [service, ""].into_iter().filter_map(|name| self.0.get(name)).flatten();
+        versions.map(String::as_str).find(|version| !version.is_empty())
+    }
+
     pub(super) fn select(&self, service: &str, version: &str) -> Selection {
         let has = |version: &str| {
             [service, ""].into_iter().filter_map(|name| self.0.get(name)).any(|all| all.contains(version))

@@ -47,6 +47,8 @@ pub struct Extension {
     pub tables: Vec<(Table, u64)>,
     /// The problems that have changed since the acknowledgement's `base_seq`, by key. `None` ends one.
     pub problems: Vec<(Table, String, Option<Problem>)>,
+    /// The attempts that it has counted. The tracker ignores them.
+    pub traffic: Option<crate::traffic::Batch>,
 }
 
 /// The condition that every balancer that follows a table serves a revision of it.

@@ -252,7 +252,8 @@ pub enum Refusal {
     BudgetNotMet,
     /// The roster, the settings, the tokens or a table have reached their size limit.
     Full,
-    /// The proposal's guard does not allow a service that the command touches, or another identity owns the participant.
+    /// The proposal's guard does not allow a service that the command touches, another identity owns the participant,
+    /// or a deploy owns the shares.
     Forbidden,
     /// Another token has the same name or secret.
     TokenExists,

@@ -9,7 +9,9 @@ use registry_catalog::{
         Acknowledgement, Barrier, BarrierFilter, BarrierList, Budget, Extension, Failure, ParticipantReport,
         ParticipantStatus, Receipt, Rotation, RotationList, TableBarrier, TableVerdict, Verdict,
     },
+    deploys::{Assignment, Deploy, FollowerReport, Progress, Request},
     tables::Table,
+    traffic::{TrafficFilter, TrafficList},
 };
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +54,30 @@ pub enum Call {
     WaitTable { barrier: TableBarrier, hold: Duration },
     /// Returns [`Response::Reports`].
     ListReports { table: Option<Table>, prefix: String },
+    /// Returns [`Response::Traffic`].
+    Traffic(TrafficFilter),
+    /// Returns [`Response::Rollout`].
+    Rollout(Box<RolloutCall>),
+}
+
+/// A call about the deploys of a service.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum RolloutCall {
+    /// Returns [`RolloutResponse::Applied`] or [`RolloutResponse::Refused`].
+    Request { service: ServiceName, request: Request, cause: Cause },
+    /// Returns [`RolloutResponse::Assignment`]. With `holds`, the leader waits a while if its revision is `known`.
+    Follow { service: ServiceName, report: FollowerReport, known: u64, holds: bool },
+    /// Returns [`RolloutResponse::Progress`], with one entry for each service.
+    Progress(Vec<ServiceName>),
+}
+
+/// The result of a [`RolloutCall`].
+#[derive(Debug, Serialize, Deserialize)]
+pub enum RolloutResponse {
+    Applied { changed: bool, current: String, deploy: Option<Box<Deploy>> },
+    Refused(String),
+    Assignment(Assignment),
+    Progress(Vec<Progress>),
 }
 
 /// The leader's reply.
@@ -89,6 +115,8 @@ pub enum Response {
     Readers(Vec<Reader>),
     TableVerdict(TableVerdict),
     Reports(Vec<ParticipantReport>),
+    Traffic(TrafficList),
+    Rollout(RolloutResponse),
 }
 
 /// A member's report of its own state. The fields are those of [`NodeStatus`].

@@ -3,13 +3,14 @@
 //! The node that receives a barrier call keeps its deadlines and sends short calls to the current leader, so a wait
 //! continues across a leader change.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use registry_catalog::{
-    Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, Outcome, Record, Refusal, Role, SETTINGS_BYTES_MAX,
-    ServiceName, Settings, SettingsChange,
+    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, Outcome, Record, Refusal, Role,
+    SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange,
     barriers::{Barrier, Budget, Failure, Unconfirmed, Verdict},
+    deploys::Routing,
 };
 use serde_json::json;
 use tokio::{
@@ -50,6 +51,8 @@ pub enum Drained {
 pub struct Revised<T> {
     /// The settings.
     pub settings: T,
+    /// The running deploys of those services.
+    pub deploys: BTreeMap<ServiceName, Routing>,
     /// The settings revision that they reflect.
     pub revision: u64,
 }
@@ -187,10 +190,14 @@ impl Registry {
             core.require_level(LEVEL_4, "least drain times and previous shares").await?;
         }
         let Effect { revision, outcome } =
-            self.propose(core, Command::SetSettings { service, change }, caller).await?;
+            self.propose(core, Command::SetSettings { service: service.clone(), change }, caller).await?;
         match outcome {
             Outcome::SettingsSet { settings, revision: settings_revision } => {
-                Ok(core.answer_at(revision, Revised { settings, revision: settings_revision }))
+                let deploys = core.watchable.read(|catalog| running_deploys(catalog, [&service]));
+                Ok(core.answer_at(revision, Revised { settings, deploys, revision: settings_revision }))
+            }
+            Outcome::Refused(Refusal::Forbidden) => {
+                Err(core.read_fresh(|catalog| shares_are_owned(catalog, &service)).await?.value)
             }
             Outcome::Refused(Refusal::Full) => Err(refused(format!(
                 "the settings of all services would exceed {SETTINGS_BYTES_MAX} bytes: reset the settings of services \
@@ -207,6 +214,7 @@ impl Registry {
         core.fresh(Consistency::Linearizable, 0).await?;
         Ok(core.read(|catalog| Revised {
             settings: catalog.settings().get(service).cloned().unwrap_or_default(),
+            deploys: running_deploys(catalog, [service]),
             revision: catalog.settings().revision(),
         }))
     }
@@ -232,8 +240,10 @@ impl Registry {
         Ok(core.read(|catalog| {
             let readable =
                 catalog.settings().iter().filter(|(service, _)| self.identity().allows(Role::Read, service));
-            let settings = readable.map(|(service, settings)| (service.clone(), settings.clone())).collect();
-            Revised { settings, revision: catalog.settings().revision() }
+            let settings: Vec<_> =
+                readable.map(|(service, settings)| (service.clone(), settings.clone())).collect();
+            let deploys = running_deploys(catalog, settings.iter().map(|(service, _)| service));
+            Revised { settings, deploys, revision: catalog.settings().revision() }
         }))
     }
 
@@ -358,6 +368,32 @@ impl Core {
             self.consensus.await_change(failing_since + patience).await;
         }
     }
+}
+
+fn running_deploys<'a>(
+    catalog: &Catalog,
+    services: impl IntoIterator<Item = &'a ServiceName>,
+) -> BTreeMap<ServiceName, Routing> {
+    services
+        .into_iter()
+        .filter_map(|service| Some((service.clone(), catalog.versions(service).running?)))
+        .collect()
+}
+
+/// Explains why the shares of `service` cannot be set by hand.
+fn shares_are_owned(catalog: &Catalog, service: &ServiceName) -> Error {
+    let versions = catalog.versions(service);
+    let losers: Vec<_> = versions.losers.iter().map(|(version, _)| version.as_str()).collect();
+    refused(match versions.running {
+        None if !losers.is_empty() => format!(
+            "a deploy owns the shares of {service} until its losing version is gone: stop the instances of {}",
+            losers.join(", ")
+        ),
+        _ => format!(
+            "a deploy owns the shares of {service}: end it with `registryctl promote {service}` or `registryctl rollback \
+             {service}`"
+        ),
+    })
 }
 
 fn rejected(failure: Failure) -> Error {

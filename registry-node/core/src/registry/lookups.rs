@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, net::IpAddr, sync::Arc, time::Duration};
 
-use registry_catalog::{Catalog, Check, Event, Protocol, Record, Role, Scope, ServiceName};
+use registry_catalog::{Catalog, Check, Event, EventKind, Protocol, Record, Role, Scope, ServiceName};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Answer, Batch, Consistency, Error, Registry, watches::WATCH_CATCH_UP};
@@ -17,7 +17,8 @@ pub struct Lookup {
     /// One more than the revision at which these services last changed, so it is never 0. It is the same on every node
     /// that has applied that change.
     pub revision: u64,
-    /// The instances that the caller may read, sorted by id.
+    /// The instances that the caller may read, sorted by id. A deploy's new version is left out until it is recorded,
+    /// because these clients ignore shares.
     pub records: Vec<Arc<Record>>,
 }
 
@@ -45,6 +46,14 @@ impl Registry {
     ) -> Result<Answer<Lookup>, Error> {
         let Answer { header, value } = self.lookup_if_changed(name, consistency, 0).await?;
         Ok(Answer { header, value: value.expect("the revision of a lookup is never 0") })
+    }
+
+    /// Like [`Registry::lookup`], and includes a deploy's new version. It is for clients that ask about their own instances.
+    pub async fn lookup_registered(&self, name: Option<&str>) -> Result<Lookup, Error> {
+        self.require_name("list", name)?;
+        let core = self.begin_read("list", None, Consistency::Linearizable, 0).await?;
+        let Lookup { revision, records } = core.read(|catalog| full_lookup(catalog, name)).value;
+        Ok(Lookup { revision, records: self.readable(records) })
     }
 
     /// Like [`Registry::lookup`], but returns `None` if the lookup's revision is `known`.
@@ -176,15 +185,22 @@ impl Registry {
         consistency: Consistency,
     ) -> Result<Answer<RecentChanges>, Error> {
         let core = self.begin_read("list", None, consistency, 0).await?;
-        let Recent { revision, records, batches } = core.watchable.recent(within);
+        let Recent { revision, mut records, batches } = core.watchable.recent(within);
         let changes = match batches {
             Some(batches) if batches.len() > INLINE_BATCHES_MAX => {
                 Some(core.run_blocking(move || last_events(&batches)).await?)
             }
             batches => batches.as_deref().map(last_events),
         };
+        let catalog = core.watchable.catalog();
+        let mut is_released = catalog.released();
+        records.retain(|record| is_released(record));
         let changes = changes.map(|mut events| {
             events.retain(|event| self.identity().allows(Role::Read, event.service()));
+            events
+                .iter_mut()
+                .filter(|event| !is_released(&event.record))
+                .for_each(|event| event.kind = EventKind::Delete);
             events
         });
         Ok(core.answer_at(revision, RecentChanges { records: self.readable(records), changes }))
@@ -199,9 +215,11 @@ impl Registry {
         self.require_name("list", name)?;
         let core = self.begin_read("list", None, consistency, 0).await?;
         Ok(core.read(|catalog| {
-            let revision = lookup_revision(catalog, name);
-            let records = || name.map_or_else(|| catalog.list(None), |name| catalog.list_named(name));
-            (revision != known).then(|| Lookup { revision, records: records() })
+            (lookup_revision(catalog, name) != known).then(|| {
+                let (mut lookup, mut is_released) = (full_lookup(catalog, name), catalog.released());
+                lookup.records.retain(|record| is_released(record));
+                lookup
+            })
         }))
     }
 
@@ -229,6 +247,11 @@ impl Registry {
             _ => Ok(()),
         }
     }
+}
+
+fn full_lookup(catalog: &Catalog, name: Option<&str>) -> Lookup {
+    let records = name.map_or_else(|| catalog.list(None), |name| catalog.list_named(name));
+    Lookup { revision: lookup_revision(catalog, name), records }
 }
 
 /// Returns the value of [`Lookup::revision`]. Consul's clients treat 0 as no index. Raising only 0 to 1 would hide the

@@ -104,7 +104,7 @@ impl Reader<'_> {
     pub async fn instance(&self, app: Option<&str>, id: &str) -> Result<Response, Failure> {
         let (registry, consistency) = (self.registry, Consistency::Linearizable);
         let mut records = match app {
-            Some(app) => registry.lookup(Some(app), consistency).await?.value.records,
+            Some(app) => registry.lookup_registered(Some(app)).await?.records,
             None => registry.find_foreign(Protocol::Eureka, id, consistency).await?.value,
         };
         if app.is_none()

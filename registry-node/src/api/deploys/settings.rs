@@ -76,9 +76,16 @@ pub async fn list(
     let answer = client.until_shutdown(client.registry.all_settings(request.after_revision, wait)).await?;
     let mut response = pb::ListSettingsResponse::default();
     response.header = Some(header(&answer.header));
-    response.settings = answer.value.settings.iter().map(|(service, of)| settings(service, of)).collect();
+    response.settings =
+        answer.value.settings.iter().map(|(service, of)| entry(service, of, &answer.value)).collect();
     response.settings_revision = answer.value.revision;
     Ok(response)
+}
+
+fn entry<T>(service: &ServiceName, of: &registry_catalog::Settings, read: &Revised<T>) -> pb::SettingsEntry {
+    let mut entry = settings(service, of);
+    entry.deploy = read.deploys.get(service).cloned().map(super::rollouts::routing);
+    entry
 }
 
 fn response(
@@ -87,7 +94,7 @@ fn response(
 ) -> pb::SettingsResponse {
     let mut response = pb::SettingsResponse::default();
     response.header = Some(header(&answer.header));
-    response.settings = Some(settings(service, &answer.value.settings));
+    response.settings = Some(entry(service, &answer.value.settings, &answer.value));
     response.settings_revision = answer.value.revision;
     response
 }

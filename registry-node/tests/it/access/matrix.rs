@@ -23,7 +23,7 @@ use tower::ServiceExt;
 use super::{Http, ROOT, Secured};
 
 /// The grant of each token. Every request is about the service `web`.
-const GRANTS: [&str; 12] = [
+const GRANTS: [&str; 13] = [
     "read",
     "read:we*",
     "read:other",
@@ -34,6 +34,7 @@ const GRANTS: [&str; 12] = [
     "operate",
     "operate:web",
     "operate:other",
+    "deploy:web",
     "admin:web",
     "admin",
 ];
@@ -54,6 +55,7 @@ const MONITOR: Allowed = AllBut(&["register:web", "register:other"]);
 const REGISTER: Allowed = Only(&["register:web", "admin:web"]);
 const STATUS: Allowed = Only(&["register:web", "operate", "operate:web", "admin:web"]);
 const OPERATE: Allowed = Only(&["operate", "operate:web", "admin:web"]);
+const DEPLOY: Allowed = Only(&["deploy:web", "admin:web"]);
 const BALANCE: Allowed = Only(&["balance", "balance:web", "admin:web"]);
 /// For an id that is not on the roster. `scopes` checks who may remove an actual participant.
 const LEAVE: Allowed =
@@ -69,6 +71,8 @@ const RULES: &[(Allowed, &[&str])] = &[
     // These show each token only its own services.
     (AnyToken, &["GET /v1/instances", "GET /v1/services", "Registry/ListServices", "GET /v1/discovery/prometheus"]),
     (AnyToken, &["GET /api/v1/services", "GET /api/v1/services/", "GET /v1/rotation", "GET /v1/barriers"]),
+    (AnyToken, &["GET /v1/traffic"]),
+    (READ, &["Traffic/ListTraffic"]),
     (AnyToken, &["GET /v1/balancers", "Deploys/ListParticipants", "GET /v1/settings", "Deploys/ListServiceSettings", "Settings/ListSettings"]),
     (AnyToken, &["POST /v1/settings/wait", "Deploys/WaitSettings"]),
     (AnyToken, &["GET /v1/tables/{table}/rows", "Tables/ReadRows", "POST /v1/tables/{table}/wait", "Tables/WaitTable"]),
@@ -98,6 +102,12 @@ const RULES: &[(Allowed, &[&str])] = &[
     (STATUS, &["PUT /v1/instances/{id}/status", "Registry/SetStatus", "POST /v1/instances/{id}/drain", "Deploys/Drain"]),
     (OPERATE, &["PATCH /v1/services/{service}/settings", "Deploys/SetServiceSettings", "Settings/UpdateSettings"]),
     (BALANCE, &["PUT /v1/balancers/{id}", "Deploys/Join", "POST /v1/balancers/{id}/acknowledge", "Deploys/Acknowledge"]),
+    (AnyToken, &["GET /v1/deploys"]),
+    (READ, &["Rollouts/ListDeploys"]),
+    (REGISTER, &["PUT /v1/services/{service}/followers/{id}", "Rollouts/Follow"]),
+    (DEPLOY, &["POST /v1/services/{service}/deploys", "Rollouts/StartDeploy"]),
+    (DEPLOY, &["POST /v1/services/{service}/promote", "Rollouts/PromoteDeploy"]),
+    (DEPLOY, &["POST /v1/services/{service}/rollback", "Rollouts/RollBackDeploy"]),
     (LEAVE, &["DELETE /v1/balancers/{id}", "Deploys/Leave"]),
     (ADMIN, &["POST /v1/members", "Admin/AddLearner", "POST /v1/members/{id}/promote", "Admin/Promote"]),
     (ADMIN, &["DELETE /v1/members/{id}", "Admin/RemoveMember", "POST /v1/leases/release", "Admin/ReleaseLeases"]),
@@ -267,6 +277,8 @@ async fn rest(Target { node, id, peer }: &Target<'_>, token: &str, route: &str) 
         "POST /v1/balancers/{id}/acknowledge" => json!({ "seq": 1 }),
         "PUT /v1/services/{service}/routes" => json!({ "clearRoutes": true }),
         "POST /v1/reports" => json!({ "acknowledgement": { "id": id, "seq": 1 } }),
+        "POST /v1/services/{service}/deploys" => json!({ "version": "v1" }),
+        "PUT /v1/services/{service}/followers/{id}" => json!({ "knownRevision": u64::MAX.to_string() }),
         "POST /v1/members" => {
             json!({ "id": 1, "name": "spare", "peer": peer, "grpc": peer, "rest": peer })
         }
@@ -329,7 +341,9 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("id" | "instanceId", Kind::String) => text(&target.id),
             // An existing id with another name cannot be added.
             ("id", _) if descriptor.name() == "Member" => Value::U64(1),
-            ("id" | "to", _) => Value::U64(NO_NODE),
+            ("id" | "to", Kind::Uint64) => Value::U64(NO_NODE),
+            ("version", _) if descriptor.name() == "StartDeployRequest" => text("v1"),
+            ("known_revision", _) => Value::U64(u64::MAX),
             ("service" | "serviceName" | "instanceName", _) => text("web"),
             ("clear_routes", _) => Value::Bool(true),
             ("table", _) => text("routes"),

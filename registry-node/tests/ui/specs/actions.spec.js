@@ -84,11 +84,12 @@ test("a drain shows which balancer it waits for, until the last request ends", a
   await button(page, "Continue in background").click();
   await expect(row(region(page, "At each balancer"), "lb-")).toHaveText([/lb-1drained/, /lb-2in use.*in flight/]);
   await page.getByRole("link", { name: "Deploys" }).click();
+  await page.getByRole("link", { name: "all barriers" }).click();
   await page.getByRole("searchbox").fill("hello-held");
   const running = region(page, "In progress");
   await expect(running).toContainText(/Drain hello-held.*by web interface.*new kernel.*lb-1confirmed after.*lb-2waiting: /);
   await expect(region(page, "Recent")).toContainText(/Put hello-held in rotationconfirmed.*by deploy 7/);
-  await checkAccessibility(page, "deploys");
+  await checkAccessibility(page, "barriers");
 
   for (const response of instance.held) response.end();
   await expect(notice(page)).toContainText("hello-held is drained and safe to stop. 2 balancers confirmed.");

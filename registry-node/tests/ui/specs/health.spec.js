@@ -12,6 +12,13 @@ test("an unhealthy instance shows its protocol and its failing check, and can be
     await open(page, node, "instances");
     await expect(row(page, "db@")).toContainText(/no URL · Consul\s*up/);
 
+    await agent("check/update/service:db", { Status: "warning", Output: "disk at 90%" });
+    await expect(row(page, "db@").locator(".pill.warn")).toHaveText("warning");
+    await expect(row(page, "db@")).toContainText("disk at 90%");
+    await open(page, node);
+    await expect(row(page, "db").locator(".pill.warn")).toHaveText("1 with a warning");
+    await open(page, node, "instances");
+
     await agent("check/update/service:db", { Status: "critical", Output: HOSTILE });
     await expect(row(page, "db@")).toContainText(/unhealthy.*check service:db is critical: <img/);
     await expect(button(page, "unhealthy 1")).toBeVisible();

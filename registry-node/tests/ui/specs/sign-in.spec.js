@@ -21,6 +21,7 @@ test("a wrong token is refused, and an empty registry says what to do", async ({
   await expect(region(page, "All services")).toContainText("register web --url");
   await checkAccessibility(page, "empty");
   await page.getByRole("link", { name: "Deploys" }).click();
+  await page.getByRole("link", { name: "all barriers" }).click();
   await expect(region(page, "Recent")).toContainText("No barrier has ended yet.");
   await page.getByRole("link", { name: "Cluster" }).click();
   await expect(region(page, "Balancers")).toContainText("No balancer has joined.");

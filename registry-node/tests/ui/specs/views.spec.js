@@ -132,6 +132,7 @@ test("hostile text in every field stays text, in every view and across reloads",
     await expectText(...shown, ...["by", "why", "name", "reason"].map(text), "__proto__ = plain", "<b>host</b>", "/<b>health</b>", "/'onload=alert(1)");
     await checkAccessibility(page, "hostile-instance");
     await page.getByRole("link", { name: "Deploys" }).click();
+    await page.getByRole("link", { name: "all barriers" }).click();
     await expectText(instance.id, ...["waiter", "name", "reason"].map(text));
     await page.getByRole("link", { name: "Cluster" }).click();
     await expectText(service, text("balancer"), text("name"));

@@ -63,7 +63,8 @@ fn metrics_are_current() {
 /// Returns the names in the source files. A metric with labels is exported only once it has a series.
 fn defined() -> Vec<String> {
     let mut names = Vec::new();
-    for (_, prefixes, file) in TABLES {
+    let traffic = ("registry", TABLES[1].1, "registry-node/core/src/metrics/traffic.rs");
+    for (_, prefixes, file) in TABLES.into_iter().chain([traffic]) {
         let source = fs::read_to_string(root().join(file)).expect("the file is readable");
         let name = Regex::new(&format!(r#""((?:{})\w+)""#, prefixes.join("|"))).expect("a valid pattern");
         assert!(name.is_match(&source), "{file} defines no metric");

@@ -16,6 +16,7 @@ fn serving(revision: Option<u64>, problems: &[(&str, Option<ProblemKind>)]) -> E
         (Table::Routes, (*key).to_owned(), kind.map(|kind| Problem { kind, reason: format!("{kind:?}") }))
     };
     Extension {
+        traffic: None,
         features: vec!["routes".to_owned()],
         tables: revision.map(|revision| (Table::Routes, revision)).into_iter().collect(),
         problems: problems.iter().map(problem).collect(),

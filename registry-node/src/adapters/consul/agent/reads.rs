@@ -8,7 +8,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use registry_catalog::{Health, Record, Status};
-use registry_core::registry::Consistency;
 use registry_formats::consul::{
     Instance,
     filter::Subject,
@@ -112,7 +111,7 @@ pub async fn service(
     let (datacenter, mut record) = (&consul.settings.datacenter, find::service(&call, &id).await?);
     if let Some(known) = call.query.get("hash").filter(|hash| !hash.is_empty()) {
         let (name, until) = (Some(record.service().as_str()), deadline(call.query.wait()?));
-        let lookup = call.registry.lookup(name, Consistency::Linearizable).await?.value;
+        let lookup = call.registry.lookup_registered(name).await?;
         let current = lookup.records.iter().find(|other| other.spec.id == record.spec.id);
         if current.is_some_and(|record| hashed(record, datacenter).content_hash.as_deref() == Some(known)) {
             until_shutdown(&consul, call.registry.wait_for_change(name, lookup.revision, until, call.peer))

@@ -57,8 +57,7 @@ pub async fn update(
 /// Gives the instances of `service` with Consul's default weight the weight 1, if others have another weight. Each
 /// registration calls this after its write, so of two concurrent ones at least one sees the other.
 pub async fn align_weights(call: &Call, service: &ServiceName) -> Result<(), Failure> {
-    let mut records =
-        call.registry.lookup(Some(service.as_str()), Consistency::Linearizable).await?.value.records;
+    let mut records = call.registry.lookup_registered(Some(service.as_str())).await?.records;
     // Writing an instance again would end the barrier of its drain.
     records.retain(|record| record.service() == service && record.spec.status != Status::Draining);
     let heavy: Vec<_> = weights::too_heavy(&records).collect();

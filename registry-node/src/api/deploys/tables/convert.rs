@@ -7,7 +7,10 @@ use registry_catalog::{
 };
 use registry_core::registry::{Error, Header};
 
-use crate::api::{convert::invalid, deploys::convert::participant};
+use crate::api::{
+    convert::invalid,
+    deploys::{convert::participant, traffic},
+};
 
 /// The limits of a participant's features, and of the reason of a problem.
 const FEATURES_MAX: usize = 32;
@@ -78,7 +81,8 @@ pub fn extension(request: pb::ReportRequest, cluster_id: &str) -> Result<Extensi
             problems.push((table, problem.key, kind.map(|kind| Problem { kind, reason: problem.reason })));
         }
     }
-    Ok(Extension { features: request.features, listeners: request.listeners, tables, problems })
+    let traffic = request.traffic.map(traffic::batch).transpose()?;
+    Ok(Extension { features: request.features, listeners: request.listeners, tables, problems, traffic })
 }
 
 /// Converts a participant's report. `header` has the leader's revision.

@@ -1,0 +1,144 @@
+//! The state of a request whose route leads to a service that is being deployed. Other requests have none.
+//!
+//! [`Deploy`] has the rules. This module applies them to a pick and to a response, and `exchange::repeat` repeats what
+//! the new version fails.
+
+use std::sync::Arc;
+
+use balancer_http1::{Fields, Name, Request};
+use http::Method;
+
+use crate::net::deadline::Deadline;
+use crate::picker::{self, GOLDEN_STEP, PickError, PickRequest, Settings, Strategy};
+use crate::pool::{
+    Deploy, DeployPhase, Endpoint, Entry, PIN_COOKIE_PREFIX, Pool, RequestTraits, Side, Split,
+};
+use crate::route::Route;
+use crate::table::Table;
+
+/// The lifetime of the cookie in seconds. Each page renews it, and the end of the deploy makes it meaningless.
+const COOKIE_AGE: u32 = 600;
+
+/// Whether `request` can be sent twice without an effect. A tunnel or an authenticated connection outlives its request.
+pub fn is_safe(request: &Request) -> bool {
+    matches!(request.method, Method::GET | Method::HEAD)
+        && !request.has_body()
+        && !request.authenticates_connection
+        && request.upgrade().is_none()
+}
+
+/// Returns the deploy of `service` and the pools of its versions.
+pub fn running<'t>(table: &'t Table, service: &str) -> Option<(&'t Deploy, &'t Split)> {
+    let split = table.services.get(service)?.splits().get(service)?;
+    Some((split.deploy.as_ref()?, split))
+}
+
+/// Whether `endpoint` belongs to a new version that must not get unsafe requests.
+pub fn is_off_limits(pool: &Pool, endpoint: &Endpoint) -> bool {
+    let Some(split) = pool.splits().get(&endpoint.service) else { return false };
+    split.deploy.as_ref().is_some_and(|deploy| {
+        !matches!(deploy.phase, DeployPhase::Step(_))
+            && deploy.is_new(endpoint)
+            && split.healthy_pool(&deploy.old).is_some()
+    })
+}
+
+/// One request's part in a deploy.
+pub struct DeployState {
+    /// What the rules know about the request.
+    pub traits: RequestTraits,
+    /// The client's pinning cookies, as `NAME=VALUE`.
+    cookies: Vec<Vec<u8>>,
+    /// Set once the new version of this service has failed the request. Only the old version gets further attempts.
+    pub repeats_at: Option<Arc<str>>,
+    /// Whether an attempt at the new version has been made again, because its idle connection had been closed.
+    pub has_reconnected: bool,
+    /// Expires when an attempt is overdue.
+    pub timer: Option<Deadline>,
+}
+
+impl DeployState {
+    /// Returns the state for `request`, if `route` leads to a service that is being deployed.
+    pub fn of(table: &Table, route: &Route, request: &Request) -> Option<Box<DeployState>> {
+        if !route.targets(0).any(|target| table.pool(target.selector, table).has_deploy()) {
+            return None;
+        }
+        let fields = &request.fields;
+        let destination = fields.get_all(b"sec-fetch-dest").next().unwrap_or_default();
+        let traits = RequestTraits {
+            is_safe: is_safe(request),
+            has_affinity: matches!(
+                route.load_balancing.strategy,
+                Strategy::StickySessions | Strategy::ConsistentHash
+            ),
+            // Some libraries accept HTML in their background requests, which browsers mark as `empty`.
+            is_page: accepts_html(fields) && destination != b"empty",
+            is_page_code: matches!(destination, b"script" | b"style"),
+        };
+        let pairs =
+            fields.all(Name::Cookie).flat_map(|line| line.split(|&b| b == b';')).map(<[u8]>::trim_ascii);
+        let cookies =
+            pairs.filter(|pair| pair.starts_with(PIN_COOKIE_PREFIX.as_bytes())).map(Vec::from).collect();
+        Some(Box::new(DeployState { traits, cookies, repeats_at: None, has_reconnected: false, timer: None }))
+    }
+
+    /// Corrects `picked`, which the traffic shares have selected from `pool`. `turn_of` is as for
+    /// [`picker::pick_with_splits`].
+    pub fn steer<'a>(
+        &self,
+        settings: &Settings,
+        pool: &'a Pool,
+        request: &PickRequest<'_>,
+        turn_of: &dyn Fn(&Pool) -> usize,
+        picked: Result<&'a Entry, PickError>,
+    ) -> Result<&'a Entry, PickError> {
+        let pick =
+            |pool: &'a Pool| picker::pick(settings, pool, &PickRequest { turn: turn_of(pool), ..*request });
+        if let Some(split) = self.repeats_at.as_ref().and_then(|service| pool.splits().get(service))
+            && let Some(deploy) = &split.deploy
+        {
+            return match picked {
+                Ok(entry) if split.is_of(&deploy.old, &entry.endpoint) => picked,
+                _ => pick(split.pool(&deploy.old).ok_or(PickError::NoEndpoint)?),
+            };
+        }
+        let endpoint = &picked?.endpoint;
+        let Some(split) = pool.splits().get(&endpoint.service) else { return picked };
+        let Some(deploy) = &split.deploy else { return picked };
+        let has_cookie = |side: &Side| {
+            !self.cookies.is_empty()
+                && self.cookies.contains(&deploy.cookie(&endpoint.service, *side).into_bytes())
+        };
+        let cookie = [Side::Old, Side::New].into_iter().find(has_cookie);
+        let draw = (request.turn as u64).wrapping_mul(GOLDEN_STEP);
+        if let Some(version) = deploy.side_for(&self.traits, cookie, draw).map(|side| deploy.version(side)) {
+            if split.is_of(version, endpoint) {
+                return picked;
+            }
+            // If that version is unhealthy or full, the other one is better than an error.
+            if let Some(Ok(entry)) = split.healthy_pool(version).map(pick) {
+                return Ok(entry);
+            }
+        }
+        // The shares allow the new version for a session, and for a retry that has tried every old endpoint.
+        match split.pool(&deploy.old) {
+            Some(old) if is_off_limits(pool, endpoint) => pick(old),
+            _ => picked,
+        }
+    }
+
+    /// Returns the `Set-Cookie` value for a response from `endpoint`, if it gets one.
+    pub fn set_cookie(&self, table: &Table, endpoint: &Endpoint, is_https: bool) -> Option<String> {
+        let (deploy, _) =
+            running(table, &endpoint.service).filter(|(deploy, _)| deploy.sets_cookie(&self.traits))?;
+        let pair =
+            deploy.cookie(&endpoint.service, if deploy.is_new(endpoint) { Side::New } else { Side::Old });
+        let secure = if is_https { "; Secure" } else { "" };
+        Some(format!("{pair}; Path=/; Max-Age={COOKIE_AGE}; HttpOnly; SameSite=Lax{secure}"))
+    }
+}
+
+fn accepts_html(fields: &Fields) -> bool {
+    let kinds = fields.get_all(b"accept").flat_map(|line| line.split(|&b| b == b',' || b == b';'));
+    kinds.map(<[u8]>::trim_ascii).any(|kind| kind.eq_ignore_ascii_case(b"text/html"))
+}

@@ -1,0 +1,110 @@
+//! Repeats a safe request on the old version of a deploy after the new version has failed it.
+//!
+//! The client must not pay for the test, so this ignores the route's retry rules and their budget. It cannot multiply
+//! the load: a request is repeated once, on the version that would have had it without the deploy.
+
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use super::Exchange;
+use crate::http::downstream::Downstream;
+use crate::http::failure::AttemptError;
+use crate::http::select::Selection;
+use crate::http::{deploy, headers, pick};
+use crate::picker::PickError;
+use crate::pool::Endpoint;
+use crate::upstream::retry::Fault;
+
+/// The least time after which an attempt is overdue. Without this, a release that hangs could pass a whole step before
+/// its first response timeout.
+const OVERDUE_MIN: Duration = Duration::from_secs(5);
+
+impl<D: Downstream> Exchange<'_, D> {
+    /// Whether the request would be repeated if its current attempt failed.
+    pub(super) fn may_repeat(&self) -> bool {
+        let Some(state) = &self.context.deploy else { return false };
+        let Some(endpoint) = self.context.metrics.endpoint() else { return false };
+        let latest = self.context.worker.table.latest();
+        state.traits.is_safe
+            && state.repeats_at.is_none()
+            && deploy::running(&latest.table, &endpoint.service).is_some_and(|(deploy, split)| {
+                deploy.is_new(endpoint) && split.pool(&deploy.old).is_some_and(|old| old.rotation_len() > 0)
+            })
+    }
+
+    /// Starts the repetition if the response whose head has arrived is an error of the new version.
+    pub(super) fn repeat_after_response(&mut self, endpoint: &Endpoint) -> Option<Selection> {
+        if !self.response.status.is_server_error() || !self.may_repeat() {
+            return None;
+        }
+        self.repeat(endpoint, &format!("responded with {}", self.response.status.as_u16()))
+    }
+
+    /// Starts the repetition if `endpoint`, which did not respond, has the new version.
+    pub(super) fn repeat_after_fault(
+        &mut self,
+        endpoint: &Endpoint,
+        fault: Fault,
+        detail: &str,
+    ) -> Option<Selection> {
+        if fault == Fault::InvalidForHttp2 || !self.may_repeat() {
+            return None;
+        }
+        // Healthy servers close idle connections too. Only a new connection shows whether this one is at fault.
+        if fault.may_be_harmless()
+            && !std::mem::replace(&mut self.context.deploy.as_mut()?.has_reconnected, true)
+        {
+            let in_flight = self.context.metrics.end_attempt()?;
+            return Some(self.selector.repeat(&mut self.context, endpoint, detail, Ok(in_flight)));
+        }
+        self.context.metrics.count_failure(fault == Fault::Timeout);
+        self.repeat(endpoint, detail)
+    }
+
+    /// Returns `None` if the old version has no endpoint left.
+    fn repeat(&mut self, endpoint: &Endpoint, detail: &str) -> Option<Selection> {
+        self.context.deploy.as_mut()?.repeats_at = Some(endpoint.service.clone());
+        let picked = pick::endpoint(&mut self.context, self.selector.tried());
+        if matches!(picked, Err(PickError::NoEndpoint)) {
+            self.context.deploy.as_mut()?.repeats_at = None;
+            return None;
+        }
+        // The new version may have used up the route's total timeout.
+        self.context.deadline = self.context.limits().total.map(|total| Instant::now() + total);
+        self.context.metrics.start_repetition();
+        self.context.worker.metrics.repeats.inc();
+        Some(self.selector.repeat(&mut self.context, endpoint, detail, picked))
+    }
+
+    /// Counts an attempt at either version as failed once it has waited far longer than the old version usually takes.
+    /// Ready if the request should then be repeated. Otherwise it keeps waiting.
+    pub(super) fn poll_overdue(&mut self, cx: &mut Context<'_>, endpoint: &Endpoint) -> Poll<AttemptError> {
+        let (worker, Some(state)) = (&self.context.worker, &mut self.context.deploy) else {
+            return Poll::Pending;
+        };
+        // The head of a stream may come with its first message.
+        let is_stream =
+            self.downstream.is_grpc() || headers::accepts_only_events(&self.downstream.request().fields);
+        if !self.upload.complete || is_stream {
+            return Poll::Pending;
+        }
+        let (timer, since) =
+            (state.timer.get_or_insert_with(|| worker.deadlines.add()), self.upload.last_progress);
+        ready!(timer.poll(cx, since + OVERDUE_MIN));
+        let latest = worker.table.latest();
+        let old = deploy::running(&latest.table, &endpoint.service)
+            .and_then(|(deploy, split)| split.pool(&deploy.old));
+        let waits =
+            old.into_iter().flat_map(|old| old.entries()).filter_map(|entry| entry.endpoint.unusual_wait());
+        let Some(limit) = waits.max().map(|wait| wait.max(OVERDUE_MIN)) else { return Poll::Pending };
+        ready!(timer.poll(cx, since + limit));
+        self.context.metrics.count_failure(true);
+        match self.may_repeat() {
+            true => Poll::Ready(AttemptError::Upstream(
+                Fault::Timeout,
+                format!("did not respond within {} s", limit.as_secs()),
+            )),
+            false => Poll::Pending,
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! The balancer's part in a deploy: the trial, repetition on the old version, pinning, and the counts that it reports.
+
+use std::collections::BTreeMap;
+
+use http::Method;
+use serde_json::json;
+
+use crate::balancer::{Balancer, eventually, system_with};
+use crate::client::{self, TestResponse};
+use crate::http2;
+use crate::registry::Registry;
+use crate::scripted::{Connection, ScriptedBackend};
+
+/// Responds with `version`. The path names a way to fail, which `v1` follows only for `/both`.
+async fn serve(version: &'static str, mut connection: Connection) {
+    while let Some(head) = connection.request().await {
+        let path = head.split(' ').nth(1).unwrap();
+        match if version == "v2" || path == "/both" { path } else { "/" } {
+            "/500" | "/both" => connection.respond("500 Internal Server Error", version).await,
+            "/404" => connection.respond("404 Not Found", version).await,
+            "/close" => return,
+            "/hang" => std::future::pending().await,
+            "/hints" => {
+                connection.send("HTTP/1.1 103 Early Hints\r\nlink: </v2.js>\r\n\r\n").await;
+                connection.respond("503 Service Unavailable", version).await;
+            }
+            "/cut" => return connection.send("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nv2").await,
+            "/grpc-head" => {
+                connection.respond("200 OK\r\ncontent-type: application/grpc\r\ngrpc-status: 13", "").await
+            }
+            "/grpc-client" => {
+                connection.respond("200 OK\r\ncontent-type: application/grpc\r\ngrpc-status: 5", "").await
+            }
+            "/grpc-trailer" => {
+                connection
+                    .send("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n0\r\ngrpc-status: 2\r\n\r\n")
+                    .await;
+            }
+            _ if head.starts_with("HEAD") => connection.respond("200 OK", "").await,
+            _ => connection.respond("200 OK\r\ncache-control: public, max-age=60", version).await,
+        }
+    }
+}
+
+/// A balancer with one instance each of `v1` and `v2`.
+struct System {
+    registry: Registry,
+    lb: Balancer,
+    backends: Vec<ScriptedBackend>,
+}
+
+impl System {
+    async fn start(settings: &str) -> System {
+        let (registry, _, lb) = system_with(0, settings).await;
+        registry.deploys().enable();
+        registry.tables().enable();
+        let mut backends = Vec::new();
+        for version in ["v1", "v2"] {
+            let backend = ScriptedBackend::start(move |connection| serve(version, connection)).await;
+            registry.register_as(version, &backend.url, &json!({"version": version}));
+            backends.push(backend);
+        }
+        lb.wait_for_rotation(&["v1", "v2"]).await;
+        System { registry, lb, backends }
+    }
+
+    /// Enters a phase with the settings that the registry gives it, and waits for the balancer.
+    async fn enter(&self, phase: &str, share: u32, pin: bool) {
+        let (trial, share) = if phase == "TRIAL" { (share, 0) } else { (0, share) };
+        let revision = self.registry.deploys().set_deploy(json!({
+            "service": "web", "traffic": {"v1": 100 - share, "v2": share},
+            "deploy": {"id": 7, "oldVersion": "v1", "newVersion": "v2", "phase": phase, "trialShare": trial, "pin": pin},
+        }));
+        eventually(phase, async || self.registry.deploys().roster().settings_revision == revision).await;
+    }
+
+    async fn send(&self, method: Method, path: &str, headers: &[(&str, &str)], body: &str) -> TestResponse {
+        client::send(self.lb.http, client::request(method, path, headers, body)).await.unwrap()
+    }
+
+    async fn get(&self, path: &str) -> (u16, String) {
+        let response = self.send(Method::GET, path, &[], "").await;
+        (response.status, response.text())
+    }
+
+    /// Sends 20 requests and returns how many the new version answered.
+    async fn at_new(&self, method: Method, path: &str, headers: &[(&str, &str)], body: &str) -> usize {
+        let mut count = 0;
+        for _ in 0..20 {
+            let response = self.send(method.clone(), path, headers, body).await;
+            assert_eq!(response.status, 200);
+            count += usize::from(response.text() == "v2");
+        }
+        count
+    }
+
+    /// Waits until the registry has exactly these attempts and failures, by `VERSION KIND`.
+    async fn expect_counts(&self, expected: &[(&str, (u64, u64))]) {
+        let expected: BTreeMap<_, _> =
+            expected.iter().map(|(key, tally)| ((*key).to_owned(), *tally)).collect();
+        let is_reported = async || {
+            let counts = self.registry.tables().report().attempts;
+            if counts == expected { Ok(()) } else { Err(format!("{counts:?}")) }
+        };
+        eventually(&format!("the counts are {expected:?}"), is_reported).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_trial_gets_its_share_of_safe_requests_and_nothing_else() {
+    let routes = "routes:
+      - { match: { path: /sticky }, service: web, strategy: sticky_sessions }
+      - { match: { path: /hashed }, service: web, strategy: consistent_hash }
+      - { service: web }";
+    let mut system = System::start(routes).await;
+    let has_feature = async || system.registry.tables().report().features.contains(&"deploys".to_owned());
+    eventually("the balancer reports the feature", has_feature).await;
+    system.enter("STARTING", 0, true).await;
+    assert_eq!(system.at_new(Method::GET, "/", &[], "").await, 0);
+    system.enter("TRIAL", 25, true).await;
+    assert!((4..=6).contains(&system.at_new(Method::GET, "/", &[], "").await));
+
+    system.enter("TRIAL", 100, true).await;
+    assert_eq!(system.at_new(Method::GET, "/", &[], "").await, 20);
+    let upgrade = [("connection", "upgrade"), ("upgrade", "websocket")];
+    let others: [(_, _, &[_], _); 6] = [
+        (Method::POST, "/", &[], ""),
+        (Method::DELETE, "/", &[], ""),
+        (Method::GET, "/", &[], "body"),
+        (Method::GET, "/", &upgrade, ""),
+        (Method::GET, "/sticky", &[], ""),
+        (Method::GET, "/hashed", &[], ""),
+    ];
+    for (method, path, headers, body) in others {
+        assert_eq!(
+            system.at_new(method.clone(), path, headers, body).await,
+            0,
+            "{method} {path} {headers:?} {body}"
+        );
+    }
+
+    // Once the old version has no healthy instance, the new one is better than an error.
+    drop(system.backends.remove(0));
+    let is_served = async || system.send(Method::POST, "/", &[], "").await.text() == "v2";
+    eventually("the new version takes over", is_served).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn safe_requests_that_the_new_version_fails_are_repeated_without_retries() {
+    let mut system =
+        System::start("routes: [{ service: web, retry: { attempts: 1 }, timeouts: { total: 1s } }]").await;
+    let repaired = (200, "v1".to_owned());
+    for (phase, path) in [("TRIAL", "/500"), ("STEPS", "/500"), ("STEPS", "/close"), ("STEPS", "/hang")] {
+        system.enter(phase, 100, true).await;
+        assert_eq!(system.get(path).await, repaired, "{phase} {path}");
+    }
+    let response = http2::get(&mut http2::connect(system.lb.http).await, "/500").await;
+    assert_eq!((response.status, response.text()), repaired);
+    assert_eq!(system.send(Method::HEAD, "/500", &[], "").await.status, 200);
+    let raw =
+        client::raw(system.lb.http, b"GET /hints HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
+    assert!(raw.starts_with("HTTP/1.1 200") && !raw.contains("v2"), "{raw}");
+
+    assert_eq!(system.get("/404").await, (404, "v2".to_owned()));
+    assert_eq!(system.get("/both").await, (500, "v1".to_owned()));
+    assert_eq!(system.send(Method::POST, "/500", &[], "").await.text(), "v2");
+    system.expect_counts(&[("v2 safe", (9, 8)), ("v2 other", (1, 1)), ("v1 repeats", (8, 1))]).await;
+    assert_eq!(system.lb.metric("balancer_deploy_repeats_total").await, 8.0);
+
+    // More failures than the retry budget could pay for.
+    for _ in 0..150 {
+        assert_eq!(system.get("/500").await, repaired);
+    }
+    system.enter("FINISHING", 100, true).await;
+    assert_eq!(system.get("/500").await, (500, "v2".to_owned()));
+
+    system.enter("STEPS", 100, true).await;
+    drop(system.backends.pop());
+    assert_eq!(system.get("/").await, repaired);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_an_old_instance_the_client_gets_the_new_versions_error() {
+    let system = System::start("").await;
+    system.enter("STEPS", 100, true).await;
+    system.registry.deregister("v1");
+    system.lb.wait_for_rotation(&["v2"]).await;
+    assert_eq!(system.get("/500").await, (500, "v2".to_owned()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failures_after_the_head_and_in_grpc_statuses_are_counted() {
+    let system = System::start("").await;
+    system.enter("FINISHING", 100, true).await;
+    for path in ["/grpc-head", "/grpc-client", "/grpc-trailer", "/cut", "/"] {
+        let request = format!("POST {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
+        client::raw(system.lb.http, request.as_bytes()).await;
+    }
+    // This closes a reused connection, which only a retry could excuse.
+    assert_eq!(system.send(Method::POST, "/close", &[], "").await.status, 502);
+    let failures =
+        async || system.registry.tables().report().attempts.get("v2 other").map(|tally| tally.1) == Some(4);
+    eventually("four failures are reported", failures).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cookie_keeps_a_browser_on_the_version_of_its_page() {
+    let system = System::start("").await;
+    let page = ("accept", "text/html,application/xhtml+xml;q=0.9");
+    system.enter("TRIAL", 50, true).await;
+    assert_eq!(system.send(Method::GET, "/", &[], "").await.header("set-cookie"), "");
+    let mut cookies = BTreeMap::new();
+    for _ in 0..4 {
+        let response = system.send(Method::GET, "/", &[page], "").await;
+        assert_eq!(response.header("cache-control"), "private, max-age=60");
+        let cookie = response.header("set-cookie");
+        let (pair, attributes) = cookie.split_once(';').unwrap();
+        assert_eq!(attributes, " Path=/; Max-Age=600; HttpOnly; SameSite=Lax");
+        cookies.insert(response.text(), format!("theme=dark; {pair}"));
+    }
+    let (old, new) = ([("cookie", cookies["v1"].as_str())], [("cookie", cookies["v2"].as_str())]);
+    assert_eq!(system.at_new(Method::GET, "/", &old, "").await, 0);
+    assert_eq!(system.at_new(Method::GET, "/", &new, "").await, 20);
+    assert_eq!(system.at_new(Method::POST, "/", &new, "").await, 0);
+    assert_eq!(system.at_new(Method::GET, "/", &[("sec-fetch-dest", "script")], "").await, 0);
+    let repeated = system.send(Method::GET, "/500", &[page, new[0]], "").await.header("set-cookie");
+    assert!(cookies["v1"].ends_with(repeated.split(';').next().unwrap()) && !repeated.is_empty());
+
+    system.enter("STEPS", 10, true).await;
+    assert_eq!(system.at_new(Method::POST, "/", &new, "").await, 20);
+    system.enter("STEPS", 100, true).await;
+    assert_eq!(system.at_new(Method::GET, "/", &old, "").await, 0);
+    assert_eq!(system.at_new(Method::GET, "/", &[page, old[0]], "").await, 20);
+    system.enter("ROLLING_BACK", 0, true).await;
+    assert_eq!(system.at_new(Method::GET, "/", &new, "").await, 0);
+
+    system.enter("STEPS", 50, false).await;
+    assert!((9..=11).contains(&system.at_new(Method::GET, "/", &new, "").await));
+    let unpinned = system.send(Method::GET, "/", &[page], "").await;
+    assert_eq!([unpinned.header("set-cookie"), unpinned.header("cache-control")], ["", "public, max-age=60"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_without_the_registry_keeps_repeating() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = format!("name: edge\nstateDir: {}\n", dir.path().display());
+    let mut system = System::start(&settings).await;
+    system.enter("STEPS", 100, true).await;
+    system.lb.signal(nix::sys::signal::Signal::SIGTERM);
+    system.lb.exited().await;
+    let config =
+        format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\n{settings}", system.registry.url());
+    let _stopped = system.registry.stop().await;
+    let lb = Balancer::spawn(&[], &config).await;
+    eventually("the new version gets requests", async || {
+        client::get(lb.http, "/").await.unwrap().text() == "v2"
+    })
+    .await;
+    assert_eq!(client::get(lb.http, "/500").await.unwrap().text(), "v1");
+}
+
+#[cfg(feature = "system-tests")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_that_hangs_fails_long_before_the_response_timeout() {
+    let system = System::start("").await;
+    system.enter("STARTING", 0, true).await;
+    system.get("/").await;
+    system.enter("STEPS", 100, true).await;
+    let _post = tokio::spawn(client::post(system.lb.http, "/hang", ""));
+    assert_eq!(system.get("/hang").await, (200, "v1".to_owned()));
+    let counts = [("v1 safe", (1, 0)), ("v1 repeats", (1, 0)), ("v2 safe", (1, 1)), ("v2 other", (1, 1))];
+    system.expect_counts(&counts).await;
+}

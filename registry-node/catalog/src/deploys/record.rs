@@ -1,0 +1,335 @@
+//! The rows of the Deploys table: [`Versions`] under a service's name, and a [`Deploy`] under the name, a tab and its id.
+//!
+//! A row is [`FORMAT`] and the bincode encoding of its struct, so a change to these types needs a new format.
+
+use std::time::Duration;
+
+use registry_envelope as envelope;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::{Invalid, Traffic, traffic::Tally};
+
+/// The first byte of every row.
+const FORMAT: u8 = 1;
+/// The number of deploys that a service remembers.
+pub const HISTORY_MAX: usize = 20;
+/// The maximum length of a version label, which is that of a container image's tag.
+const LABEL_BYTES_MAX: usize = 128;
+/// The maximum number of steps.
+const STEPS_MAX: usize = 10;
+/// The maximum of each duration in a plan.
+const DURATION_MAX: Duration = Duration::from_hours(24);
+/// The maximum length of a note or a host's detail. With the limit below, it keeps a deploy within a row.
+const TEXT_BYTES_MAX: usize = 256;
+/// The maximum number of notes, of hosts and of instances to stop that a deploy stores.
+pub(super) const LIST_MAX: usize = 16;
+/// A deploy without `min_requests` counts as judged from this many requests on.
+const JUDGED_FROM: u32 = 20;
+
+/// How a deploy proceeds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    /// The new version's shares in percent. They increase, and the last is 100.
+    pub steps: Vec<u32>,
+    /// The duration of the trial and of each step.
+    pub hold_ms: u32,
+    /// By how many millionths the new version's failure share may exceed the old one's.
+    pub max_errors_ppm: u32,
+    /// The limit of the new version's p95 latency, or 0 for none.
+    pub max_latency_ms: u32,
+    /// With fewer requests on the new version, the deploy waits for a promotion.
+    pub min_requests: u32,
+    /// Whether the deploy always waits for a promotion.
+    pub manual: bool,
+    /// Whether a cookie keeps browsers on their version.
+    pub pin: bool,
+    /// How long the deploy waits for copies to become ready, and again for copies to stop.
+    pub start_timeout_ms: u32,
+}
+
+impl Default for Plan {
+    fn default() -> Plan {
+        Plan {
+            steps: vec![10, 50, 100],
+            hold_ms: 20_000,
+            max_errors_ppm: 10_000,
+            max_latency_ms: 0,
+            min_requests: 0,
+            manual: false,
+            pin: true,
+            start_timeout_ms: 600_000,
+        }
+    }
+}
+
+impl Plan {
+    /// Adds the step to 100 % if it is missing, and reports the first invalid field by its API name.
+    pub fn validated(mut self) -> Result<Plan, Invalid> {
+        if self.steps.last().is_none_or(|last| *last < 100) {
+            self.steps.push(100);
+        }
+        let rises = self.steps.is_sorted_by(|a, b| a < b);
+        if !rises || self.steps[0] == 0 || self.steps.last() != Some(&100) {
+            return Err(Invalid::new(
+                "steps",
+                "must be increasing percentages from 1 to 100, such as 10, 50, 100",
+            ));
+        }
+        if self.steps.len() > STEPS_MAX {
+            let why = format!(
+                "has {} steps, with the one to 100; at most {STEPS_MAX} are allowed",
+                self.steps.len()
+            );
+            return Err(Invalid::new("steps", why));
+        }
+        let durations = [
+            ("hold_ms", self.hold_ms),
+            ("max_latency_ms", self.max_latency_ms),
+            ("start_timeout_ms", self.start_timeout_ms),
+        ];
+        match durations.into_iter().find(|(_, ms)| u128::from(*ms) > DURATION_MAX.as_millis()) {
+            Some((field, ms)) => Err(Invalid::new(field, format!("is {ms}; the maximum is 24 hours"))),
+            None if self.start_timeout_ms < 1_000 => {
+                Err(Invalid::new("start_timeout_ms", "must be at least 1000"))
+            }
+            None => Ok(self),
+        }
+    }
+
+    pub(super) fn start_timeout(&self) -> Duration {
+        Duration::from_millis(self.start_timeout_ms.into())
+    }
+}
+
+/// Checks a version label. Followers put it into a path or an image name, so it cannot name anything else.
+pub fn check_version(field: &'static str, label: &str) -> Result<(), Invalid> {
+    let is_label = label.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+        && !label.contains("..")
+        && label.len() <= LABEL_BYTES_MAX;
+    let why = || {
+        format!(
+            "must have 1 to {LABEL_BYTES_MAX} letters, digits, dots, hyphens and underscores, start with a letter or \
+             digit, and not contain \"..\""
+        )
+    };
+    is_label.then_some(()).ok_or_else(|| Invalid::new(field, why()))
+}
+
+/// Shortens `text` to the length that a deploy stores.
+pub fn clip(mut text: String) -> String {
+    text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+    text
+}
+
+/// The phases of a deploy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// The new version starts, and gets no requests.
+    Starting,
+    /// The new version gets a share of the safe requests.
+    Trial,
+    /// The new version gets a share of all requests.
+    Steps,
+    /// The new version is recorded, and the old copies stop.
+    Finishing,
+    /// The old version gets all requests, and the new copies stop.
+    RollingBack,
+    /// The deploy has ended.
+    Done,
+}
+
+/// The result of a deploy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeployOutcome {
+    /// The new version is the current one.
+    Promoted,
+    /// The old version stays.
+    RolledBack,
+}
+
+/// A period with one phase and one share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stage {
+    /// The phase.
+    pub phase: Phase,
+    /// The new version's percentage: of the safe requests in the trial, and otherwise of all.
+    pub share: u32,
+    /// When it began, in Unix milliseconds.
+    pub at_ms: u64,
+    /// The old version's requests. It is set at the end of the stage, like the field below.
+    pub old: Tally,
+    /// The new version's requests.
+    pub new: Tally,
+}
+
+/// What a host does with the new version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum HostState {
+    /// Its copy could not start, or has stopped working.
+    Failed,
+    /// The leader no longer hears from it.
+    Vanished,
+    /// It has no copy.
+    Waiting,
+    /// Its copy is not ready yet.
+    Starting,
+    /// It is stopping the losing version.
+    Stopping,
+    /// Its copy is ready.
+    Ready,
+    /// It runs only the winning version.
+    Done,
+}
+
+/// A follower, or the instances that other tools have started at one address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostStatus {
+    /// The host's name or address.
+    pub name: String,
+    /// Whether it is a `run --follow`.
+    pub follows: bool,
+    /// Its state.
+    pub state: HostState,
+    /// The reason for the state, or empty.
+    pub detail: String,
+}
+
+/// One deploy of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deploy {
+    /// Counts the service's deploys from 1.
+    pub id: u64,
+    /// The old version. It is empty if the service had none.
+    pub from: String,
+    /// The new version.
+    pub to: String,
+    /// The settings.
+    pub plan: Plan,
+    /// For a return to an earlier version, the deploy that it undoes. Otherwise 0.
+    pub undoes: u64,
+    /// The client's key for retries, or empty.
+    pub request_id: String,
+    /// The actor.
+    pub by: String,
+    /// The actor's reason.
+    pub why: String,
+    /// The stages so far. The last is the current one.
+    pub stages: Vec<Stage>,
+    /// Whether the remaining holds are skipped.
+    pub skips_holds: bool,
+    /// Whether it waits for a promotion or a rollback.
+    pub awaits_promotion: bool,
+    /// Set once it is decided, which is before the losing version stops.
+    pub outcome: Option<DeployOutcome>,
+    /// Why it was rolled back, or why it waits for a promotion.
+    pub reason: String,
+    /// The old version's last measured safe and other requests.
+    pub baseline: [Tally; 2],
+    /// Facts that limit what the result means.
+    pub notes: Vec<String>,
+    /// The hosts at the end, those that need attention first.
+    pub hosts: Vec<HostStatus>,
+    /// The instances of the losing version that other tools must stop.
+    pub to_stop: Vec<String>,
+}
+
+impl Deploy {
+    /// Returns the current stage.
+    pub fn stage(&self) -> Stage {
+        *self.stages.last().expect("a deploy has a stage")
+    }
+
+    /// Returns the number of requests that the new version has had in the stages that have ended.
+    pub(super) fn requests(&self) -> u64 {
+        self.stages.iter().map(|stage| stage.new.attempts).sum()
+    }
+
+    /// Returns whether the new version has had enough requests for the result to say something about it.
+    pub fn is_judged(&self) -> bool {
+        let needed = if self.plan.min_requests > 0 { self.plan.min_requests } else { JUDGED_FROM };
+        self.undoes == 0 && self.requests() >= needed.into()
+    }
+
+    /// Returns the version that stops, once the deploy is decided.
+    pub(super) fn loser(&self) -> Option<&str> {
+        self.outcome.map(|outcome| if outcome == DeployOutcome::Promoted { &*self.from } else { &*self.to })
+    }
+
+    /// Adds a note, unless it is there or the list is full.
+    pub(super) fn note(&mut self, text: String) {
+        let text = clip(text);
+        if self.notes.len() < LIST_MAX && !self.notes.contains(&text) {
+            self.notes.push(text);
+        }
+    }
+}
+
+/// The part of a running deploy that balancers get with the settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Routing {
+    /// The deploy.
+    pub id: u64,
+    /// The old version.
+    pub old: String,
+    /// The new version.
+    pub new: String,
+    /// The phase.
+    pub phase: Phase,
+    /// As in [`Stage`].
+    pub share: u32,
+    /// As in [`Plan`].
+    pub pin: bool,
+}
+
+/// The versions of a service. Applying this row sets the service's shares.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Versions {
+    /// The recorded version, or empty.
+    pub current: String,
+    /// The version before it, or empty.
+    pub previous: String,
+    /// The id of the latest deploy, or 0.
+    pub latest: u64,
+    /// Set until the latest deploy has ended.
+    pub running: Option<Routing>,
+    /// Whether followers run the new version beside the current one.
+    pub has_candidate: bool,
+    /// The losing versions of ended deploys that still have instances, each with that deploy's outcome.
+    pub losers: Vec<(String, DeployOutcome)>,
+}
+
+impl Versions {
+    /// Returns the service's shares, while deploys own them.
+    pub fn shares(&self) -> Option<Traffic> {
+        let mut shares: Traffic = self.losers.iter().map(|(version, _)| (version.clone(), 0)).collect();
+        match &self.running {
+            None if shares.is_empty() => return None,
+            None => shares.extend([(self.current.clone(), 100)]),
+            Some(routing) => {
+                let share = if routing.phase == Phase::Trial { 0 } else { routing.share.min(100) };
+                shares.extend([(routing.old.clone(), 100 - share), (routing.new.clone(), share)]);
+            }
+        }
+        Some(shares)
+    }
+
+    /// Returns whether the readers that ignore shares must not see the instances of `version`.
+    pub(super) fn hides(&self, version: &str) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|routing| routing.new == version && routing.phase != Phase::Finishing)
+            || self
+                .losers
+                .iter()
+                .any(|(loser, outcome)| loser == version && *outcome == DeployOutcome::RolledBack)
+    }
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+    [vec![FORMAT], envelope::encode(value)].concat()
+}
+
+pub(super) fn decode<T: DeserializeOwned>(row: &[u8]) -> Option<T> {
+    envelope::decode(row.strip_prefix(&[FORMAT])?).ok()
+}

@@ -1,0 +1,170 @@
+//! The calls for deploys, on any node. The records are read here, and everything else goes to the leader.
+
+use std::time::Duration;
+
+use registry_catalog::{
+    Catalog, Role, ServiceName,
+    deploys::{Assignment, Deploy, FollowerReport, HISTORY_MAX, Progress, Request, ServiceDeploys},
+};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::{
+    Answer, Caller, Core, Error, Registry,
+    deploys::{refused, unexpected},
+};
+use crate::{
+    access::Need,
+    consensus,
+    deploys::{Call, Response, RolloutCall, RolloutResponse},
+};
+
+/// The maximum number of deploys in a list.
+const LISTED_MAX: usize = 500;
+/// The longest time that the leader holds a follower's call.
+const FOLLOW_HOLD_MAX: Duration = Duration::from_secs(2);
+
+/// The result of [`Registry::change_deploys`].
+#[derive(Clone, Debug)]
+pub struct DeployChange {
+    /// Whether the call changed anything.
+    pub changed: bool,
+    /// The recorded version.
+    pub current: String,
+    /// The deploy that the request concerns. `None` if the service already had the version.
+    pub deploy: Option<Deploy>,
+}
+
+/// The result of [`Registry::list_deploys`].
+#[derive(Clone, Debug, Default)]
+pub struct DeployList {
+    /// The services in name order, each with the leader's view of its running deploy.
+    pub services: Vec<(ServiceDeploys, Option<Progress>)>,
+    /// Whether the limit left out deploys.
+    pub more: bool,
+}
+
+impl Registry {
+    /// Starts, promotes or rolls back a deploy. It returns once the change is committed.
+    pub async fn change_deploys(
+        &self,
+        service: ServiceName,
+        request: Request,
+        caller: Caller,
+    ) -> Result<Answer<DeployChange>, Error> {
+        let (operation, version) = match &request {
+            Request::Deploy { version, .. } => ("deploy", Some(version.as_str())),
+            Request::Promote { .. } => ("promote", None),
+            Request::RollBack { to, .. } => ("rollback", to.as_deref()),
+        };
+        let core = self.authorize(operation, Need::Service(Role::Deploy, &service))?;
+        core.require_tables().await?;
+        let mut entry = self.audit(
+            operation,
+            || json!({ "service": service.as_str(), "version": version, "by": caller.by, "why": caller.why }),
+        );
+        let call = RolloutCall::Request { service, request, cause: self.cause(caller.by, caller.why) };
+        let mut sent = false;
+        let result = match core.ask_rollout(call, Duration::ZERO, &mut sent).await {
+            Ok((revision, RolloutResponse::Applied { changed, current, deploy })) => {
+                entry.set("changed", changed);
+                entry.set("deploy", deploy.as_ref().map(|deploy| deploy.id));
+                Ok(core.answer_at(revision, DeployChange { changed, current, deploy: deploy.map(|it| *it) }))
+            }
+            Ok((_, RolloutResponse::Refused(why))) => Err(refused(why)),
+            Ok(_) => Err(unexpected()),
+            Err(Error::Consensus(
+                cause @ (consensus::Error::NoLeader | consensus::Error::NotReady { .. }),
+            )) if sent => {
+                Err(consensus::Error::Unknown { why: format!("{cause}; the call is safe to repeat") }.into())
+            }
+            Err(error) => Err(error),
+        };
+        entry.record(result)
+    }
+
+    /// Lists up to `limit` deploys of one service, or of each readable one. The read is linearizable.
+    pub async fn list_deploys(
+        &self,
+        service: Option<ServiceName>,
+        limit: usize,
+    ) -> Result<Answer<DeployList>, Error> {
+        let core = self.authorize("list_deploys", Need::read(service.as_ref()))?;
+        let mut answer = match service {
+            Some(service) => core.read_fresh(|catalog| list(catalog, vec![service], limit)).await?,
+            None => {
+                let Answer { header, .. } = core.read_fresh(|_| ()).await?;
+                let (catalog, registry) = (core.watchable.catalog(), self.clone());
+                let value = core.run_blocking(move || {
+                    let readable = |service: &ServiceName| registry.identity().allows(Role::Read, service);
+                    list(&catalog, catalog.deployed_services().filter(readable).collect(), limit)
+                });
+                Answer { header, value: value.await? }
+            }
+        };
+        let mut running: Vec<_> =
+            answer.value.services.iter_mut().filter(|(rows, _)| rows.running().is_some()).collect();
+        if !running.is_empty() {
+            let call = RolloutCall::Progress(running.iter().map(|(rows, _)| rows.service.clone()).collect());
+            let (_, RolloutResponse::Progress(all)) =
+                core.ask_rollout(call, Duration::ZERO, &mut false).await?
+            else {
+                return Err(unexpected());
+            };
+            for ((rows, slot), progress) in running.iter_mut().map(|entry| &mut **entry).zip(all) {
+                *slot = Some(progress).filter(|progress| progress.id == rows.versions.latest);
+            }
+        }
+        Ok(answer)
+    }
+
+    /// Passes a follower's report to the leader, and returns its assignment. While the revision of that is `known`, the
+    /// leader holds the call for a short time.
+    pub async fn follow_deploys(
+        &self,
+        service: ServiceName,
+        report: FollowerReport,
+        known: u64,
+    ) -> Result<Answer<Assignment>, Error> {
+        let core = self.authorize("follow", Need::Service(Role::Register, &service))?;
+        core.require_tables().await?;
+        // At the limit, the call is still served, so that the follower does not seem to have vanished.
+        let permit = core.deploys.table_polls.try_acquire().ok();
+        let call = RolloutCall::Follow { service, report, known, holds: permit.is_some() };
+        let mut sent = false;
+        match self.while_valid(Box::pin(core.ask_rollout(call, FOLLOW_HOLD_MAX, &mut sent))).await? {
+            (revision, RolloutResponse::Assignment(assignment)) => Ok(core.answer_at(revision, assignment)),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+impl Core {
+    /// Sends a call to the leader, which may hold it for `hold`.
+    async fn ask_rollout(
+        &self,
+        call: RolloutCall,
+        hold: Duration,
+        sent: &mut bool,
+    ) -> Result<(u64, RolloutResponse), Error> {
+        match self.ask_leader(Call::Rollout(Box::new(call)), Instant::now() + hold, sent).await? {
+            (revision, Response::Rollout(response)) => Ok((revision, response)),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+/// Reads the deploys of `services`. If there are too many, those with a running deploy come first.
+fn list(catalog: &Catalog, mut services: Vec<ServiceName>, limit: usize) -> DeployList {
+    let mut more = services.len() > LISTED_MAX;
+    if more {
+        services.sort_by_cached_key(|service| catalog.versions(service).running.is_none());
+        services.truncate(LISTED_MAX);
+        services.sort();
+    }
+    let (wanted, room) = (limit.min(HISTORY_MAX), LISTED_MAX / services.len().max(1));
+    let rows = services.iter().map(|service| ServiceDeploys::read(catalog, service, wanted.min(room)));
+    let services: Vec<_> = rows.filter(|rows| rows.versions.latest > 0).map(|rows| (rows, None)).collect();
+    more |= room < wanted && services.iter().any(|(rows, _)| rows.versions.latest > room as u64);
+    DeployList { services, more }
+}
