@@ -3,6 +3,7 @@
 mod health;
 mod processes;
 mod reloads;
+mod stops;
 mod terminal;
 
 use std::fs::{self, File};

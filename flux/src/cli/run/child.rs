@@ -11,7 +11,8 @@ use std::process::{ExitStatus, Stdio};
 use std::rc::Rc;
 use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::signal::Signal::{self, SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGSTOP, SIGTERM};
+use nix::sys::signal::{kill, killpg};
 use nix::unistd::Pid;
 use tokio::process::{self, Command};
 use tokio::sync::Mutex;
@@ -36,6 +37,9 @@ const SYSTEMD_VARIABLES: [&str; 7] = [
 
 /// The pause between two looks at the remaining processes during a stop. It grows to ten times this.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How long the processes of a launcher are held, to see whether it passes the stop signal on.
+const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// How long to wait for the processes after SIGKILL. Only one that is stuck in the kernel takes this long.
 const KILL_WAIT: Duration = Duration::from_secs(5);
@@ -122,9 +126,10 @@ impl Child {
         self.process.lock().await.wait().await.unwrap_or(ExitStatus::from_raw(1 << 8))
     }
 
-    /// Sends `signal` as [`Stop`] decides, and SIGKILL to the processes that remain after `grace`.
-    pub async fn stop(&self, signal: Signal, grace: Duration, is_listening: impl Fn() -> bool) -> Stopped {
-        let stopped = match timeout(grace, self.ask_to_stop(signal, grace / 2, is_listening)).await {
+    /// Sends `signal` as [`Stop`] decides, and SIGKILL to the processes that remain after `grace`. `listeners`
+    /// returns the inodes of the sockets that listen on the copy's port.
+    pub async fn stop(&self, signal: Signal, grace: Duration, listeners: impl Fn() -> Vec<u64>) -> Stopped {
+        let stopped = match timeout(grace, self.ask_to_stop(signal, grace / 2, listeners)).await {
             Ok(status) => Stopped::Exited(status),
             Err(_) => {
                 let killed = async {
@@ -146,22 +151,26 @@ impl Child {
         &self,
         signal: Signal,
         patience: Duration,
-        is_listening: impl Fn() -> bool,
+        listeners: impl Fn() -> Vec<u64>,
     ) -> ExitStatus {
         let handles = |process: &Process| process.handles(signal);
-        // A stopped process handles no signal until it continues.
-        let both = [signal, Signal::SIGCONT];
-        let send =
-            |pids: Vec<Pid>| pids.into_iter().for_each(|pid| both.iter().for_each(|it| _ = kill(pid, *it)));
-        let (mut stop, first) = Stop::begin(&self.processes(), handles);
+        // A launcher may translate the signal.
+        let has_signal = |process: &Process| process.has_pending(&[signal, SIGTERM, SIGINT, SIGQUIT, SIGHUP]);
+        // A suspended process handles no signal until it continues.
+        let both = [signal, SIGCONT];
+        let (all, sockets) = (self.processes(), listeners());
+        let listens =
+            |it: &Process| it.sockets().is_some_and(|own| own.iter().any(|it| sockets.contains(it)));
+        let (mut stop, first) = Stop::begin(&all, handles, listens);
+        let (held, hold) = (stop.held(), HOLD_MAX.min(patience));
+        suspend(&held, hold / 2).await;
         let is_blind = !processes::is_available();
         if is_blind {
             both.iter().for_each(|signal| _ = killpg(self.main, *signal));
-        } else if !first.is_empty() {
-            send(first);
-            let _ = killpg(self.main, Signal::SIGCONT);
         }
-        let (started, mut status, mut is_patient) = (Instant::now(), None, true);
+        send(first, &both);
+        send(all.iter().map(|it| it.pid).filter(|pid| !held.contains(pid)), &[SIGCONT]);
+        let (started, mut status, mut is_holding, mut is_patient) = (Instant::now(), None, true, true);
         loop {
             let pause = (started.elapsed() / 10).clamp(POLL_INTERVAL, POLL_INTERVAL * 10);
             match status {
@@ -173,10 +182,19 @@ impl Child {
             if let Some(status) = status.filter(|_| is_empty) {
                 return status;
             }
-            send(stop.orphans(&left, handles));
-            if is_patient && started.elapsed() >= patience {
+            let reached = stop.passed_on(&left, has_signal);
+            send(stop.orphans(&left, handles), &both);
+            if !reached.is_empty() {
+                // These may be launchers too, which need a moment to react.
+                send(reached, &[SIGCONT]);
+            } else if is_holding && started.elapsed() >= hold {
+                is_holding = false;
+                send(stop.end_hold(&left, handles, Process::is_shell), &[signal]);
+                // su and sudo suspend themselves with their child.
+                send(left.iter().map(|it| it.pid).filter(|_| !held.is_empty()), &[SIGCONT]);
+            } else if is_patient && started.elapsed() >= patience {
                 is_patient = false;
-                send(stop.overdue(&left, handles, is_listening()));
+                send(stop.overdue(&left, handles, !listeners().is_empty()), &both);
             }
         }
     }
@@ -184,8 +202,8 @@ impl Child {
     /// Sends SIGKILL to all processes, and returns whether it saw any.
     fn kill(&self) -> bool {
         let left = self.processes();
-        let _ = killpg(self.main, Signal::SIGKILL); // fails if the group is empty
-        left.iter().for_each(|process| _ = kill(process.pid, Signal::SIGKILL));
+        let _ = killpg(self.main, SIGKILL); // fails if the group is empty
+        left.iter().for_each(|process| _ = kill(process.pid, SIGKILL));
         !left.is_empty()
     }
 }
@@ -201,6 +219,19 @@ impl Drop for Child {
             let _ = guard.start_kill();
         }
         self.family.remove(self.main);
+    }
+}
+
+fn send(pids: impl IntoIterator<Item = Pid>, signals: &[Signal]) {
+    pids.into_iter().for_each(|pid| signals.iter().for_each(|signal| _ = kill(pid, *signal)));
+}
+
+/// Sends SIGSTOP, and waits up to `limit` for its effect. Until then, a later signal could overtake it.
+async fn suspend(pids: &[Pid], limit: Duration) {
+    let end = Instant::now() + limit;
+    let sent: Vec<Pid> = pids.iter().copied().filter(|pid| kill(*pid, SIGSTOP).is_ok()).collect();
+    while sent.iter().any(|pid| processes::is_active(*pid)) && Instant::now() < end {
+        sleep(POLL_INTERVAL / 10).await;
     }
 }
 

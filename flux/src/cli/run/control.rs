@@ -10,14 +10,14 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{self, SocketAddr};
 use std::time::Duration;
 
-use nix::unistd::geteuid;
+use nix::unistd::{Pid, geteuid};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::launch::Launch;
+use super::launch::{Caller, Launch};
 use crate::cli::{CliError, Command, parse};
 
 /// The largest message. JSON needs up to four bytes for each byte of an environment.
@@ -37,7 +37,23 @@ pub(super) type Outcome = Result<String, String>;
 pub(super) struct Request {
     /// `None` starts the same command again.
     pub order: Option<Order>,
+    pub caller: Option<Caller>,
     pub reply: Reply,
+}
+
+/// Returns what replaces `current` after a request with `order` from `caller`.
+pub(super) fn next_launch(
+    current: &Launch,
+    order: Option<Order>,
+    caller: Option<Caller>,
+) -> Result<Launch, CliError> {
+    let Some(order) = order else { return Ok(current.again(caller)) };
+    let (next, service) = (order.launch()?, &current.flags.instance.service);
+    let other = &next.flags.instance.service;
+    if other != service {
+        return Err(CliError::Other(format!("this process runs the service {service:?}, not {other:?}")));
+    }
+    Ok(next)
 }
 
 /// What to start in place of the current command. Fields may only be added, because the two sides can be of different
@@ -51,7 +67,7 @@ pub(super) struct Order {
 }
 
 impl Order {
-    pub fn launch(self) -> Result<Launch, CliError> {
+    fn launch(self) -> Result<Launch, CliError> {
         let line = ["registryctl", "run"].map(OsString::from).into_iter().chain(self.arguments);
         match parse(line).map(|args| args.command) {
             Ok(Command::Run(flags)) => Ok(Launch {
@@ -106,7 +122,9 @@ pub(super) async fn serve(listener: Option<UnixListener>, requests: &mpsc::Sende
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let order = match client.peer_cred() {
+        let peer = client.peer_cred();
+        let caller = peer.as_ref().ok().and_then(|peer| Caller::read(Pid::from_raw(peer.pid()?)));
+        let order = match peer {
             Ok(peer) if [0, geteuid().as_raw()].contains(&peer.uid()) => {
                 let order = timeout(READ_TIMEOUT, receive(&mut client)).await;
                 order
@@ -118,7 +136,7 @@ pub(super) async fn serve(listener: Option<UnixListener>, requests: &mpsc::Sende
         let reply = Reply(client.into_std().ok());
         match order {
             Ok(order) => {
-                if let Err(full) = requests.try_send(Request { order, reply }) {
+                if let Err(full) = requests.try_send(Request { order, caller, reply }) {
                     full.into_inner().reply.send(Err("too many reloads are waiting".to_owned()));
                 }
             }

@@ -6,14 +6,17 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use flux_input::file::{self, Streams};
+use nix::unistd::Pid;
 
 use super::address::{self, Claim};
 use super::flags::{Port, Run};
 use super::health;
+use super::processes::Process;
 use crate::cli::{CliError, Session};
 use crate::{Instance, TTL_DEFAULT};
 
 /// A command line of `run`, with the directory and the environment in which it was given.
+#[derive(Clone)]
 pub(super) struct Launch {
     pub flags: Run,
     /// `None` if the directory has no name that this process can use.
@@ -21,10 +24,51 @@ pub(super) struct Launch {
     pub environment: Vec<(OsString, OsString)>,
 }
 
+/// The process that has asked for a replacement.
+pub(super) struct Caller {
+    /// Its working directory, without links.
+    directory: PathBuf,
+    /// Whether it is the `ExecReload=` of this process's systemd unit.
+    is_of_unit: bool,
+    /// Whether it has `$PWD`, as a shell's commands have.
+    is_of_shell: bool,
+}
+
+impl Caller {
+    /// Returns `None` if this process may not see the other.
+    pub fn read(pid: Pid) -> Option<Caller> {
+        let process = Process::read(pid)?;
+        Some(Caller {
+            directory: fs::read_link(format!("/proc/{pid}/cwd")).ok()?,
+            is_of_unit: process.variable("MAINPID") == Some(std::process::id().to_string()),
+            is_of_shell: process.variable("PWD").is_some(),
+        })
+    }
+}
+
 impl Launch {
     /// Combines `flags` with the directory and the environment of this process.
     pub fn first(flags: Run) -> Launch {
         Launch { flags, started_in: working_directory(), environment: std::env::vars_os().collect() }
+    }
+
+    /// Returns the launch for a replacement without new arguments. systemd and Docker resolve the links in a working
+    /// directory before they start a process, so only a `caller` that they have started shows where these lead now.
+    pub fn again(&self, caller: Option<Caller>) -> Launch {
+        let mut next = self.clone();
+        let (Some(caller), Some(current)) = (caller, &self.started_in) else { return next };
+        let variable =
+            |name: &str| self.environment.iter().find(|it| it.0 == name).map(|it| Path::new(&it.1));
+        let is_from_cd = variable("OLDPWD").is_some() && variable("PWD") == Some(current.as_path());
+        let has_lost_links =
+            !is_from_cd && fs::canonicalize(current).ok().is_none_or(|real| real == *current);
+        // These are the working directories of a unit without `WorkingDirectory=`.
+        let is_default = [Some(Path::new("/")), variable("HOME")].contains(&Some(caller.directory.as_path()));
+        let is_next_release = !caller.is_of_shell && caller.directory.parent() == current.parent();
+        if has_lost_links && !is_default && (caller.is_of_unit || is_next_release) {
+            next.started_in = Some(caller.directory);
+        }
+        next
     }
 
     /// Returns the name of the program's working directory, or `None` to keep that of this process.

@@ -56,7 +56,7 @@ fn is_among(process: &Process, names: &[&str]) -> bool {
 }
 
 /// Returns the inodes of the listeners that get the connections to the instance's address.
-fn sockets(instance: &Instance) -> Vec<u64> {
+pub(super) fn sockets(instance: &Instance) -> Vec<u64> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|path| File::open(path).ok());
     // The kernel lists the listeners before the connections, of which there may be very many.
     let rows =

@@ -59,8 +59,23 @@ impl Process {
     /// Returns whether this is Bash with an EXIT trap. It then catches every fatal signal, such as SIGVTALRM, only to run
     /// the trap and exit.
     pub fn has_exit_trap(&self) -> bool {
-        self.handles(Signal::SIGVTALRM)
-            && fs::read_link(format!("/proc/{}/exe", self.pid)).is_ok_and(|exe| exe.ends_with("bash"))
+        self.handles(Signal::SIGVTALRM) && self.executes(&["bash"])
+    }
+
+    pub fn is_shell(&self) -> bool {
+        self.executes(&["sh", "dash", "bash", "ash", "busybox", "zsh", "ksh", "ksh93", "mksh"])
+    }
+
+    /// Returns whether the executable has one of `names`. For a script, that is its interpreter.
+    fn executes(&self, names: &[&str]) -> bool {
+        let exe = fs::read_link(format!("/proc/{}/exe", self.pid));
+        exe.is_ok_and(|exe| names.iter().any(|name| exe.ends_with(name)))
+    }
+
+    /// Returns whether one of `signals` has been sent to the process and not yet been delivered.
+    pub fn has_pending(&self, signals: &[Signal]) -> bool {
+        let mask = status_field(self.pid, "ShdPnd:").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
+        signals.iter().any(|signal| mask.unwrap_or(0) & 1 << (*signal as i32 - 1) != 0)
     }
 
     /// Returns the value that the variable `name` had when the process started, unless it has overwritten it.
@@ -89,6 +104,16 @@ impl Process {
         }
         Some(inodes)
     }
+}
+
+fn status_field(pid: Pid, name: &str) -> Option<String> {
+    let status = fs::read(format!("/proc/{pid}/status")).ok()?;
+    String::from_utf8_lossy(&status).lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
+}
+
+/// Returns whether the process is neither suspended nor gone.
+pub(super) fn is_active(pid: Pid) -> bool {
+    status_field(pid, "State:").is_some_and(|state| !state.starts_with(['T', 't', 'Z', 'X']))
 }
 
 fn socket_inode(link: &[u8]) -> Option<u64> {

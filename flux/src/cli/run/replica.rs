@@ -78,6 +78,14 @@ impl<'a, 's> Replica<'a, 's> {
         &self.entry.instance.id
     }
 
+    /// Describes a successful replacement. The directory shows which release a link has led to.
+    pub fn serving(&self) -> String {
+        match self.launch.directory().and_then(|name| std::fs::canonicalize(name).ok()) {
+            Some(directory) => format!("{} is serving, started in {}", self.id(), directory.display()),
+            None => format!("{} is serving", self.id()),
+        }
+    }
+
     pub fn launch(&self) -> &Rc<Launch> {
         &self.launch
     }
@@ -184,7 +192,7 @@ impl<'a, 's> Replica<'a, 's> {
         };
         self.entry.log(&format!("the process {}", ended.how));
         let flags = &self.launch.flags;
-        tokio::join!(self.entry.deregister(), self.child.stop(flags.stop_signal, flags.grace, || false));
+        tokio::join!(self.entry.deregister(), self.child.stop(flags.stop_signal, flags.grace, Vec::new));
         ended
     }
 
@@ -198,7 +206,7 @@ impl<'a, 's> Replica<'a, 's> {
             return self.clean_up(status).await.code;
         }
         let (signal, grace) = (self.launch.flags.stop_signal, self.launch.flags.grace);
-        let code = match self.child.stop(signal, grace, || listener::is_open(&self.entry.instance)).await {
+        let code = match self.child.stop(signal, grace, || listener::sockets(&self.entry.instance)).await {
             Stopped::Exited(status) if status.signal() == Some(signal as i32) => 0,
             // Shells and Java report the signal as an exit code.
             Stopped::Exited(status) if status.code() == Some(128 + signal as i32) => 0,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use flux_runtime::systemd;
 use tokio::sync::mpsc;
 
-use super::control::{Order, Request};
+use super::control::{Request, next_launch};
 use super::family::Family;
 use super::flags::Port;
 use super::launch::Launch;
@@ -50,21 +50,22 @@ impl<'a, 's> Supervisor<'a, 's> {
             }
         }
         loop {
-            let Request { order, reply } = tokio::select! {
+            let Request { order, caller, reply } = tokio::select! {
                 biased;
                 status = current.exited() => return exit(current.clean_up(status).await.code),
                 () = stop.cancelled() => return exit(current.retire().await),
                 Some(request) = requests.recv() => request,
             };
             systemd::reloading();
+            let launch = next_launch(current.launch(), order, caller);
             let replacement = tokio::select! {
-                replacement = Box::pin(self.replace(current, order)) => replacement,
+                replacement = Box::pin(self.replace(current, launch)) => replacement,
                 never = systemd::keep_waiting() => match never {},
             };
             let outcome;
             (current, outcome) = match replacement {
                 Replacement::Done(new) => {
-                    let outcome = format!("{} is serving", new.id());
+                    let outcome = new.serving();
                     (new, Ok(outcome))
                 }
                 Replacement::Failed(old, reason) => {
@@ -82,22 +83,21 @@ impl<'a, 's> Supervisor<'a, 's> {
         }
     }
 
-    /// Replaces `old` with a new copy, which is started from `order` if there is one.
-    async fn replace(&self, mut old: Replica<'a, 's>, order: Option<Order>) -> Replacement<'a, 's> {
-        let launch = match order.map(Order::launch).transpose() {
-            Ok(launch) => launch.map_or_else(|| old.launch().clone(), Rc::new),
+    /// Replaces `old` with a new copy.
+    async fn replace(
+        &self,
+        mut old: Replica<'a, 's>,
+        launch: Result<Launch, CliError>,
+    ) -> Replacement<'a, 's> {
+        let launch = match launch {
+            Ok(launch) => Rc::new(launch),
             Err(error) => return self.failed(old, error),
         };
-        let (flags, service) = (&launch.flags, &old.launch().flags.instance.service);
+        let flags = &launch.flags;
         if flags.port != Some(Port::Auto) {
             let reason = "replacing the program needs --port auto";
             self.session.log(&format!("ignoring SIGHUP or reload: {reason}"));
             return Replacement::Failed(old, reason.to_owned());
-        }
-        if flags.instance.service != *service {
-            let reason =
-                format!("this process runs the service {service:?}, not {:?}", flags.instance.service);
-            return self.failed(old, CliError::Other(reason));
         }
         let limit = flags.start_timeout.unwrap_or(flags.deadline);
         let mut new = match Replica::start(self.session, &self.family, launch).await {

@@ -52,6 +52,30 @@ async fn each_copy_follows_the_link_and_reload_reports_the_result() {
 }
 
 #[tokio::test]
+async fn reload_follows_a_link_that_the_service_manager_has_resolved() {
+    let mut rig = Rig::new().await;
+    for release in ["1", "2", "3"] {
+        rig.python(&format!("releases/{release}/app.py"), &format!("note('release {release}'); serve()"));
+    }
+    // Like systemd and Docker, these commands enter the directory without setting $PWD.
+    rig.start("cd releases/1; exec env -u PWD -u OLDPWD $RUN -- python3 app.py");
+    rig.ready().await;
+    let pid = rig.pid();
+    for (caller, release) in [
+        (format!("cd releases/2; env -u PWD MAINPID={pid}"), 2),
+        ("cd releases/3; env -u PWD".to_owned(), 3),
+        // A user's shell, and a unit without a working directory.
+        ("cd releases/1; env".to_owned(), 3),
+        (format!("cd /; env -u PWD MAINPID={pid}"), 3),
+    ] {
+        let (code, _, err) = run(rig.shell(&format!("{caller} $CTL reload {pid}"))).await;
+        assert!(rig.read("events").ends_with(&format!("release {release}\n")), "{caller}: {err}");
+        assert!(code == 0 && err.ends_with(&format!("releases/{release}\n")), "{caller}: {err}");
+    }
+    rig.stop().await;
+}
+
+#[tokio::test]
 async fn listener_of_another_process_does_not_count() {
     let mut rig = Rig::new().await;
     rig.write("app.sh", "echo port $PORT >>events; exec sleep 60");
