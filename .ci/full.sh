@@ -71,12 +71,15 @@ step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20
 step "installation from a git URL" cluster/tests/install/from-git.sh
 step "packages" cluster/deploy/package --no-build "$logs/package"
 step "docs/guides/install.md and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
+step "containers and the image, with a Docker daemon" cluster/tests/containers/run.sh "$bin/cluster"
 step "dashboard queries against Prometheus" cluster/tests/dashboard/run.sh "$bin/cluster"
 step "fault runs of 60 s" long_fault_runs
 for script in isolated-leader lost-responses; do
     step "scripted fault $script" "$bin/jepsen" run --script "$script" --tries 3
 done
 step "deploy barriers under faults" "$bin/jepsen" deploys --seed 2 --time-limit-s 60 --tries 3
+step "deploys of good and broken releases, with kills in every phase" \
+    cargo system-test --test it -- --ignored --test-threads 2 deploys::follow
 step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
 for release in "${releases[@]}"; do
     step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"

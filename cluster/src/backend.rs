@@ -3,11 +3,13 @@
 //! ```text
 //! backend.rs      arguments and startup
 //! routes.rs       request handlers
+//! release.rs      the same handlers as a program for `registryctl run`
 //! metrics.rs      Prometheus metrics
 //! request_log.rs  the log of received requests
 //! ```
 
 mod metrics;
+pub(crate) mod release;
 mod request_log;
 mod routes;
 

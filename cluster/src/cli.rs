@@ -68,7 +68,11 @@ enum Command {
     /// Send requests to the balancers and writes to the registry, and print the results every second.
     Load(load::Load),
     /// Replace every sample backend under load, and print each step with its duration and failed requests.
-    Deploy,
+    Deploy {
+        /// Instead, ship a release that fails every request, and show it being rolled back.
+        #[arg(long)]
+        broken: bool,
+    },
     /// Print the log of a process.
     Logs {
         /// A process name such as node-1, lb-1 or backend-1, or `leader` for the current leader.
@@ -210,7 +214,7 @@ async fn run(cli: Cli) -> Result<()> {
             Ok(())
         }
         Command::Load(load) => load::load(&open()?, &load).await,
-        Command::Deploy => deploy::deploy(&open()?).await,
+        Command::Deploy { broken } => Box::pin(deploy::deploy(&open()?, broken)).await,
         Command::Logs { name, follow, lines } => {
             let cluster = open()?;
             let name = resolve(&cluster, &name).await?;

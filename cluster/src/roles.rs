@@ -13,7 +13,7 @@ use crate::{
 /// Time that an orphaned process has for a graceful shutdown.
 const ORPHAN_GRACE: Duration = Duration::from_secs(5);
 
-/// Runs the role named by the first argument (`node`, `balancer`, `backend` or `registryctl`) and returns its exit code. Returns
+/// Runs the role named by the first argument (`node`, `balancer`, `backend`, `release` or `registryctl`) and returns its exit code. Returns
 /// `None` if the argument is not a role. Call it first in `main`, before any runtime or other thread is started.
 pub fn role_main() -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
@@ -27,6 +27,7 @@ pub fn role_main() -> Option<ExitCode> {
         }),
         "balancer" => Some(run("balancer", args, balancer::main)),
         "backend" => Some(run("backend", args, backend::main)),
+        "release" => Some(run("release", args, backend::release::main)),
         "registryctl" => Some(flux::cli::main(std::env::args_os().skip(1).collect())),
         _ => None,
     }

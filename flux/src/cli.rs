@@ -396,4 +396,11 @@ impl Session<'_> {
     fn log(&self, text: &str) {
         self.console.log(text);
     }
+
+    /// Writes an error that does not end the command, with its hint. Returns its exit code and its message.
+    fn log_error(&self, error: CliError) -> (u8, String) {
+        let (code, what, hint) = error.explain(self.endpoints);
+        [&what, &hint].iter().filter(|text| !text.is_empty()).for_each(|text| self.log(text));
+        (code, what)
+    }
 }

@@ -1,21 +1,25 @@
-# One image with registry-node, balancer, registryctl and flux-cluster. Build it from the root of the repository:
+# One image with registry-node, balancer, registryctl and flux-cluster. Build it with BuildKit or Podman, from the root of the
+# repository. The second command copies the programs of an earlier `cargo build --release` instead of compiling them.
 #
 #   docker build -f cluster/deploy/container/Dockerfile --build-arg FLUX_COMMIT="$(git rev-parse --short HEAD)" -t flux .
-FROM rust:1.95-bookworm AS build
+#   docker build -f cluster/deploy/container/Dockerfile --target prebuilt -t flux target/release
+ARG BUILD_IMAGE=rust:1.95-bookworm
+# Debian or one of its derivatives, with a C library at least as new as that of the build.
+ARG BASE_IMAGE=debian:bookworm-slim
+
+FROM ${BUILD_IMAGE} AS build
 WORKDIR /src
 COPY . .
 ARG FLUX_COMMIT="unknown commit"
 RUN CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_STRIP=true \
     cargo build --release --locked --bins -p registry-node -p balancer -p cluster -p flux --features flux/cli
 
-FROM debian:bookworm-slim
-RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates curl \
-    && rm -rf /var/lib/apt/lists/* \
-    && useradd --uid 10001 --no-create-home --shell /usr/sbin/nologin flux \
+FROM ${BASE_IMAGE} AS base
+# A base that has both packages needs no network.
+RUN { command -v curl && test -s /etc/ssl/certs/ca-certificates.crt; } \
+    || { apt-get update && apt-get install -y --no-install-recommends ca-certificates curl && rm -rf /var/lib/apt/lists/*; }
+RUN useradd --uid 10001 --no-create-home --shell /usr/sbin/nologin flux \
     && install -d -o flux -g flux /var/lib/flux /srv/ca /srv/registry /srv/balancer /srv/backend /srv/monitoring
-COPY --from=build /src/target/release/registry-node /src/target/release/balancer /src/target/release/registryctl /usr/local/bin/
-COPY --from=build /src/target/release/cluster /usr/local/bin/flux-cluster
 
 USER 10001
 WORKDIR /var/lib/flux
@@ -24,3 +28,11 @@ ENV HEALTH_URL=https://localhost:8081/readyz HEALTH_CA=/srv/registry/ca.pem
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s \
     CMD ["sh", "-c", "curl -fsS -o /dev/null ${HEALTH_CA:+--cacert $HEALTH_CA} $HEALTH_URL"]
 CMD ["registry-node", "--config", "/etc/flux/registry-node.yaml"]
+
+FROM base AS prebuilt
+COPY registry-node balancer registryctl /usr/local/bin/
+COPY cluster /usr/local/bin/flux-cluster
+
+FROM base
+COPY --from=build /src/target/release/registry-node /src/target/release/balancer /src/target/release/registryctl /usr/local/bin/
+COPY --from=build /src/target/release/cluster /usr/local/bin/flux-cluster

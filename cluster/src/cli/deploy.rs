@@ -1,5 +1,7 @@
 //! `deploy`: replaces every sample backend under load, and prints each step with its duration and failed requests.
 
+mod broken;
+
 use std::{
     sync::PoisonError,
     time::{Duration, Instant},
@@ -25,13 +27,15 @@ const MARGIN: Duration = Duration::from_millis(250);
 struct Deploy<'a> {
     cluster: &'a Cluster,
     registry: Client,
+    /// The version that replaced backends get. Their steps are then only a preparation, and are not printed.
+    version: Option<&'static str>,
     stats: &'a SharedStats,
     /// The numbers of requests and of failed ones in the steps so far.
     totals: (u64, u64),
     last_error: String,
 }
 
-pub(super) async fn deploy(cluster: &Cluster) -> Result<()> {
+pub(super) async fn deploy(cluster: &Cluster, is_broken: bool) -> Result<()> {
     let (mut nodes, mut balancers, mut backends) = (Vec::new(), Vec::new(), Vec::new());
     for (name, _) in cluster.running()?.into_iter().filter(|(_, pid)| pid.is_some()) {
         match cluster.spec(&name)?.kind {
@@ -44,26 +48,57 @@ pub(super) async fn deploy(cluster: &Cluster) -> Result<()> {
         !nodes.is_empty() && !balancers.is_empty() && !backends.is_empty(),
         "a deploy needs a running node, balancer and backend; see `status`, and start them with `start`"
     );
-    // A balancer never retries a POST that it has sent, so no failure stays hidden.
+    // A balancer never retries a POST that it has sent, so no failure stays hidden. A trial needs GETs too.
     let request = |nth: u64| {
         let url = format!("{}/echo", balancers[nth as usize % balancers.len()]);
-        async move { outcome(&url, http::post(&url, CALL_TIMEOUT).await) }
+        let is_get = is_broken && (nth / balancers.len() as u64).is_multiple_of(2);
+        async move {
+            let response = if is_get {
+                http::get(&url, CALL_TIMEOUT).await
+            } else {
+                http::post(&url, CALL_TIMEOUT).await
+            };
+            outcome(&url, response)
+        }
     };
     let registry = cluster.security().root()?.client(nodes).name("cluster deploy").build()?;
     let stats = SharedStats::default();
-    let mut deploy = Deploy { cluster, registry, stats: &stats, totals: (0, 0), last_error: String::new() };
+    let version = is_broken.then_some(broken::GOOD);
+    let mut deploy =
+        Deploy { cluster, registry, version, stats: &stats, totals: (0, 0), last_error: String::new() };
+    let steps = async {
+        match is_broken {
+            true => deploy.ship_broken(&backends).await,
+            false => deploy.replace_all(&backends).await,
+        }
+    };
     tokio::select! {
         () = generate(RATE, &stats, request) => {}
-        replaced = Box::pin(deploy.replace_all(&backends)) => replaced?,
+        done = Box::pin(steps) => done?,
     }
     deploy.count_failures();
     let (requests, failed) = deploy.totals;
-    print_line(&format!("backends replaced: {}, requests: {requests}, failed: {failed}", backends.len()));
+    let replaced = if is_broken { String::new() } else { format!("backends replaced: {}, ", backends.len()) };
+    print_line(&format!("{replaced}requests: {requests}, failed: {failed}"));
     ensure!(failed == 0, "requests failed during the deploy, the last with {}", deploy.last_error);
     Ok(())
 }
 
 impl Deploy<'_> {
+    async fn ship_broken(&mut self, backends: &[String]) -> Result<()> {
+        // A deploy starts from the one version that all instances have.
+        let has_version = |name: &String| {
+            self.cluster.spec(name).is_ok_and(|spec| spec.flag("--version") == Some(broken::GOOD))
+        };
+        let others: Vec<String> = backends.iter().filter(|name| !has_version(name)).cloned().collect();
+        if !others.is_empty() {
+            note(&format!("restarting {} as version {}", others.join(", "), broken::GOOD));
+            Box::pin(self.replace_all(&others)).await?;
+        }
+        let (service, _) = self.instance(&backends[0])?;
+        Box::pin(broken::ship(self.cluster, &self.registry, &service)).await
+    }
+
     async fn replace_all(&mut self, backends: &[String]) -> Result<()> {
         let cluster = self.cluster;
         tokio::time::sleep(MARGIN).await;
@@ -77,6 +112,11 @@ impl Deploy<'_> {
         }
         for name in backends {
             self.take_down(name).await?;
+            if let Some(version) = self.version {
+                let mut spec = cluster.spec(name)?;
+                spec.set_flag("--version", version);
+                cluster.respecify(spec)?;
+            }
             cluster.start(name).await?;
             self.bring_up(name).await?;
         }
@@ -139,7 +179,9 @@ impl Deploy<'_> {
         let begun = Instant::now();
         let value = action.await.with_context(|| format!("the step \"{step}\" of {name} failed"))?;
         let (millis, failed) = (begun.elapsed().as_millis(), self.count_failures());
-        print_line(&format!("{name:<10} {step:<5} {millis:>6} ms  {failed} failed"));
+        if self.version.is_none() {
+            print_line(&format!("{name:<10} {step:<5} {millis:>6} ms  {failed} failed"));
+        }
         Ok(value)
     }
 

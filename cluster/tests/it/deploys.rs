@@ -1,6 +1,7 @@
 //! Tests of deploys with real nodes and balancers, and the helpers that they share.
 
 mod barriers;
+mod follow;
 mod rotation;
 mod run;
 mod sdk;

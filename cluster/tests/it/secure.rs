@@ -90,6 +90,7 @@ fn every_command_works_on_a_secure_cluster_with_prometheus() {
 
         shell.ok("add backend").await;
         shell.ok("deploy").await;
+        assert!(shell.ok("deploy --broken").await.contains("rolled back"));
         let load = shell.ok("load --seconds 1 --rate 20 --writes 10").await;
         assert_eq!(load.matches(" 0 failed").count(), 2, "{load}");
         assert!(!load.contains(" 0 writes"), "{load}");

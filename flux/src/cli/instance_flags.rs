@@ -56,7 +56,7 @@ pub(super) struct InstanceFlags {
     zone: String,
     /// Software version of the instance.
     #[arg(long, default_value = "", hide_default_value = true)]
-    version: String,
+    pub(super) version: String,
     /// Tag for selecting instances. May be repeated.
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,

@@ -4,17 +4,20 @@
 //! |---|---|
 //! | `flags`, `launch` | What to start: the command line, and the directory, environment and instance of each copy |
 //! | `supervisor` | Which copies run: the start, replacements and the stop |
-//! | `replica` | One copy, as a `child` and its `entry` in the registry |
+//! | `follow` | The same with `--follow`, where the registry names the versions |
+//! | `replica` | One copy, as a `child`, perhaps a `container`, and its `entry` in the registry |
 //! | `health`, `listener`, `address` | Whether a copy serves, and whether the listener on its port is its own |
 //! | `child`, `family`, `processes`, `stop`, `sys` | The processes of a copy, and which of them get a signal |
 //! | `signals`, `terminal`, `control`, `reload` | Requests from outside: signals, the terminal and `registryctl reload` |
 
 mod address;
 mod child;
+mod container;
 mod control;
 mod entry;
 mod family;
 mod flags;
+mod follow;
 mod health;
 mod launch;
 mod listener;
@@ -59,7 +62,13 @@ pub(super) async fn run(session: &Session<'_>, flags: &Run) -> Result<(), CliErr
     });
     let add_routes =
         Box::pin(super::routes::add_missing(session, &flags.instance.service, &flags.routes)).await?;
-    let supervisor = Supervisor { session, family: family.clone() };
+    let supervise = async {
+        let (family, launch) = (family.clone(), Launch::first(flags.clone()));
+        match flags.follow {
+            true => Box::pin(follow::run(session, family, launch, requests)).await,
+            false => Box::pin(Supervisor { session, family }.run(launch, requests)).await,
+        }
+    };
     // These share the supervisor's task, so the watchdog falls silent if that task blocks.
     let services = async {
         tokio::join!(
@@ -75,7 +84,7 @@ pub(super) async fn run(session: &Session<'_>, flags: &Run) -> Result<(), CliErr
     };
     tokio::select! {
         biased;
-        result = Box::pin(supervisor.run(Launch::first(flags.clone()), requests)) => result,
+        result = Box::pin(supervise) => result,
         never = Box::pin(services) => match never {},
     }
 }

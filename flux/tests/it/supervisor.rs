@@ -1,10 +1,12 @@
 //! `registryctl run` as a supervisor of real processes. The tests with balancers are in `cluster`.
 
+mod containers;
 mod health;
 mod processes;
 mod reloads;
 mod stops;
 mod terminal;
+mod versions;
 
 use std::fs::{self, File};
 use std::path::PathBuf;

@@ -32,7 +32,8 @@ const DOCUMENTED_PORTS: [(&str, [u16; 2]); 8] = [
 ];
 
 /// Patterns for the parts of the output that differ between runs, with their replacements.
-const VARIABLE_PARTS: [(&str, &str); 8] = [
+const VARIABLE_PARTS: [(&str, &str); 9] = [
+    (r"\d+ of \d+", "N of N"),
     (r" \d+ ms ", " N ms "),
     (r"requests: \d+", "requests: N"),
     (r"^node-\d killed$", "NODE killed"),

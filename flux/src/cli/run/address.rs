@@ -45,21 +45,26 @@ pub(super) async fn local_host(endpoints: &[String]) -> Option<String> {
     None
 }
 
-/// Keeps every `run` of this machine from choosing a port until it is dropped. The kernel considers the port free until
-/// the program binds it, and holding the port itself would make that fail.
+/// A name that no other `run` of this machine can take until it is dropped, or this process ends.
 pub(super) struct Claim {
     _name: UnixDatagram,
 }
 
-/// Returns a port that is free on all interfaces, and that no other copy has claimed.
+impl Claim {
+    pub fn new(name: &str) -> io::Result<Claim> {
+        Ok(Claim { _name: UnixDatagram::bind_addr(&net::SocketAddr::from_abstract_name(name)?)? })
+    }
+}
+
+/// Returns a port that is free on all interfaces, and that no other copy has claimed. The kernel considers the port free
+/// until the program binds it, and holding the port itself would make that fail.
 pub(super) fn free_port() -> io::Result<(u16, Option<Claim>)> {
     for _ in 0..PORT_ATTEMPTS_MAX {
         let port = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?.local_addr()?.port();
-        let name = net::SocketAddr::from_abstract_name(format!("registryctl-port/{port}"))?;
-        match UnixDatagram::bind_addr(&name) {
+        match Claim::new(&format!("registryctl-port/{port}")) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
             // A sandbox may forbid Unix sockets.
-            bound => return Ok((port, bound.ok().map(|name| Claim { _name: name }))),
+            claim => return Ok((port, claim.ok())),
         }
     }
     Err(io::ErrorKind::AddrInUse.into())

@@ -45,9 +45,10 @@ const HOLD_MAX: Duration = Duration::from_secs(1);
 const KILL_WAIT: Duration = Duration::from_secs(5);
 
 /// Kills the process group `$0`, and the processes with the variable `$1`, when standard input closes. That happens
-/// however `registryctl` ends.
+/// however `registryctl` ends. Any further arguments are then run twice, in case a container was still being created.
 const GUARD: &str = r#"trap '' HUP INT QUIT TERM USR1 USR2; read -r line; kill -s KILL -- "-$0"
-for file in $(grep -lsF "$1" /proc/[0-9]*/environ); do file=${file%/*}; kill -s KILL "${file##*/}"; done"#;
+for file in $(grep -lsF "$1" /proc/[0-9]*/environ); do file=${file%/*}; kill -s KILL "${file##*/}"; done
+shift; [ $# = 0 ] || { "$@"; sleep 3; "$@"; }"#;
 
 /// What to execute.
 pub(super) struct Program<'a> {
@@ -58,6 +59,8 @@ pub(super) struct Program<'a> {
     pub environment: &'a [(OsString, OsString)],
     /// Further variables.
     pub variables: Vec<(&'a str, OsString)>,
+    /// The command that removes what killing the processes would leave, or nothing.
+    pub removal: Vec<OsString>,
 }
 
 /// A running or finished copy. Dropping it kills its processes.
@@ -68,6 +71,7 @@ pub(super) struct Child {
     family: Rc<Family>,
     /// Covers the processes that the parent-death signal does not reach. `None` if there is no shell.
     guard: Option<process::Child>,
+    has_removal: bool,
     /// Set once no process is left. The group's id may then be reused, so it must get no more signals.
     is_gone: Cell<bool>,
 }
@@ -100,6 +104,9 @@ impl Child {
         let started = processes::start_time(main).unwrap_or_default();
         let mut guard = Command::new("/bin/sh");
         guard.args(["-c", GUARD, &main.to_string(), &format!("{MARK}={mark}")]).env_clear().process_group(0);
+        if !program.removal.is_empty() {
+            guard.args(&program.removal).envs(program.environment.iter().cloned()).env_remove(MARK);
+        }
         let guard = guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
         family.add(Member { main, guard: guard.as_ref().and_then(pid), mark, started });
         Ok(Child {
@@ -107,6 +114,7 @@ impl Child {
             main,
             family: family.clone(),
             guard,
+            has_removal: !program.removal.is_empty(),
             is_gone: Cell::new(false),
         })
     }
@@ -214,6 +222,7 @@ impl Drop for Child {
             self.kill();
         }
         if let Some(guard) = &mut self.guard
+            && (self.is_gone.get() || !self.has_removal)
             && let Ok(None) = guard.try_wait()
         {
             let _ = guard.start_kill();

@@ -53,7 +53,10 @@ pub(super) fn next_launch(
     if other != service {
         return Err(CliError::Other(format!("this process runs the service {service:?}, not {other:?}")));
     }
-    Ok(next)
+    if next.flags.follow != current.flags.follow {
+        return Err(CliError::Other("adding or removing --follow needs a restart".to_owned()));
+    }
+    next.flags.check().map(|()| next)
 }
 
 /// What to start in place of the current command. Fields may only be added, because the two sides can be of different
@@ -74,6 +77,7 @@ impl Order {
                 flags: *flags,
                 started_in: self.directory.map(Into::into),
                 environment: self.environment,
+                follower: None,
             }),
             Ok(_) => unreachable!("the command is run"),
             Err(error) => {

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::io;
+use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use nix::sys::prctl;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{Pid, getpid};
+use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
@@ -34,6 +36,17 @@ pub(in crate::cli) fn take_over_process() {
 /// The running copies, oldest first.
 pub(super) struct Family {
     copies: RefCell<Vec<Member>>,
+    /// The children that belong to no copy, such as `docker pull`.
+    helpers: RefCell<Vec<Pid>>,
+}
+
+/// Lists a helper until it is dropped.
+struct Helper<'a>(&'a Family, Option<Pid>);
+
+impl Drop for Helper<'_> {
+    fn drop(&mut self) {
+        self.0.helpers.borrow_mut().retain(|pid| Some(*pid) != self.1);
+    }
 }
 
 /// A copy of the program.
@@ -52,7 +65,7 @@ impl Family {
     pub fn new() -> io::Result<Family> {
         // If SIGCHLD stayed ignored, as the parent may have left it, the kernel would discard exit statuses.
         drop(signal(SignalKind::child())?);
-        Ok(Family { copies: RefCell::default() })
+        Ok(Family { copies: RefCell::default(), helpers: RefCell::default() })
     }
 
     pub fn owns_process(&self) -> bool {
@@ -65,6 +78,20 @@ impl Family {
 
     pub fn remove(&self, main: Pid) {
         self.copies.borrow_mut().retain(|copy| copy.main != main);
+    }
+
+    /// Runs `command` to its end, as a part of no copy. Dropping the future kills it.
+    pub async fn run_helper(&self, mut command: Command) -> io::Result<Output> {
+        sys::isolate(&mut command, false, 0..0);
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        let child = command.spawn()?;
+        let helper = Helper(self, child.id().map(|id| Pid::from_raw(id.cast_signed())));
+        self.helpers.borrow_mut().extend(helper.1);
+        child.wait_with_output().await
+    }
+
+    fn is_helper(&self, pid: Pid) -> bool {
+        self.helpers.borrow().contains(&pid)
     }
 
     /// Returns the first process of each copy.
@@ -99,7 +126,8 @@ impl Family {
 
     /// Returns whether `pid` is a child that was started here, not adopted.
     fn is_spawned(&self, pid: Pid) -> bool {
-        self.copies.borrow().iter().any(|copy| copy.main == pid || copy.guard == Some(pid))
+        self.is_helper(pid)
+            || self.copies.borrow().iter().any(|copy| copy.main == pid || copy.guard == Some(pid))
     }
 
     /// Sends `signal` to the topmost processes of each copy that handle it, and returns whether there was one. A launcher
@@ -123,7 +151,7 @@ impl Family {
         let Some(Ok(mut exits)) = self.owns_process().then(|| signal(SignalKind::child())) else { return };
         loop {
             match sys::exited_child() {
-                Some(pid) if self.mains().contains(&pid) => sleep(REAP_PAUSE).await,
+                Some(pid) if self.mains().contains(&pid) || self.is_helper(pid) => sleep(REAP_PAUSE).await,
                 Some(pid) => _ = waitpid(pid, Some(WaitPidFlag::WNOHANG)),
                 None => _ = exits.recv().await,
             }

@@ -7,17 +7,24 @@ use std::time::Duration;
 use clap::Args;
 use nix::sys::signal::Signal;
 
-use crate::DRAIN_MIN;
+use crate::cli::CliError;
 use crate::cli::instance_flags::InstanceFlags;
 use crate::cli::values::duration;
+use crate::{DRAIN_MIN, check_version};
+
+/// The default of `--start-timeout` for the first copy, which has no predecessor to fall back on.
+const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(in crate::cli) const HELP: &str = "Examples:
   registryctl run web --port 8082 -- ./server
   registryctl run web --port auto --health-path / -- sh -c 'exec python3 -m http.server $PORT'
+  registryctl run web --port auto --follow --version v1 -- '/srv/web/{version}/server'
+  registryctl run web --follow --version v1 --image 'shop:{version}' --container-port 3000 -- --env-file web.env
 
 The program gets its port in the variable PORT, and is registered once its health check passes. It must stay in the foreground.
 SIGTERM, Ctrl-C or closing the terminal drains it, stops it and deregisters it.
 With --port auto, SIGHUP or `registryctl reload` starts a new copy and stops the old one once the new one is ready.
+With --follow, `registryctl deploy` replaces the program on all hosts, and rolls a broken release back.
 SIGUSR1, SIGUSR2 and SIGQUIT are passed on if the program handles them.
 When the program exits, registryctl exits with its code.";
 
@@ -25,11 +32,31 @@ When the program exits, registryctl exits with its code.";
 pub(in crate::cli) struct Run {
     #[command(flatten)]
     pub(super) instance: InstanceFlags,
-    /// The port that the program listens on, or `auto` to pick a free one for each copy [default: from --url].
+    /// The port that the program listens on, or `auto` to pick a free one for each copy [default: from --url, or auto
+    /// with --follow or --image].
     #[arg(long, value_parser = port)]
-    pub(super) port: Option<Port>,
+    port: Option<Port>,
     #[command(flatten)]
     pub(super) routes: crate::cli::routes::RouteFlags,
+    /// Run the version that the registry records for the service, and take part in its deploys. The version replaces
+    /// `{version}` in the command, --image and --directory, and is in the variable FLUX_VERSION. --version applies only
+    /// until one is recorded.
+    #[arg(long, conflicts_with_all = ["version_file", "id", "url"])]
+    pub(super) follow: bool,
+    /// Where --follow remembers the last version, for a start without a registry [default: systemd's StateDirectory, or
+    /// ~/.local/state/flux].
+    #[arg(long, value_name = "DIRECTORY", requires = "follow")]
+    pub(super) state_dir: Option<PathBuf>,
+    /// Run a container from this image. The words after `--` are then flags for `docker run`, and a second `--` starts the
+    /// container's command.
+    #[arg(long, value_parser = image, conflicts_with = "pass_credentials")]
+    pub(super) image: Option<String>,
+    /// The port that the program listens on inside the container [default: the same as on the host, given in PORT].
+    #[arg(long, value_name = "PORT", requires = "image", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(super) container_port: Option<u16>,
+    /// The container engine's command [default: docker if it is installed, otherwise podman].
+    #[arg(long, value_name = "PROGRAM", requires = "image")]
+    pub(super) engine: Option<OsString>,
     /// Read the version from this file each time that a copy starts. A relative path starts at --directory.
     #[arg(long, value_name = "FILE", conflicts_with = "version")]
     pub(super) version_file: Option<PathBuf>,
@@ -39,7 +66,7 @@ pub(in crate::cli) struct Run {
     pub(super) directory: Option<PathBuf>,
     /// How long the program may take to start [default: 5m, or --deadline for a replacement].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
-    pub(super) start_timeout: Option<Duration>,
+    start_timeout: Option<Duration>,
     /// How long a drain waits for minReady, and again for the balancers, before the program is stopped anyway.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub(super) deadline: Duration,
@@ -59,9 +86,47 @@ pub(in crate::cli) struct Run {
     /// variables are removed from its environment.
     #[arg(long)]
     pub(super) pass_credentials: bool,
-    /// The program and its arguments.
-    #[arg(last = true, required = true, value_name = "COMMAND")]
+    /// The program and its arguments. With --image, flags for the container engine.
+    #[arg(last = true, required_unless_present = "image", value_name = "COMMAND")]
     pub(super) command: Vec<OsString>,
+}
+
+impl Run {
+    /// Returns `None` for the port of `--url`.
+    pub(super) fn port(&self) -> Option<Port> {
+        let is_auto = (self.follow || self.image.is_some()) && self.instance.url.is_none();
+        self.port.or(is_auto.then_some(Port::Auto))
+    }
+
+    pub(super) fn first_start_timeout(&self) -> Duration {
+        self.start_timeout.unwrap_or(FIRST_START_TIMEOUT)
+    }
+
+    pub(super) fn replacement_timeout(&self) -> Duration {
+        self.start_timeout.unwrap_or(self.deadline)
+    }
+
+    /// Fails if the flags contradict each other.
+    pub(super) fn check(&self) -> Result<(), CliError> {
+        let usage = |what: &str, hint: &str| Err(CliError::Usage { what: what.into(), hint: hint.into() });
+        let InstanceFlags { id, url, version, .. } = &self.instance;
+        if let Some(flaw) = check_version(version).err().filter(|_| self.follow && !version.is_empty()) {
+            return usage(&format!("invalid --version: {flaw}"), "use a label such as v1 or 2.4.1");
+        }
+        match self.port() {
+            Some(Port::Auto) if id.is_some() || url.is_some() => {
+                let hint = "each copy has its own id and URL; remove these flags, or give a fixed --port";
+                usage("--port auto cannot be used with --id or --url", hint)
+            }
+            Some(Port::Fixed(_)) if self.follow => {
+                usage("--follow needs --port auto", "two versions run side by side during a deploy")
+            }
+            None if url.is_none() => {
+                usage("the instance has no port", "give --port auto, --port NUMBER or --url")
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +141,13 @@ fn port(text: &str) -> Result<Port, &'static str> {
         _ if text.eq_ignore_ascii_case("auto") => Ok(Port::Auto),
         _ => Err("expected a number from 1 to 65535, or auto"),
     }
+}
+
+fn image(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text.starts_with('-') || text.contains(char::is_whitespace) {
+        return Err("expected an image, such as shop:v2 or 'registry.example.com/shop:{version}'");
+    }
+    Ok(text.to_owned())
 }
 
 fn drain_time(text: &str) -> Result<Duration, String> {

@@ -1,6 +1,7 @@
 //! What each copy of the program is started from. Names are looked up anew for each copy.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -13,7 +14,10 @@ use super::flags::{Port, Run};
 use super::health;
 use super::processes::Process;
 use crate::cli::{CliError, Session};
-use crate::{Instance, TTL_DEFAULT};
+use crate::{FOLLOWER_KEY, Instance, TTL_DEFAULT, check_version};
+
+/// The variable that tells a followed program or a container its version.
+pub(super) const VERSION_VARIABLE: &str = "FLUX_VERSION";
 
 /// A command line of `run`, with the directory and the environment in which it was given.
 #[derive(Clone)]
@@ -22,6 +26,8 @@ pub(super) struct Launch {
     /// `None` if the directory has no name that this process can use.
     pub started_in: Option<PathBuf>,
     pub environment: Vec<(OsString, OsString)>,
+    /// The id of the follower that starts this copy.
+    pub follower: Option<String>,
 }
 
 /// The process that has asked for a replacement.
@@ -49,7 +55,23 @@ impl Caller {
 impl Launch {
     /// Combines `flags` with the directory and the environment of this process.
     pub fn first(flags: Run) -> Launch {
-        Launch { flags, started_in: working_directory(), environment: std::env::vars_os().collect() }
+        let environment = std::env::vars_os().collect();
+        Launch { flags, started_in: working_directory(), environment, follower: None }
+    }
+
+    /// Returns the launch of one of the copies of `follower`. The label becomes a part of paths and commands, so it is
+    /// checked here, whoever has checked it before.
+    pub fn at(&self, version: &str, follower: &str) -> Result<Launch, CliError> {
+        check_version(version).map_err(|flaw| CliError::Other(format!("invalid version: {flaw}")))?;
+        let mut flags = self.flags.clone();
+        version.clone_into(&mut flags.instance.version);
+        flags.command.iter_mut().for_each(|word| *word = with_version(word, version));
+        flags.directory = flags.directory.map(|name| with_version(name.as_os_str(), version).into());
+        Ok(Launch { flags, follower: Some(follower.to_owned()), ..self.clone() })
+    }
+
+    pub fn variable(&self, name: &str) -> Option<&OsStr> {
+        self.environment.iter().find(|it| it.0 == name).map(|it| it.1.as_os_str())
     }
 
     /// Returns the launch for a replacement without new arguments. systemd and Docker resolve the links in a working
@@ -57,8 +79,7 @@ impl Launch {
     pub fn again(&self, caller: Option<Caller>) -> Launch {
         let mut next = self.clone();
         let (Some(caller), Some(current)) = (caller, &self.started_in) else { return next };
-        let variable =
-            |name: &str| self.environment.iter().find(|it| it.0 == name).map(|it| Path::new(&it.1));
+        let variable = |name: &str| self.variable(name).map(Path::new);
         let is_from_cd = variable("OLDPWD").is_some() && variable("PWD") == Some(current.as_path());
         let has_lost_links =
             !is_from_cd && fs::canonicalize(current).ok().is_none_or(|real| real == *current);
@@ -79,22 +100,34 @@ impl Launch {
         }
     }
 
-    /// Describes the next copy. With `--port auto`, each call picks another port.
-    pub async fn next_instance(&self, session: &Session<'_>) -> Result<(Instance, Option<Claim>), CliError> {
-        let flags = &self.flags.instance;
+    /// Checks the flags and the directory, and returns the version of the next copy.
+    pub fn next_version(&self) -> Result<String, CliError> {
+        self.flags.check()?;
         if let Some(directory) = self.directory().filter(|directory| !directory.is_dir()) {
             return Err(CliError::NotFound {
                 what: format!("the working directory {} does not exist", directory.display()),
                 hint: "create it, or name another one with --directory".to_owned(),
             });
         }
+        match &self.flags.version_file {
+            Some(file) => read_version(&self.directory().unwrap_or_default().join(file)),
+            None => Ok(self.flags.instance.version.clone()),
+        }
+    }
+
+    /// Describes the next copy. With `--port auto`, each call picks another port.
+    pub async fn next_instance(
+        &self,
+        session: &Session<'_>,
+        version: String,
+    ) -> Result<(Instance, Option<Claim>), CliError> {
+        let flags = &self.flags.instance;
         let (port, claim) = self.next_port()?;
         let is_named = flags.host.is_some() || flags.url.is_some();
         let host = if is_named { None } else { address::local_host(session.endpoints).await };
         let mut instance = flags.build(host.as_deref(), port, TTL_DEFAULT)?;
-        if let Some(file) = &self.flags.version_file {
-            instance.version = read_version(&self.directory().unwrap_or_default().join(file))?;
-        }
+        instance.version = version;
+        instance.metadata.extend(self.follower.clone().map(|id| (FOLLOWER_KEY.to_owned(), id)));
         if instance.health_path.is_empty() && health::is_http(&instance) {
             // The balancers must check the same path, whatever their own default.
             instance = instance.health_path("/health");
@@ -110,21 +143,24 @@ impl Launch {
 
     /// Returns `None` for the port of `--url`.
     fn next_port(&self) -> Result<(Option<u16>, Option<Claim>), CliError> {
-        let usage = |what: &str, hint: &str| CliError::Usage { what: what.to_owned(), hint: hint.to_owned() };
-        let flags = &self.flags.instance;
-        match self.flags.port {
-            Some(Port::Auto) if flags.id.is_some() || flags.url.is_some() => {
-                let hint = "each copy has its own id and URL; remove these flags, or give a fixed --port";
-                Err(usage("--port auto cannot be used with --id or --url", hint))
-            }
+        match self.flags.port() {
             Some(Port::Auto) => address::free_port()
                 .map(|(port, claim)| (Some(port), claim))
                 .map_err(|error| CliError::Other(format!("cannot find a free port: {error}"))),
             Some(Port::Fixed(port)) => Ok((Some(port), None)),
-            None if flags.url.is_some() => Ok((None, None)),
-            None => Err(usage("the instance has no port", "give --port auto, --port NUMBER or --url")),
+            None => Ok((None, None)),
         }
     }
+}
+
+/// Replaces each `{version}` in `word`.
+pub(super) fn with_version(word: &OsStr, version: &str) -> OsString {
+    let mut bytes = Vec::new();
+    for chunk in word.as_bytes().utf8_chunks() {
+        bytes.extend(chunk.valid().replace("{version}", version).bytes());
+        bytes.extend(chunk.invalid());
+    }
+    OsString::from_vec(bytes)
 }
 
 /// Returns the name of the working directory. `$PWD` is preferred, because it keeps the links that led there.

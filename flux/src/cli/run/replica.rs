@@ -12,10 +12,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::address::Claim;
 use super::child::{Child, Program, Stopped, exit_code};
+use super::container::Container;
 use super::entry::Entry;
 use super::family::Family;
 use super::health::Check;
-use super::launch::Launch;
+use super::launch::{Launch, VERSION_VARIABLE};
 use super::listener;
 use crate::cli::{CliError, Session, credential_flags};
 
@@ -28,9 +29,13 @@ const QUIET_TIME: Duration = Duration::from_secs(1);
 /// The pause before a ready barrier that failed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
+/// How long the engine's command may take to exit after its container.
+const ENGINE_EXIT_WAIT: Duration = Duration::from_secs(10);
+
 /// A child and its entry in the registry.
 pub(super) struct Replica<'a, 's> {
     child: Child,
+    container: Option<Container>,
     check: Check,
     entry: Entry<'a, 's>,
     launch: Rc<Launch>,
@@ -52,26 +57,36 @@ pub(super) struct Ended {
 }
 
 impl<'a, 's> Replica<'a, 's> {
+    /// Starts the program. It is cancel-safe, because that is the last step.
     pub async fn start(
         session: &'a Session<'s>,
         family: &Rc<Family>,
         launch: Rc<Launch>,
     ) -> Result<Replica<'a, 's>, CliError> {
-        let ((instance, claim), flags) = (launch.next_instance(session).await?, &launch.flags);
+        let (version, flags) = (launch.next_version()?, &launch.flags);
+        let container = Box::pin(Container::prepare(session, family, &launch, &version)).await?;
+        let (instance, claim) = launch.next_instance(session, version).await?;
         let check = Check::new(&instance)?;
         let mut variables = vec![("PORT", instance.port.to_string().into())];
+        if flags.follow {
+            variables.push((VERSION_VARIABLE, instance.version.as_str().into()));
+        }
         if flags.pass_credentials {
             variables.extend(credential_flags::variables(&session.credentials));
         }
-        let (command, environment) = (&flags.command, &launch.environment);
-        let program = Program { command, directory: launch.directory(), environment, variables };
+        let (command, removal) = match &container {
+            Some(container) => (&container.command(session, &instance), container.removal()),
+            None => (&flags.command, Vec::new()),
+        };
+        let (directory, environment) = (launch.directory(), &launch.environment);
+        let program = Program { command, directory, environment, variables, removal };
         let child = Child::spawn(family, program).map_err(|error| CliError::NotStarted {
-            what: format!("cannot start {:?}: {error}; check the command after `--`", flags.command[0]),
+            what: format!("cannot start {:?}: {error}; check the command after `--`", command[0]),
             is_missing: error.kind() == io::ErrorKind::NotFound,
         })?;
         session.log(&format!("{}: started process {} for {}", instance.id, child.pid(), instance.url));
         let entry = Entry::new(session, launch.clone(), instance);
-        Ok(Replica { child, check, entry, launch, was_healthy: false, _claim: claim })
+        Ok(Replica { child, container, check, entry, launch, was_healthy: false, _claim: claim })
     }
 
     pub fn id(&self) -> &str {
@@ -141,7 +156,7 @@ impl<'a, 's> Replica<'a, 's> {
             loop {
                 let reason = match check.run(started + limit).await {
                     Ok(healthy) => match listener::stranger(&entry.instance, || child.processes()) {
-                        Some(who) if !launch.flags.any_listener => format!(
+                        Some(who) if !launch.flags.any_listener && launch.flags.image.is_none() => format!(
                             "port {} belongs to {who}, not to the program; if that is intended, give --any-listener",
                             entry.instance.port
                         ),
@@ -193,6 +208,9 @@ impl<'a, 's> Replica<'a, 's> {
         self.entry.log(&format!("the process {}", ended.how));
         let flags = &self.launch.flags;
         tokio::join!(self.entry.deregister(), self.child.stop(flags.stop_signal, flags.grace, Vec::new));
+        if let Some(container) = &self.container {
+            Box::pin(container.remove()).await;
+        }
         ended
     }
 
@@ -206,7 +224,7 @@ impl<'a, 's> Replica<'a, 's> {
             return self.clean_up(status).await.code;
         }
         let (signal, grace) = (self.launch.flags.stop_signal, self.launch.flags.grace);
-        let code = match self.child.stop(signal, grace, || listener::sockets(&self.entry.instance)).await {
+        let code = match Box::pin(self.stop(signal, grace)).await {
             Stopped::Exited(status) if status.signal() == Some(signal as i32) => 0,
             // Shells and Java report the signal as an exit code.
             Stopped::Exited(status) if status.code() == Some(128 + signal as i32) => 0,
@@ -222,6 +240,24 @@ impl<'a, 's> Replica<'a, 's> {
         self.entry.deregister().await;
         self.entry.log("stopped");
         code
+    }
+
+    async fn stop(&self, signal: Signal, grace: Duration) -> Stopped {
+        let stop_processes = || self.child.stop(signal, grace, || listener::sockets(&self.entry.instance));
+        let Some(container) = &self.container else { return stop_processes().await };
+        let started = Instant::now();
+        if container.stop(grace).await.is_ok() {
+            let _ = timeout(ENGINE_EXIT_WAIT, self.child.wait()).await;
+        }
+        let stopped = stop_processes().await;
+        container.remove().await;
+        let killed = Some(128 + Signal::SIGKILL as i32);
+        match stopped {
+            Stopped::Exited(status) if status.code() == killed && started.elapsed() >= grace => {
+                Stopped::Killed
+            }
+            stopped => stopped,
+        }
     }
 }
 
@@ -247,4 +283,9 @@ fn too_slow(entry: &Entry<'_, '_>, limit: Duration, reason: &str) -> CliError {
                --health-timeout and --start-timeout"
             .to_owned(),
     }
+}
+
+/// Ends `run` with the exit code of a copy.
+pub(super) fn exit(code: u8) -> Result<(), CliError> {
+    if code == 0 { Ok(()) } else { Err(CliError::Exit(code)) }
 }

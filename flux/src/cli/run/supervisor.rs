@@ -2,7 +2,6 @@
 
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
 
 use flux_runtime::systemd;
 use tokio::sync::mpsc;
@@ -11,11 +10,8 @@ use super::control::{Request, next_launch};
 use super::family::Family;
 use super::flags::Port;
 use super::launch::Launch;
-use super::replica::{NotReady, Replica};
+use super::replica::{NotReady, Replica, exit};
 use crate::cli::{CliError, Session};
-
-/// The default of `--start-timeout` for the first copy, which has no predecessor to fall back on.
-const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) struct Supervisor<'a, 's> {
     pub session: &'a Session<'s>,
@@ -38,8 +34,9 @@ impl<'a, 's> Supervisor<'a, 's> {
     pub async fn run(&self, launch: Launch, mut requests: mpsc::Receiver<Request>) -> Result<(), CliError> {
         let stop = &self.session.stop;
         launch.flags.instance.warn_about_spaces(self.session);
-        let limit = launch.flags.start_timeout.unwrap_or(FIRST_START_TIMEOUT);
-        let mut current = Replica::start(self.session, &self.family, Rc::new(launch)).await?;
+        let limit = launch.flags.first_start_timeout();
+        let start = Box::pin(Replica::start(self.session, &self.family, Rc::new(launch)));
+        let Some(mut current) = stop.run_until_cancelled(start).await.transpose()? else { return Ok(()) };
         match stop.run_until_cancelled(Box::pin(current.become_ready(limit))).await {
             Some(Ok(())) => systemd::ready(),
             None => {}
@@ -94,13 +91,20 @@ impl<'a, 's> Supervisor<'a, 's> {
             Err(error) => return self.failed(old, error),
         };
         let flags = &launch.flags;
-        if flags.port != Some(Port::Auto) {
+        if flags.port() != Some(Port::Auto) {
             let reason = "replacing the program needs --port auto";
             self.session.log(&format!("ignoring SIGHUP or reload: {reason}"));
             return Replacement::Failed(old, reason.to_owned());
         }
-        let limit = flags.start_timeout.unwrap_or(flags.deadline);
-        let mut new = match Replica::start(self.session, &self.family, launch).await {
+        let limit = flags.replacement_timeout();
+        let stopping = || CliError::Other("the service is stopping".to_owned());
+        // The start is slow if it pulls an image.
+        let started = tokio::select! {
+            status = old.exited() => return Replacement::Exited(old.clean_up(status).await.code),
+            started = Box::pin(Replica::start(self.session, &self.family, launch)) => started,
+            () = self.session.stop.cancelled() => Err(stopping()),
+        };
+        let mut new = match started {
             Ok(new) => new,
             Err(error) => return self.failed(old, error),
         };
@@ -109,9 +113,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                 return Replacement::Exited(tokio::join!(old.clean_up(status), new.retire()).0.code);
             }
             ready = new.become_ready_to_replace(limit) => ready,
-            () = self.session.stop.cancelled() => {
-                Err(NotReady::Failed(CliError::Other("the service is stopping".to_owned())))
-            }
+            () = self.session.stop.cancelled() => Err(NotReady::Failed(stopping())),
         };
         let (old, reason) = match ready {
             Ok(()) => {
@@ -142,8 +144,7 @@ impl<'a, 's> Supervisor<'a, 's> {
 
     /// Logs why a replacement failed, and returns the reason.
     fn log_failure(&self, old: &Replica<'_, '_>, error: CliError) -> String {
-        let (_, what, hint) = error.explain(self.session.endpoints);
-        [&what, &hint].iter().filter(|text| !text.is_empty()).for_each(|text| self.session.log(text));
+        let (_, what) = self.session.log_error(error);
         self.session.log(&format!("the replacement failed, and {} keeps serving", old.id()));
         what
     }
@@ -159,8 +160,4 @@ async fn while_serving<'a, 's, T>(
         ended = &mut other => Ok((serving, ended)),
         status = serving.exited() => Err(tokio::join!(serving.clean_up(status), other).0.code),
     }
-}
-
-fn exit(code: u8) -> Result<(), CliError> {
-    if code == 0 { Ok(()) } else { Err(CliError::Exit(code)) }
 }

@@ -1,0 +1,83 @@
+//! What `run --image` asks of the engine. The tests with a real Docker daemon are in `cluster/tests/containers`.
+
+use nix::sys::signal::Signal;
+
+use super::Rig;
+use crate::cli::run;
+
+/// Stands in for Podman: notes each call, and has a leftover container and no image. Its pull is slower than the start timeout.
+const ENGINE: &str = r#"#!/bin/sh
+echo "$*" >>events
+case $1 in
+ps) echo flux-web-left ;;
+image) exit 1 ;;
+pull) sleep "${PULL_S:-0}"; [ "$2" != shop:absent ] || { echo 'manifest unknown' >&2; exit 125; } ;;
+run) echo $$ >pid; exec python3 app.py ;;
+stop) kill "$(cat pid)" ;;
+esac"#;
+
+async fn rig() -> Rig {
+    let rig = Rig::new().await;
+    rig.python("app.py", "serve()");
+    rig.write("source", ENGINE);
+    assert_eq!(run(rig.shell("install source engine")).await.0, 0);
+    rig
+}
+
+#[tokio::test]
+async fn image_is_pulled_before_the_start_timeout_and_the_container_is_removed() {
+    let mut rig = rig().await;
+    let flags = "--start-timeout 5s --version v2 --image 'shop:{version}' --container-port 3000";
+    rig.start(&format!("PULL_S=5 exec $RUN --engine ./engine {flags} -- --env A=b -- server --fast"));
+    rig.ready().await;
+    let port =
+        flux::Client::connect([rig.node.url()]).expect("a client").list(None).await.expect("a list").value[0]
+            .port;
+    rig.stop().await;
+    let started = rig.noted("run --rm --name").await;
+    let [name, "--label", label, ..] = started.split(' ').collect::<Vec<_>>()[..] else {
+        panic!("{started}")
+    };
+    let calls = rig.read("events").replace(name, "NAME").replace(label, "LABEL");
+    let expected = format!(
+        "ps --all --filter label=LABEL --format {{{{.Names}}}}
+rm --force flux-web-left
+image inspect shop:v2
+pull shop:v2
+run --rm --name NAME --label LABEL --publish 127.0.0.1:{port}:3000 --env PORT=3000 --env FLUX_VERSION=v2 \
+--env A=b shop:v2 server --fast
+stop -t 10 NAME
+rm --force NAME
+"
+    );
+    assert_eq!(calls, expected);
+}
+
+#[tokio::test]
+async fn container_is_removed_when_run_is_killed() {
+    let mut rig = rig().await;
+    rig.start("exec $RUN --engine ./engine --image shop");
+    rig.ready().await;
+    let started = rig.noted("run --rm --name").await;
+    rig.signal(Signal::SIGKILL);
+    rig.noted(&format!("rm --force {}", started.split(' ').next().expect("a name"))).await;
+}
+
+#[tokio::test]
+async fn mistakes_start_no_container() {
+    let rig = rig().await;
+    for (flags, expected, message) in [
+        ("--image shop:absent", 1, "cannot pull shop:absent: manifest unknown"),
+        ("--image 'shop:{version}'", 2, "needs a version"),
+        ("--image shop -- python3 app.py", 2, "\"python3\" is not a flag of the container engine"),
+        ("--image shop -- --env A=b python3", 2, "\"python3\" is not a flag"),
+        ("--image shop -- --name=web", 2, "--name cannot be used"),
+        ("--image shop --follow --version ../v1", 2, "invalid --version"),
+    ] {
+        let (code, _, err) = run(rig.shell(&format!("$RUN --engine ./engine {flags}"))).await;
+        assert!(code == expected && err.contains(message), "{flags}: {code} {err}");
+    }
+    assert!(!rig.read("events").contains("run --rm"));
+    let (code, _, err) = run(rig.shell("$RUN --engine ./absent --image shop")).await;
+    assert!(code == 127 && err.contains("install Docker or Podman"), "{code} {err}");
+}
