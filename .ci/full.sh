@@ -65,6 +65,8 @@ in_background simulation
 # The steps that depend on other programs come first, because they fail most often.
 step "all adapter clients, and the comparison with Consul" registry-node/tests/clients/run.sh "$bin/cluster" --all
 step "benchmark smoke tests" benchmark_smoke_tests
+step "two-minute certificates renew under load" cargo system-test --test it -- --ignored acme::
+step "2,000 certificates" "$bin/cluster" bench certificates --check
 step "Schemathesis, 100 cases for each operation" registry-node/tests/describe/run.sh "$bin/cluster" "$day" 100
 step "fuzzing the HTTP/1 codec" balancer/fuzz/run 60
 step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20

@@ -56,6 +56,7 @@ step "ruff and mypy" .ci/lint-python
 step "dependency policy" dependency_policy
 step "systemd units, alert rules and compose file" cluster/tests/install/validate.sh
 step "the manual" .ci/book
+step "Pebble" cluster/testkit/scripts/pebble.sh --install
 step "test build" cargo system-test --no-run
 
 in_background cpu_bound_steps

@@ -19,6 +19,7 @@ use crate::route::Routes;
 use crate::telemetry::access::Sink;
 use crate::telemetry::trace;
 
+pub mod acme;
 mod args;
 mod error;
 mod file;
@@ -66,6 +67,8 @@ pub struct Config {
     pub name: String,
     /// The client listeners. Never empty.
     pub listeners: Vec<Listener>,
+    /// The settings for automatic certificates, if they are enabled.
+    pub acme: Option<acme::Settings>,
     /// The address of the admin server.
     pub admin: SocketAddr,
     /// The file with the tokens of the admin API, if it requires one.

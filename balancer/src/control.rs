@@ -425,6 +425,9 @@ impl Control {
         self.table.store(Arc::new(table));
         if !Arc::ptr_eq(&routes, &self.published_routes.borrow()) {
             self.published_routes.send_replace(routes);
+            if !self.published_routes.is_closed() {
+                self.tables.await_certificates();
+            }
         }
         self.pending_queue.changed();
         self.update_probed();

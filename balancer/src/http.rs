@@ -30,6 +30,7 @@ pub(crate) mod h1;
 mod h2;
 mod head_lines;
 mod headers;
+mod https;
 mod local_reply;
 mod location;
 mod max_forwards;

@@ -1,7 +1,7 @@
 //! An HTTP load balancer that follows the service registry through `flux`.
 //!
 //! ```text
-//!                     run (startup) ── config, admin
+//!                     run (startup) ── config, admin, acme
 //!                      │           │
 //!    control plane:  control      server ─▶ http ─▶ upstream ─▶ net       :data path
 //!                      │                     ├─▶ route, picker, pool
@@ -14,6 +14,7 @@
 //!
 //! Only [`main`] and [`Args`] are a stable API. Other public modules exist for this package's tests and benchmarks.
 
+mod acme;
 #[doc(hidden)]
 pub mod admin;
 mod admin_tokens;

@@ -11,6 +11,7 @@ use std::path::Path;
 use nix::unistd::{AccessFlags, access};
 use socket2::{Domain, Socket, Type};
 
+use crate::acme;
 use crate::admin_tokens::AdminTokens;
 use crate::config::Config;
 use crate::net::tls::Certificates;
@@ -43,6 +44,7 @@ pub fn check(config: &Config) -> Report {
     report.address(config.admin, "admin");
     let tokens = config.admin_token_file.as_deref().and_then(|path| AdminTokens::load(path).err());
     report.errors.extend(tokens);
+    report.errors.extend(config.acme.as_ref().and_then(|settings| acme::check(settings).err()));
     let client = config.registry_client().build().err();
     report.errors.extend(client.map(|error| format!("cannot set up the registry client: {error}")));
     report

@@ -202,6 +202,7 @@ fn restart_only_settings(config: &Config) -> Vec<(&'static str, String)> {
         ("registryTokenFile", format!("{:?}", config.credentials.token_file)),
         ("registryCaFile", format!("{:?}", config.credentials.ca)),
         ("registryCertFile or registryKeyFile", format!("{:?}", config.credentials.identity)),
+        ("acme", format!("{:?}", config.acme)),
         ("upstreamNetworks", format!("{:?}", config.upstream_networks)),
         ("upstreamTls", format!("{:?}", config.upstream_tls)),
         ("logFormat", format!("{:?}", config.log_format)),

@@ -5,6 +5,7 @@
 
 mod balancers;
 mod barriers;
+mod certs;
 mod cluster;
 mod console;
 mod credential_flags;
@@ -142,6 +143,8 @@ enum Command {
     Routes(routes::List),
     /// List the balancers that barriers wait for, with their state, revision and lag.
     Balancers(balancers::Balancers),
+    /// List the automatic certificates, with their expiry, next attempt and last error.
+    Certs(certs::Certs),
     /// Manage leases.
     #[command(subcommand)]
     Leases(leases::Command),
@@ -330,6 +333,7 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Service(command) => service::run(session, command).await,
         Command::Routes(what) => routes::list(session, what).await,
         Command::Balancers(what) => balancers::run(session, what).await,
+        Command::Certs(what) => certs::run(session, what).await,
         Command::Maintenance(target) => write::set_status(session, target, Status::Maintenance).await,
         Command::Up(target) => write::set_status(session, target, Status::Up).await,
         Command::Leases(command) => leases::run(session, command).await,

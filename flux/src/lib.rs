@@ -134,6 +134,9 @@
 mod access_failures;
 mod backoff;
 mod barrier;
+// Balancers and `registryctl` share this. It is not part of the stable API.
+#[doc(hidden)]
+pub mod certificates;
 mod channel;
 #[cfg(feature = "cli")]
 pub mod cli;

@@ -9,6 +9,7 @@ import { h, printable, render } from "./dom.js";
 import { redraw, startDrawing } from "./redraw.js";
 import { currentRoute, href } from "./router.js";
 import { barriersPage } from "./views/barriers.js";
+import { certificatesPage } from "./views/certificates.js";
 import { clusterPage } from "./views/cluster.js";
 import { deployPage } from "./views/deploy.js";
 import { deploysPage } from "./views/deploys.js";
@@ -34,6 +35,7 @@ function pageFor({ section, name, query }) {
     if (name) return deployPage(name, query.get("id"));
     return query.get("view") === "barriers" ? barriersPage() : deploysPage();
   }
+  if (phase === "active" && section === "certificates" && !name) return certificatesPage();
   const { catalog, error = session.error } = watch;
   if (!catalog) {
     if (!error) return messagePage("Loading", "Reading the catalog…");

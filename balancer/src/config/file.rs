@@ -41,6 +41,8 @@ pub struct File {
     pub host: Option<IpAddr>,
     /// A list of [listeners](#listeners). Cannot be combined with `port` or `host`. Default: none.
     pub listeners: Option<Vec<super::listeners::ListenerFile>>,
+    /// [Settings](#acme) for [automatic certificates](certificates.md). Default: none.
+    pub acme: Option<super::acme::AcmeFile>,
     /// Address of the [admin API](balancer.md#admin-api). Default: `127.0.0.1:8060`.
     pub admin: Option<SocketAddr>,
     /// Identifies this balancer in logs and to the registry. Default: `balancer`.
@@ -111,7 +113,7 @@ pub struct File {
     pub sticky_while_draining: Option<bool>,
     /// The sessions of a draining instance end once it has had no request for this long. Default: `5m`.
     pub sticky_drain_idle_timeout: Option<GoDuration>,
-    /// DNS servers for [host names](proxy.md#host-names), as `IP` or `IP:PORT`. They replace those of the system.
+    /// DNS servers for [host names](proxy.md#host-names) and for `acme`, as `IP` or `IP:PORT`. They replace those of the system.
     /// Default: none.
     pub name_servers: Option<Vec<String>>,
     /// This balancer's zone. Endpoints in it are preferred. Default: none.

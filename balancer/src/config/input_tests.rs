@@ -185,7 +185,7 @@ fn common_mistakes_are_explained() {
             c.yaml:3:2: routes has no value; give it one, indent the lines that belong to it, or remove it
             c.yaml:3:14: routes.rateLimit: expected a block with keys such as requests, per, burst, not "100"
             c.yaml:2:16: invalid YAML in "- address: [::]:8080": an IPv6 address in brackets needs quotes, as in "[::]:8080"
-            c.yaml:3:8: listeners.tls: expected a block with keys such as certificates, minVersion, not "true"
+            c.yaml:3:8: listeners.tls: expected a block with keys such as certificates, auto, minVersion, not "true"
             c.yaml:1:8: admin: expected an IP address with a port, such as 127.0.0.1:8060, not "localhost:8060"
             c.yaml:1:7: invalid YAML in "name: 'a": a quote on this line or above is not closed
             c.yaml:1:8: a key must be a name; put a value that starts with { or [ in quotes, and replace any template placeholder

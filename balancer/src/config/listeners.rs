@@ -16,6 +16,8 @@ pub struct Listener {
     pub address: SocketAddr,
     /// The TLS settings, or `None` for plain HTTP.
     pub tls: Option<Tls>,
+    /// Whether requests are redirected to a TLS listener.
+    pub redirect_to_https: bool,
     /// If set, connections must start with a PROXY protocol header and come from these peers.
     pub proxy_protocol: Option<TrustedPeers>,
 }
@@ -23,7 +25,7 @@ pub struct Listener {
 impl Listener {
     /// Returns a plain HTTP listener.
     pub fn plain(address: SocketAddr) -> Listener {
-        Listener { address, tls: None, proxy_protocol: None }
+        Listener { address, tls: None, redirect_to_https: false, proxy_protocol: None }
     }
 
     /// Returns the warnings about the ranges in `proxyProtocolFrom`.
@@ -43,6 +45,8 @@ impl Listener {
 pub struct Tls {
     /// The certificates. The first is the default for clients that send no SNI name or an unknown one.
     pub certificates: Vec<Certificate>,
+    /// Whether names that none of them covers get automatic certificates.
+    pub auto: bool,
     /// Whether TLS 1.2 is accepted in addition to 1.3.
     pub allow_tls12: bool,
 }
@@ -75,6 +79,9 @@ pub struct ListenerFile {
     address: SocketAddr,
     /// Enables [TLS](balancer-security.md#tls-to-clients). Default: none.
     tls: Option<TlsFile>,
+    /// [Redirects](certificates.md#redirects) requests to a listener with `tls`. Default: `false`.
+    #[serde(default)]
+    redirect_to_https: bool,
     /// Requires a PROXY protocol header, version 1 or 2, on each connection. Default: `false`.
     #[serde(default)]
     proxy_protocol: bool,
@@ -86,8 +93,13 @@ pub struct ListenerFile {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct TlsFile {
     /// List of certificates, selected by SNI and by the key types that the client supports. The first is the default.
-    /// Default: required.
+    /// Default: required without `auto`.
+    #[serde(default)]
     certificates: Vec<Certificate>,
+    /// Serves [automatic certificates](certificates.md) for the names that `certificates` does not cover. Requires
+    /// `acme`. Default: `false`.
+    #[serde(default)]
+    auto: bool,
     /// `"1.2"` or `"1.3"`. Default: `"1.2"`.
     #[serde(default)]
     min_version: Version,
@@ -112,6 +124,13 @@ pub(super) fn resolve(
         return Err(Error::Value("listeners is empty; add an entry, or remove the key to use `port`".into()));
     }
     let mut listeners = keys.into_iter().map(listener).collect::<Result<Vec<_>, _>>()?;
+    if listeners.iter().all(|listener| listener.tls.is_none())
+        && let Some(Listener { address, .. }) = listeners.iter().find(|listener| listener.redirect_to_https)
+    {
+        return Err(Error::Value(format!(
+            "listeners: {address}: redirectToHttps needs another listener with tls"
+        )));
+    }
     for listener in &mut listeners {
         for certificate in listener.tls.iter_mut().flat_map(|tls| &mut tls.certificates) {
             for path in [&mut certificate.cert, &mut certificate.key] {
@@ -181,13 +200,20 @@ fn listener(keys: ListenerFile) -> Result<Listener, Error> {
             return Err(Error::Value(format!("listeners: {address}: {what}")));
         }
     };
-    let tls = keys
-        .tls
-        .map(|tls| Tls { certificates: tls.certificates, allow_tls12: tls.min_version == Version::V1_2 });
-    if tls.as_ref().is_some_and(|tls| tls.certificates.is_empty()) {
+    let tls = keys.tls.map(|tls| Tls {
+        certificates: tls.certificates,
+        auto: tls.auto,
+        allow_tls12: tls.min_version == Version::V1_2,
+    });
+    if tls.as_ref().is_some_and(|tls| tls.certificates.is_empty() && !tls.auto) {
         return Err(Error::Value(format!(
-            "listeners: {address}: tls needs at least one entry in certificates, with cert and key"
+            "listeners: {address}: tls needs at least one entry in certificates, with cert and key, or auto: true"
         )));
     }
-    Ok(Listener { address, tls, proxy_protocol: trust })
+    if tls.is_some() && keys.redirect_to_https {
+        return Err(Error::Value(format!(
+            "listeners: {address}: redirectToHttps cannot be combined with tls; move it to the plain listener"
+        )));
+    }
+    Ok(Listener { address, tls, redirect_to_https: keys.redirect_to_https, proxy_protocol: trust })
 }

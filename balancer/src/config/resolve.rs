@@ -69,6 +69,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         }
     };
     warnings.extend(listeners.iter().flat_map(Listener::range_warnings));
+    let acme = super::acme::resolve(file.acme, &listeners, &file.origin, &mut warnings)?;
     let admin = flags.admin.or(file.admin).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8060)));
     listeners::check_conflicts(&listeners, admin)?;
     let urls = flags.registry.or(file.service_registry_url);
@@ -85,6 +86,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     Ok(Config {
         name,
         listeners,
+        acme,
         admin,
         admin_token_file,
         registry,

@@ -45,6 +45,9 @@ impl fmt::Display for Config {
         if !uses.is_empty() {
             write!(f, "\nsecurity  {}", uses.join(", "))?;
         }
+        if let Some(acme) = &self.acme {
+            write!(f, "\nacme      {}", acme.directory)?;
+        }
         if let Some(ranges) = self.upstream_networks.ranges() {
             write!(
                 f,

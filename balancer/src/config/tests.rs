@@ -81,7 +81,7 @@ fn errors_name_problem_and_position() {
     refused(
         "port: 8080\nbanana: 1\n",
         expect![[
-            r#"config.yaml:2:1: unknown key "banana"; expected one of port, strategy, serviceRegistryURL, serviceRegistryType, healthCheckInterval, backendHealthPath, healthCheckTimeout, host, listeners, admin, name, workers, ioUring, stateDir, healthCheckRise, healthCheckFall, healthyStatuses, headerTimeout, keepAliveTimeout, connectTimeout, responseTimeout, bodyIdleTimeout, tunnelIdleTimeout, upstreamIdleTimeout, streamDrainTimeout, maxHeaderBytes, maxHeaders, maxConcurrentStreams, upgradeTimeout, drainGrace, maxConnections, accessLog, healthCheckType, hashOn, hashBalanceFactor, stickySecret, stickyWhileDraining, stickyDrainIdleTimeout, nameServers, zone, zoneHealthyMin, slowStart, outlierDetection, maxRequestsPerEndpoint, queue, tracing, trustedProxies, clientIpHeader, via, debugHeaders, serverTiming, protocols, routes, logFormat, adminTokenFile, registryToken, registryTokenFile, registryCaFile, registryCertFile, registryKeyFile, upstreamNetworks, upstreamTls"#
+            r#"config.yaml:2:1: unknown key "banana"; expected one of port, strategy, serviceRegistryURL, serviceRegistryType, healthCheckInterval, backendHealthPath, healthCheckTimeout, host, listeners, acme, admin, name, workers, ioUring, stateDir, healthCheckRise, healthCheckFall, healthyStatuses, headerTimeout, keepAliveTimeout, connectTimeout, responseTimeout, bodyIdleTimeout, tunnelIdleTimeout, upstreamIdleTimeout, streamDrainTimeout, maxHeaderBytes, maxHeaders, maxConcurrentStreams, upgradeTimeout, drainGrace, maxConnections, accessLog, healthCheckType, hashOn, hashBalanceFactor, stickySecret, stickyWhileDraining, stickyDrainIdleTimeout, nameServers, zone, zoneHealthyMin, slowStart, outlierDetection, maxRequestsPerEndpoint, queue, tracing, trustedProxies, clientIpHeader, via, debugHeaders, serverTiming, protocols, routes, logFormat, adminTokenFile, registryToken, registryTokenFile, registryCaFile, registryCertFile, registryKeyFile, upstreamNetworks, upstreamTls"#
         ]],
     );
     refused(
@@ -120,7 +120,9 @@ fn errors_name_problem_and_position() {
     );
     refused(
         "listeners: [{address: '127.0.0.1:1', tls: {certificates: []}}]\n",
-        expect!["listeners: 127.0.0.1:1: tls needs at least one entry in certificates, with cert and key"],
+        expect![
+            "listeners: 127.0.0.1:1: tls needs at least one entry in certificates, with cert and key, or auto: true"
+        ],
     );
     refused(
         "listeners: [{address: '127.0.0.1:1'}, {address: '127.0.0.1:1'}]\n",

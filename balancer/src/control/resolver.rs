@@ -7,7 +7,7 @@ mod sources;
 #[cfg(test)]
 mod tests;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -131,6 +131,24 @@ impl Resolver {
             }
         }
     }
+}
+
+/// Returns the addresses of `host`, a name or the address in a URL, with IPv4 first. There is at least one.
+pub async fn lookup_once(settings: &ResolverSettings, host: &str) -> Result<Vec<IpAddr>, String> {
+    if let Ok(address) = host.trim_matches(['[', ']']).parse() {
+        return Ok(vec![address]);
+    }
+    let mut files = SourceFiles::new(settings.clone());
+    let sources = tokio::task::spawn_blocking(move || files.read_if_changed()).await;
+    let sources = sources.ok().flatten().ok_or("cannot read the resolver's files")?;
+    let mut addresses = match sources.hosts.get(host.trim_end_matches('.')) {
+        Some(addresses) => addresses.clone(),
+        None => {
+            lookup(host, &[], &sources, &Semaphore::new(1), &Arc::new(Semaphore::new(1))).await?.addresses
+        }
+    };
+    addresses.sort_unstable();
+    Ok(addresses.iter().map(SocketAddr::ip).collect())
 }
 
 /// Keeps the addresses of `host` current. Never returns.

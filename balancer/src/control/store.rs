@@ -68,6 +68,12 @@ impl Saved {
     }
 }
 
+/// Returns the path in `dir` at which the balancer `name` caches `contents`.
+pub fn state_file(dir: &Path, contents: &str, name: &str) -> PathBuf {
+    let safe = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
+    dir.join(format!("{contents}-{}.json", name.chars().map(safe).collect::<String>()))
+}
+
 /// The JSON of each stored route, by its key in the registry. Cheap to clone.
 pub type RouteRows = RedBlackTreeMapSync<Arc<str>, Arc<str>>;
 
@@ -89,10 +95,7 @@ impl Store {
     /// Opens the cache of the balancer `name` in `dir`, creating the directory if necessary.
     pub fn open(dir: &Path, name: &str) -> io::Result<Store> {
         std::fs::create_dir_all(dir)?;
-        let safe = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
-        let name: String = name.chars().map(safe).collect();
-        let file = |kind: &str| dir.join(format!("{kind}-{name}.json"));
-        Ok(Store { path: file("endpoints"), routes_path: file("routes") })
+        Ok(Store { path: state_file(dir, "endpoints", name), routes_path: state_file(dir, "routes", name) })
     }
 
     /// Reads the cache. Returns `None` if it does not exist or has another version.

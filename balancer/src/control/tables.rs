@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use flux::tables::{Position, Problem, Table, TableUpdate, TableWatch};
+use flux::certificates::NEW_ROUTES;
+use flux::tables::{Position, Problem, ProblemKind, Table, TableUpdate, TableWatch};
 use futures_util::future::select_all;
 
 /// The features that this balancer declares, whether or not its configuration uses them. A barrier that needs another
 /// one fails and names this balancer.
 const FEATURES: &[&str] = &[
+    "certificates",
     // The extended acknowledgement itself.
     "reports",
     "routes",
@@ -69,6 +71,12 @@ impl Tables {
     pub fn set_problems(&mut self, table: Table, problems: impl IntoIterator<Item = (String, Problem)>) {
         self.problems.retain(|(of, _), _| *of != table);
         self.all_problems.insert(table, problems.into_iter().collect());
+    }
+
+    /// Holds back the barriers for certificates until the `acme` task has reported on the hosts of new routes.
+    pub fn await_certificates(&self) {
+        let problem = Problem { kind: ProblemKind::Pending, reason: "reading the new routes".to_owned() };
+        self.participant.report(|report| report.set_problem(Table::Certificates, NEW_ROUTES, Some(problem)));
     }
 
     /// Adds the positions and problems to a report. The workers must have the result of every update so far.

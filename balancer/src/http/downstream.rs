@@ -61,6 +61,9 @@ pub trait Downstream {
     /// Returns the client's address and protocol.
     fn client(&self) -> ClientInfo<'_>;
 
+    /// Returns whether the client's listener has `redirectToHttps`.
+    fn redirects_to_https(&self) -> bool;
+
     /// Returns the timer for this request's timeouts.
     fn timer(&self) -> &Deadline;
 

@@ -33,7 +33,7 @@ use super::relay::{ClientError, Download, DownloadError, ReplayBuffer, Upload, U
 use super::select::{Selection, UpstreamSelector};
 use super::stream_drain::{BodyCloser, Phase, StreamDrain};
 use super::worker::{ExchangeBuffers, Worker};
-use super::{debug_headers, mirror};
+use super::{debug_headers, https, mirror};
 use crate::pool::Endpoint;
 use crate::report::Failure;
 use crate::telemetry::access::reason::Reason;
@@ -106,13 +106,16 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     /// Runs phases 2 to 6.
     pub async fn run(&mut self) -> Outcome {
         let (request, client) = (self.downstream.request(), self.downstream.client());
-        let mut selection = match local_reply::filter_request(&mut self.context, request, &client) {
-            Some(reply) => Selection::LocalReply(reply),
-            None => match self.selector.bound(&mut self.context, self.downstream.bindings()) {
-                Some(selection) => selection,
-                None => self.selector.first(&mut self.context),
-            },
-        };
+        let must_redirect = self.downstream.redirects_to_https() && client.scheme != "https";
+        let reply = https::filter(&self.context.worker.automatic, request, must_redirect);
+        let mut selection =
+            match reply.or_else(|| local_reply::filter_request(&mut self.context, request, &client)) {
+                Some(reply) => Selection::LocalReply(reply),
+                None => match self.selector.bound(&mut self.context, self.downstream.bindings()) {
+                    Some(selection) => selection,
+                    None => self.selector.first(&mut self.context),
+                },
+            };
         let mut is_retry = false;
         loop {
             let endpoint = match selection {

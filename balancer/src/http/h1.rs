@@ -24,12 +24,12 @@ mod half_close;
 mod splice;
 
 /// Serves `stream` until it ends. A connection that starts with the HTTP/2 preface continues as HTTP/2.
-pub async fn serve(worker: Rc<Worker>, stream: Stream, peer: SocketAddr) {
+pub async fn serve(worker: Rc<Worker>, stream: Stream, peer: SocketAddr, redirects_to_https: bool) {
     let mut connection = Connection {
         waiting_since: clock::now(),
         timeout: worker.limits.header_timeout,
         is_first_request: true,
-        client: Client::new(worker, stream, peer),
+        client: Client { redirects_to_https, ..Client::new(worker, stream, peer) },
     };
     let after = loop {
         match connection.serve_next().await {
@@ -45,7 +45,11 @@ async fn serve_http2(client: &mut Client) -> After {
     client.timer.clear();
     let already_read = client.input.bytes().to_vec();
     client.input.consume(already_read.len());
-    let peer = h2::Peer { address: client.address.clone(), scheme: stream::scheme(&client.stream) };
+    let peer = h2::Peer {
+        address: client.address.clone(),
+        scheme: stream::scheme(&client.stream),
+        redirects_to_https: client.redirects_to_https,
+    };
     // A client sends WINDOW_UPDATE frames while it receives the end of its last response.
     match h2::serve(client.worker.clone(), &mut client.stream, already_read, peer).await {
         true => After::Linger,

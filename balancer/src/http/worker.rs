@@ -22,6 +22,7 @@ use crate::net::buffer::BufferPool;
 use crate::net::deadline::{Deadline, Deadlines};
 use crate::net::socket::WriteBatch;
 use crate::net::splice::PipePool;
+use crate::net::tls::automatic::Automatic;
 use crate::pool::{PendingQueue, hash};
 use crate::report::Reporter;
 use crate::route::Route;
@@ -65,6 +66,8 @@ pub struct Shared {
     pub debug_config: DebugHeaders,
     /// Returns an upper bound on the age of the catalog behind the table.
     pub age: Arc<dyn Fn() -> Option<Duration> + Send + Sync>,
+    /// The answers to ACME challenges, and the ports for redirects.
+    pub automatic: Arc<Automatic>,
     /// The access log, if enabled.
     pub access: Option<LogHandle>,
     /// The span exporter, if tracing is enabled.
@@ -112,6 +115,8 @@ pub struct Worker {
     pub debug_config: DebugHeaders,
     /// See [`Shared::age`].
     pub catalog_age: Arc<dyn Fn() -> Option<Duration> + Send + Sync>,
+    /// See [`Shared::automatic`].
+    pub automatic: Arc<Automatic>,
     /// The access log and the tracer, if either is enabled.
     pub telemetry: Option<Telemetry>,
     /// Connections to endpoints.
@@ -163,6 +168,7 @@ impl Worker {
             exposition: shared.exposition.clone(),
             debug_config: shared.debug_config,
             catalog_age: shared.age.clone(),
+            automatic: shared.automatic.clone(),
             telemetry: Telemetry::new(shared.access.as_ref().map(LogHandle::buffer), shared.tracer.clone()),
             upstreams: ConnectionPool::new(&shared.limits, buffers.clone(), write_batch.clone()),
             endpoints: EndpointMonitor::default(),

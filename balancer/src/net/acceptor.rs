@@ -9,6 +9,7 @@ use tokio_util::either::Either;
 use super::proxy_protocol;
 use super::socket::Socket;
 use super::stream::Stream;
+use super::tls::automatic::Automatic;
 use super::tls::{CertificateError, Certificates};
 use crate::config::listeners::Listener;
 
@@ -20,10 +21,10 @@ pub struct Acceptor {
 
 impl Acceptor {
     /// Creates the acceptor for `listener` and loads its certificates.
-    pub fn new(listener: &Listener) -> Result<Acceptor, CertificateError> {
+    pub fn new(listener: &Listener, automatic: &Arc<Automatic>) -> Result<Acceptor, CertificateError> {
         let tls = listener.tls.as_ref().map(Certificates::load).transpose()?;
         let tls = tls.map(|certificates| {
-            let acceptor = certificates.acceptor();
+            let acceptor = certificates.acceptor(automatic);
             (Arc::new(certificates), acceptor)
         });
         Ok(Acceptor { settings: listener.clone(), tls })

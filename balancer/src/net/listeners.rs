@@ -21,6 +21,7 @@ use tracing::{debug, warn};
 pub use self::handover::ListenerSockets;
 use self::handover::SocketSet;
 use super::acceptor::Acceptor;
+use super::tls::automatic::{Automatic, Ports};
 use super::tls::{CertificateError, Certificates};
 use crate::config::listeners::{Listener, is_ipv6_only};
 
@@ -51,8 +52,8 @@ pub enum ListenError {
     Tls(SocketAddr, #[source] CertificateError),
 }
 
-fn acceptor(listener: &Listener) -> Result<Arc<Acceptor>, ListenError> {
-    Acceptor::new(listener).map(Arc::new).map_err(|e| ListenError::Tls(listener.address, e))
+fn acceptor(listener: &Listener, automatic: &Arc<Automatic>) -> Result<Arc<Acceptor>, ListenError> {
+    Acceptor::new(listener, automatic).map(Arc::new).map_err(|e| ListenError::Tls(listener.address, e))
 }
 
 /// An address with at least one socket per worker. The kernel distributes connections among the sockets.
@@ -89,6 +90,7 @@ pub struct Listeners {
     leaving: Mutex<Vec<Weak<BoundListener>>>,
     /// The sockets of the previous process, during [`Listeners::inherit`].
     inherited: Mutex<Option<Vec<ListenerSockets<OwnedFd>>>>,
+    automatic: Arc<Automatic>,
 }
 
 impl Listeners {
@@ -99,6 +101,7 @@ impl Listeners {
             bound_listeners: watch::Sender::default(),
             leaving: Mutex::default(),
             inherited: Mutex::default(),
+            automatic: Arc::default(),
         }
     }
 
@@ -129,7 +132,7 @@ impl Listeners {
             let bound_listener = match known.map(|at| before.remove(at)) {
                 Some(known) => {
                     if known.acceptor.load().settings() != listener {
-                        let (old, new) = (known.acceptor.load_full(), acceptor(listener)?);
+                        let (old, new) = (known.acceptor.load_full(), acceptor(listener, &self.automatic)?);
                         if let Some((old, new)) = old.certificates().zip(new.certificates()) {
                             new.keep_valid_from(old);
                         }
@@ -150,6 +153,12 @@ impl Listeners {
         acceptors.into_iter().for_each(|(bound_listener, acceptor)| bound_listener.acceptor.store(acceptor));
         changed.closed = before.iter().map(|bound_listener| bound_listener.url()).collect();
         leaving.extend(before.iter().map(Arc::downgrade));
+        let ports = |has_tls| {
+            let bound =
+                bound_listeners.iter().filter(|it| it.acceptor.load().settings().tls.is_some() == has_tls);
+            bound.map(|bound_listener| bound_listener.address.port()).collect()
+        };
+        self.automatic.ports.store(Arc::new(Ports { http: ports(false), https: ports(true) }));
         self.bound_listeners.send_replace(bound_listeners);
         Ok(changed)
     }
@@ -157,6 +166,11 @@ impl Listeners {
     /// Returns the URLs of all listeners.
     pub fn urls(&self) -> Vec<String> {
         self.bound_listeners.borrow().iter().map(|bound_listener| bound_listener.url()).collect()
+    }
+
+    /// Returns the TLS state that all listeners share.
+    pub fn automatic(&self) -> &Arc<Automatic> {
+        &self.automatic
     }
 
     /// Returns the certificates of all TLS listeners.
@@ -186,7 +200,7 @@ impl Listeners {
         is_ours: bool,
         ipv6_only: bool,
     ) -> Result<BoundListener, ListenError> {
-        let acceptor = acceptor(listener)?;
+        let acceptor = acceptor(listener, &self.automatic)?;
         let is_activated = self.inherits_activated(listener.address);
         let sockets = self
             .adopt(listener.address, is_ours, ipv6_only)

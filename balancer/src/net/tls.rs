@@ -5,7 +5,7 @@
 //! Host names are read from each certificate and need no configuration.
 
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
@@ -19,12 +19,15 @@ use rustls::sign::CertifiedKey;
 
 use crate::config::listeners::{Certificate, Tls};
 
+pub mod automatic;
 mod chain;
 mod issuers;
+mod tickets;
 
 #[cfg(test)]
 mod tests;
 
+use automatic::Automatic;
 use chain::{Chain, Support};
 pub use flux_tls::Error as CertificateError;
 
@@ -43,10 +46,17 @@ pub struct Certificates {
 #[derive(Debug)]
 struct Resolver(ArcSwap<Names>);
 
+/// Selects among the files of a listener with `tls.auto` and the automatic certificates.
+#[derive(Debug)]
+struct AutomaticResolver {
+    files: Arc<Resolver>,
+    automatic: Arc<Automatic>,
+}
+
 /// Certificates indexed by server name.
 #[derive(Debug)]
 struct Names {
-    /// Never empty. The first is the default.
+    /// The first is the default. Empty only with `tls.auto`.
     chains: Vec<Chain>,
     /// Indexes into `chains`, keyed by lowercase name. The wildcard in `*.example.com` matches one label.
     by_name: HashMap<String, Vec<usize>>,
@@ -124,17 +134,29 @@ impl Certificates {
         self.resolver.0.load().chains.iter().map(|chain| (chain.path.clone(), chain.info.not_after)).collect()
     }
 
+    /// Whether the listener would serve an automatic certificate for the lower-case `name`.
+    pub fn needs_automatic(&self, name: &str) -> bool {
+        self.settings.auto && self.resolver.0.load().named(name).next().is_none()
+    }
+
     /// Builds a TLS acceptor that uses these certificates.
-    pub fn acceptor(&self) -> tokio_rustls::TlsAcceptor {
+    pub fn acceptor(&self, automatic: &Arc<Automatic>) -> tokio_rustls::TlsAcceptor {
         let versions: &[&rustls::SupportedProtocolVersion] = match self.settings.allow_tls12 {
             true => &[&rustls::version::TLS13, &rustls::version::TLS12],
             false => &[&rustls::version::TLS13],
+        };
+        let resolver: Arc<dyn ResolvesServerCert> = match self.settings.auto {
+            true => {
+                Arc::new(AutomaticResolver { files: self.resolver.clone(), automatic: automatic.clone() })
+            }
+            false => self.resolver.clone(),
         };
         let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(flux_tls::provider()))
             .with_protocol_versions(versions)
             .expect("ring supports TLS 1.2 and 1.3")
             .with_no_client_auth()
-            .with_cert_resolver(self.resolver.clone());
+            .with_cert_resolver(resolver);
+        config.ticketer = automatic.tickets.clone();
         config.alpn_protocols = PROTOCOLS.iter().map(|p| p.to_vec()).collect();
         tokio_rustls::TlsAcceptor::from(Arc::new(config))
     }
@@ -146,11 +168,20 @@ impl ResolvesServerCert for Resolver {
     }
 }
 
+impl ResolvesServerCert for AutomaticResolver {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        // rustls gives the name in lower case.
+        let (files, name) = (self.files.0.load(), hello.server_name());
+        let uncovered = name.filter(|name| files.named(name).next().is_none());
+        match uncovered.and_then(|name| self.automatic.certificate(name, SystemTime::now())) {
+            None if !files.chains.is_empty() => self.files.resolve(hello),
+            found => found,
+        }
+    }
+}
+
 impl Names {
     fn load(certificates: &[Certificate]) -> Result<Names, CertificateError> {
-        if certificates.is_empty() {
-            return Err(CertificateError::new(Path::new("tls"), "no certificate is configured"));
-        }
         certificates.iter().map(Chain::load).collect::<Result<_, _>>().map(Names::new)
     }
 
@@ -163,6 +194,12 @@ impl Names {
         Names { chains, by_name, defaults }
     }
 
+    /// Returns the chains for the lower-case `name`: its own, and then those with a wildcard.
+    fn named(&self, name: &str) -> impl Iterator<Item = &Chain> + use<'_> {
+        let wildcard = name.split_once('.').and_then(|(_, parent)| self.by_name.get(&format!("*.{parent}")));
+        self.by_name.get(name).into_iter().chain(wildcard).flatten().map(|&index| &self.chains[index])
+    }
+
     /// Selects among the certificates for `name`: one whose key the client supports, then one that is valid at `now`, then
     /// an exact name before a wildcard, and then the first in the configuration.
     fn find(
@@ -172,13 +209,11 @@ impl Names {
         support: impl Fn(&Chain) -> Support,
     ) -> Arc<CertifiedKey> {
         let name = name.unwrap_or_default().to_ascii_lowercase();
-        let wildcard = name.split_once('.').and_then(|(_, parent)| self.by_name.get(&format!("*.{parent}")));
         let rank = |chain: &&Chain| {
             let support = support(chain);
             (support == Support::No, !chain.is_valid(now), support)
         };
-        let named = self.by_name.get(&name).into_iter().chain(wildcard).flatten();
-        let found = named.map(|&index| &self.chains[index]).min_by_key(rank).or_else(|| {
+        let found = self.named(&name).min_by_key(rank).or_else(|| {
             let is_usable = |chain: &&Chain| support(chain) != Support::No;
             let default = self.defaults.iter().map(|&index| &self.chains[index]).min_by_key(rank);
             default.filter(is_usable).or_else(|| self.chains.iter().min_by_key(rank))

@@ -17,7 +17,8 @@ use crate::net::listeners::Listeners;
 /// Returns the client listeners, the admin listener, and the process that this one replaces, if any.
 pub async fn open(config: &Config) -> anyhow::Result<(Arc<Listeners>, TcpListener, Option<Predecessor>)> {
     let listeners = Arc::new(Listeners::new(config.workers));
-    let Some((mut predecessor, Sockets { listeners: inherited, mut admin })) = upgrade::inherit()? else {
+    let Some((mut predecessor, Sockets { listeners: inherited, mut admin, tickets })) = upgrade::inherit()?
+    else {
         let passed = activation::take(config)?;
         if passed.listeners.is_empty() {
             listeners.change(&config.listeners)?;
@@ -29,6 +30,7 @@ pub async fn open(config: &Config) -> anyhow::Result<(Arc<Listeners>, TcpListene
         }
         return Ok((listeners, admin_listener(config.admin, passed.admin).await?, None));
     };
+    listeners.automatic().tickets.import(&tickets);
     predecessor.adopted = listeners.inherit(inherited, &config.listeners)?;
     let inherited = if admin.serves(config.admin) { admin.fds.pop() } else { None };
     Ok((listeners, admin_listener(config.admin, inherited).await?, Some(predecessor)))

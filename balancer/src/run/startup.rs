@@ -21,6 +21,7 @@ use super::telemetry::Exporters;
 use super::upgrade::{self, Upgrader};
 use super::workers::Workers;
 use super::{certificates, sockets, systemd};
+use crate::acme::{self, Acme};
 use crate::admin::{self, Admin};
 use crate::admin_tokens::AdminTokens;
 use crate::config::{Config, Limits, Loaded};
@@ -30,6 +31,7 @@ use crate::control::store::Store;
 use crate::control::{Control, DiscoveryStatus, Parts, traffic};
 use crate::http::Shared;
 use crate::net::listeners::ListenerSockets;
+use crate::net::tls::automatic::Automatic;
 use crate::pool::{PendingQueue, UpstreamTls};
 use crate::reload::{ApplyListeners, Reloader};
 use crate::report::{self, Reporter};
@@ -51,11 +53,16 @@ const FIRST_CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// all traffic. Healthy endpoints respond within milliseconds; the limit keeps a dead host from delaying startup.
 const FIRST_PROBES_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a start waits for the automatic certificates if none is cached. An upgrade waits for `upgradeTimeout`, because
+/// the old process serves meanwhile.
+const FIRST_CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The state that the control task and the workers both use.
 struct Common {
     table: Arc<ArcSwap<Table>>,
     pending_queue: Arc<PendingQueue>,
     metrics: Arc<Metrics>,
+    automatic: Arc<Automatic>,
 }
 
 /// Binds the listeners and starts the workers and all background tasks.
@@ -89,16 +96,29 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         table: Arc::new(ArcSwap::from_pointee(Table::empty(config.routes.clone()))),
         pending_queue: Arc::default(),
         metrics: Arc::new(Metrics::new()),
+        automatic: listeners.automatic().clone(),
     };
     let apply_listeners = listeners::updater(listeners.clone(), reloads.clone(), stop.accepting.clone());
     let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks);
     let upstream_tls = UpstreamTls::load(&config.upstream_tls).context("upstreamTls")?;
     let tls_clients = upstream_tls.clients().chain(registry_tls(config)?).collect();
     let (control, reporter) = build_control(config, routes, upstream_tls, &common)?;
+    let acme = Acme::new(acme::Parts {
+        config,
+        participant: control.participant(),
+        routes: control.routes(),
+        listeners: listeners.clone(),
+        metrics: &common.metrics,
+        stopping: stop.accepting.clone(),
+    })?;
     let admin = build_admin(config, control.discovery_status(), reloader, &common)?;
     let for_signal = admin.clone();
     tasks.spawn(on_hangup(move || systemd::reload(for_signal.clone()))?);
     let exporters = Exporters::start(config, &common.metrics, &tasks)?;
+    if let Some(mut acme) = acme.map(Box::new) {
+        acme.load(if is_upgrade { config.upgrade_timeout } else { FIRST_CERTIFICATES_TIMEOUT }).await;
+        tasks.spawn(Box::pin(acme.run()));
+    }
     if !is_upgrade {
         let opened = open_when_ready(admin.discovery.clone(), admin.open.clone());
         tasks.spawn(opened.map(|()| flux_runtime::systemd::ready()));
@@ -269,6 +289,7 @@ fn worker_state(
         exposition: Exposition::new(move || for_metrics.exposition()).with_public(admin.tokens.is_none()),
         debug_config: config.debug_config,
         age: Arc::new(move || discovery.age()),
+        automatic: common.automatic.clone(),
         access: exporters.access_log(),
         tracer: exporters.tracer(),
         io_uring: config.io_uring,

@@ -119,7 +119,9 @@ impl Upgrader {
             "the balancer is process 1, so its exit would stop the container; replace the container instead"
         );
         let has_registry = admin.discovery.status().connected;
-        let started = Successor::start(&self.program, &listeners.export(), admin_socket, has_registry);
+        let tickets = listeners.automatic().tickets.export();
+        let started =
+            Successor::start(&self.program, &listeners.export(), admin_socket, has_registry, &tickets);
         let successor = self
             .successor
             .insert(started.with_context(|| format!("cannot start {}", self.program.display()))?);

@@ -109,7 +109,9 @@ fn spawn_connection(worker: &Rc<Worker>, accepted: Accepted, permit: OwnedSemaph
             false => Ok((Either::Left(socket), peer)),
         };
         match established {
-            Ok((stream, client)) => h1::serve(worker, stream, client).await,
+            Ok((stream, client)) => {
+                h1::serve(worker, stream, client, acceptor.settings().redirect_to_https).await
+            }
             Err(why) => {
                 debug!(%peer, why, "rejected a connection");
                 worker.count_rejection(Reason::Handshake);

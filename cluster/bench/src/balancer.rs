@@ -5,7 +5,7 @@
 //! rounds. CPU time comes from the kernel and covers only the proxy's processes, so on a busy machine it is more
 //! reliable than throughput.
 
-mod baselines;
+pub(crate) mod baselines;
 mod certificate;
 mod churn;
 mod figures;

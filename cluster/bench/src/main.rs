@@ -8,12 +8,14 @@
 //! | `registry` | Measures the registry, using `load` as the load generator and `etcd` and `consul` as the baselines |
 //! | `balancer` | Measures the balancer against HAProxy and nginx |
 //! | `deploys` | Counts failed requests while a whole cluster is restarted and reconfigured |
+//! | `certificates` | Measures a balancer with many automatic certificates, against HAProxy |
 //! | `drains` | Times drain barriers, for `registry` and `deploys` |
 //! | `machine` | Reads CPU and memory usage from the kernel |
 //! | `external`, `net` | Start third-party programs; find ports and open connections |
 //! | `report` | Compares results with their bounds and formats them |
 
 mod balancer;
+mod certificates;
 mod consul;
 mod deploys;
 mod drains;
@@ -58,6 +60,8 @@ enum Bench {
     Balancer(balancer::Args),
     /// Count failed requests while backends and balancers are killed, restarted and reconfigured. None should fail.
     Deploys(deploys::Args),
+    /// Measure the start and the handshakes of a balancer with many automatic certificates, against HAProxy if it is installed.
+    Certificates(certificates::Args),
 }
 
 impl Bench {
@@ -67,6 +71,7 @@ impl Bench {
             Self::Registry(args) => registry::run(args, note).await,
             Self::Balancer(args) => balancer::run(args, note).await,
             Self::Deploys(args) => deploys::run(args, note).await,
+            Self::Certificates(args) => Box::pin(certificates::run(args, note)).await,
         }
     }
 
@@ -76,6 +81,7 @@ impl Bench {
             Self::Registry(args) => args.check,
             Self::Balancer(args) => args.check,
             Self::Deploys(args) => args.check,
+            Self::Certificates(args) => args.check,
         }
     }
 }

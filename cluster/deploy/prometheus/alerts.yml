@@ -127,3 +127,11 @@ groups:
         annotations:
           summary: A certificate of balancer {{ $labels.instance }} expires within 14 days, or has expired.
           runbook: docs/reference/alerts.md#expiring-certificate
+
+      - alert: AutomaticCertificateFailing
+        expr: sum by (job) (balancer_acme_certificates{job="balancer", state!="valid"}) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The balancers cannot obtain or renew a certificate.
+          runbook: docs/reference/alerts.md#failing-automatic-certificate

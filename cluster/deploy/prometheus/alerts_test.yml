@@ -241,3 +241,19 @@ tests:
             exp_annotations:
               summary: A certificate of balancer b1 expires within 14 days, or has expired.
               runbook: docs/reference/alerts.md#expiring-certificate
+
+  - name: a first order takes ten minutes, and a renewal later fails for good
+    interval: 1m
+    input_series:
+      - { series: 'balancer_acme_certificates{job="balancer", instance="b1", state="valid"}', values: '0x9 1x89 0x80' }
+      - { series: 'balancer_acme_certificates{job="balancer", instance="b1", state="missing"}', values: '1x9 0x170' }
+      - { series: 'balancer_acme_certificates{job="balancer", instance="b1", state="failing"}', values: '0x99 1x80' }
+    alert_rule_test:
+      - { alertname: AutomaticCertificateFailing, eval_time: 90m, exp_alerts: [] }
+      - alertname: AutomaticCertificateFailing
+        eval_time: 170m
+        exp_alerts:
+          - exp_labels: { job: balancer, severity: warning }
+            exp_annotations:
+              summary: The balancers cannot obtain or renew a certificate.
+              runbook: docs/reference/alerts.md#failing-automatic-certificate

@@ -19,6 +19,8 @@ mod support;
 
 // Several nodes, load or faults.
 #[cfg(feature = "system-tests")]
+mod acme;
+#[cfg(feature = "system-tests")]
 mod balancer_upgrade;
 #[cfg(feature = "system-tests")]
 mod blocked;

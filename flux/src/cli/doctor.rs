@@ -1,5 +1,6 @@
 //! The `doctor` command, which examines a live cluster and prints its findings. `checks` judges what this module reads.
 
+mod acme;
 mod checks;
 mod traffic;
 
@@ -12,6 +13,7 @@ use proto::registry::v1 as wire;
 use serde_json::json;
 
 use self::checks::{Finding, NodeFacts, Observations, Severity};
+use super::certs::overview::Overview;
 use super::console::printable;
 use super::output::{line, unix_ms};
 use super::{CliError, Session};
@@ -31,13 +33,16 @@ pub(super) struct Doctor {
 pub(super) async fn run(session: &mut Session<'_>, what: &Doctor) -> Result<(), CliError> {
     let findings = match session.client.members().await {
         Ok(members) => {
-            let (cluster, counted) = tokio::join!(
+            let (cluster, counted, certificates) = tokio::join!(
                 Box::pin(observe(session, members.cluster_id, members.value)),
                 Box::pin(session.client.traffic(TrafficQuery::default())),
+                // Reading them needs the grant `certificates` and a current registry.
+                Box::pin(Overview::read(&session.client)),
             );
             let mut findings = checks::judge(&cluster);
             // If the leader cannot be asked, the check of the balancers says so.
             findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value)));
+            findings.extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
             findings
         }
         Err(error) => {

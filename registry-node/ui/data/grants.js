@@ -23,3 +23,6 @@ export const administersCluster = ({ grants = [] }) => grants.some((grant) => gr
 
 /** @param {Identity} identity */
 export const monitorsCluster = ({ grants = [] }) => grants.some((grant) => !grant.startsWith("register"));
+
+/** @param {Identity} identity */
+export const managesCertificates = (identity) => administersCluster(identity) || Boolean(identity.grants?.includes("certificates"));

@@ -24,10 +24,11 @@ export class Polls {
   /**
    * Returns the last result for `target`, and requests a new one if it is due.
    * @param {string} target
-   * @param {{ everyMs?: number, version?: unknown }} options A new `version` makes the request due at once.
+   * @param {{ everyMs?: number, version?: unknown, load?: () => Promise<any> }} options A new `version` makes the request
+   *   due at once. `load` replaces the request to `target`.
    * @returns {Polled<any>}
    */
-  get(target, { everyMs = 1000, version } = {}) {
+  get(target, { everyMs = 1000, version, load = () => call(target) } = {}) {
     const entry = this.#entries.get(target) ?? { data: undefined, at: 0, error: undefined, due: 0, running: false, version };
     this.#entries.delete(target);
     this.#entries.set(target, entry);
@@ -35,7 +36,7 @@ export class Polls {
     if (this.#entries.size > KEPT_MAX) this.#entries.delete(oldest);
     if (!entry.running && !document.hidden && (performance.now() >= entry.due || version !== entry.version)) {
       entry.version = version;
-      void this.#request(target, entry, everyMs);
+      void this.#request(load, entry, everyMs);
     }
     return entry;
   }
@@ -46,15 +47,15 @@ export class Polls {
   }
 
   /**
-   * @param {string} target
+   * @param {() => Promise<any>} load
    * @param {Entry} entry
    * @param {number} everyMs
    */
-  async #request(target, entry, everyMs) {
+  async #request(load, entry, everyMs) {
     entry.running = true;
     let waitMs = everyMs;
     try {
-      Object.assign(entry, { data: await call(target), at: Date.now(), error: undefined });
+      Object.assign(entry, { data: await load(), at: Date.now(), error: undefined });
     } catch (error) {
       entry.error = ApiError.from(error);
       // A denial will not change, and each one adds a line to the audit log.

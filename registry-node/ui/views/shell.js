@@ -4,14 +4,14 @@
 /** @import { Member } from "../data/types.js" */
 /** @import { Route } from "../router.js" */
 /** @import { Page, Tone } from "./parts.js" */
-import { monitorsCluster } from "../data/grants.js";
+import { managesCertificates, monitorsCluster } from "../data/grants.js";
 import { session, signIn } from "../data/session.js";
 import { h } from "../dom.js";
 import { duration, integer, nodeName, time, toNumber } from "../format.js";
 import { href } from "../router.js";
 import { button, explain, pill, text } from "./parts.js";
 
-const SECTIONS = { services: "Services", instances: "Instances", routes: "Routes", deploys: "Deploys", cluster: "Cluster" };
+const SECTIONS = { services: "Services", instances: "Instances", routes: "Routes", deploys: "Deploys", certificates: "Certificates", cluster: "Cluster" };
 
 /** A node that has had no contact with a leader for this long may be missing changes. */
 const LEADER_SILENCE_MS = 2000;
@@ -28,7 +28,8 @@ export function shell(route, page) {
   /** @type {Member[]} */
   const members = (active && session.polls.get("members", { everyMs: 30_000 }).data?.members) || [];
   const own = members.find(({ id }) => id === header?.nodeId);
-  const sections = Object.entries(SECTIONS).filter(([section]) => section !== "cluster" || monitorsCluster(session.identity));
+  const sections = Object.entries(SECTIONS).filter(([section]) => section !== "cluster" || monitorsCluster(session.identity))
+    .filter(([section]) => section !== "certificates" || managesCertificates(session.identity));
   return [
     h("button", { type: "button", class: "skip", onclick: () => document.querySelector("h1")?.focus() }, "Skip to content"),
     h("header", { class: "top" }, h("div", { class: "wrap" },

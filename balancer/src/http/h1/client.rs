@@ -73,6 +73,8 @@ pub struct Client {
     pub timer: Deadline,
     /// The client's IP address.
     pub address: String,
+    /// Whether the listener has `redirectToHttps`.
+    pub redirects_to_https: bool,
     /// The worker that serves the connection.
     pub worker: Rc<Worker>,
     /// The upstream connections on which this client has authenticated.
@@ -91,6 +93,7 @@ impl Client {
             decoder: RequestDecoder::new(worker.limits.buffer_bytes_max),
             timer: worker.deadlines.add(),
             address: peer.ip().to_canonical().to_string(),
+            redirects_to_https: false,
             worker,
             bindings: Bindings::default(),
             head_bytes_sent: 0,

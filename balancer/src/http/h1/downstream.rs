@@ -144,6 +144,10 @@ impl Downstream for H1Downstream<'_> {
         self.request
     }
 
+    fn redirects_to_https(&self) -> bool {
+        self.client.redirects_to_https
+    }
+
     fn client(&self) -> ClientInfo<'_> {
         let protocol = if self.request.is_http11 { "HTTP/1.1" } else { "HTTP/1.0" };
         let scheme = stream::scheme(&self.client.stream);

@@ -12,6 +12,8 @@ pub struct Peer {
     pub address: String,
     /// `http` or `https`.
     pub scheme: &'static str,
+    /// Whether the listener has `redirectToHttps`.
+    pub redirects_to_https: bool,
 }
 
 /// An HTTP/2 client.

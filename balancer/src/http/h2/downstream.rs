@@ -123,6 +123,10 @@ impl Downstream for H2Downstream<'_> {
         self.request
     }
 
+    fn redirects_to_https(&self) -> bool {
+        self.client.peer.redirects_to_https
+    }
+
     fn client(&self) -> ClientInfo<'_> {
         let peer = &self.client.peer;
         forwarded::client_info(self.real_client.as_deref(), &peer.address, peer.scheme, "HTTP/2")

@@ -1,6 +1,6 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::*;
@@ -53,7 +53,7 @@ fn errors_name_the_unusable_file() {
 fn failed_reload_keeps_previous_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let a = made(dir.path(), "a", &["a.example"]);
-    let settings = Tls { certificates: vec![a.clone()], allow_tls12: true };
+    let settings = Tls { certificates: vec![a.clone()], auto: false, allow_tls12: true };
     let certificates = Certificates::load(&settings).unwrap();
     let before = der(&certificates.resolver.0.load(), None);
     std::fs::write(&a.cert, "half of a").unwrap();
@@ -69,7 +69,8 @@ fn failed_reload_keeps_previous_certificate() {
 fn permission_change_triggers_reload() {
     let dir = tempfile::tempdir().unwrap();
     let a = made(dir.path(), "a", &["a.example"]);
-    let certificates = Certificates::load(&Tls { certificates: vec![a.clone()], allow_tls12: true }).unwrap();
+    let certificates =
+        Certificates::load(&Tls { certificates: vec![a.clone()], auto: false, allow_tls12: true }).unwrap();
     assert!(certificates.reload_if_changed().is_none(), "nothing has changed");
     // File timestamps have a resolution of several milliseconds.
     let deadline = Instant::now() + Duration::from_secs(15);
@@ -142,7 +143,8 @@ fn errors_name_what_a_key_file_holds() {
 fn certificate_is_held_back_until_it_is_valid() {
     let dir = tempfile::tempdir().unwrap();
     let a = made(dir.path(), "a", &["a.example"]);
-    let certificates = Certificates::load(&Tls { certificates: vec![a.clone()], allow_tls12: true }).unwrap();
+    let certificates =
+        Certificates::load(&Tls { certificates: vec![a.clone()], auto: false, allow_tls12: true }).unwrap();
     let served = || der(&certificates.resolver.0.load(), None);
     let before = served();
     let (mut params, key) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());

@@ -1,5 +1,7 @@
 //! The new process's handle to the old one.
 
+use std::fs::File;
+use std::io::Read;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
@@ -24,6 +26,8 @@ const CANCELLED: &str = "the previous process has cancelled the upgrade or exite
 pub struct Sockets {
     pub listeners: Vec<ListenerSockets<OwnedFd>>,
     pub admin: ListenerSockets<OwnedFd>,
+    /// The secrets of their clients' session tickets.
+    pub tickets: Vec<u8>,
 }
 
 /// The process that this one replaces.
@@ -43,7 +47,12 @@ pub fn inherit() -> anyhow::Result<Option<(Predecessor, Sockets)>> {
     let offer: Offer = serde_json::from_slice(offer.as_encoded_bytes()).ok().with_context(invalid)?;
     let take =
         |sockets: &ListenerSockets<_>| sockets.try_map(|&fd| inherited::take(fd)).with_context(invalid);
+    let mut tickets = Vec::new();
+    if let Some(pipe) = offer.tickets {
+        File::from(inherited::take(pipe).with_context(invalid)?).read_to_end(&mut tickets)?;
+    }
     let sockets = Sockets {
+        tickets,
         listeners: offer.listeners.iter().map(take).collect::<anyhow::Result<_>>()?,
         admin: take(&offer.admin)?,
     };

@@ -25,6 +25,9 @@ pub struct Offer {
     pub admin: ListenerSockets<RawFd>,
     /// Whether the old process is connected to the registry.
     pub has_registry: bool,
+    /// A pipe that holds the secrets of the session tickets, which must not appear in the environment.
+    #[serde(default)]
+    pub tickets: Option<RawFd>,
 }
 
 /// The line of JSON that the new process sends when it can serve requests.

@@ -1,6 +1,6 @@
 //! The old process's handle to the new one.
 
-use std::io;
+use std::io::{self, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
@@ -39,9 +39,13 @@ impl Successor {
         listeners: &[ListenerSockets<Arc<OwnedFd>>],
         admin: &ListenerSockets<OwnedFd>,
         has_registry: bool,
+        ticket_secrets: &[u8],
     ) -> io::Result<Successor> {
         let (channel, other_end) = UnixStream::pair()?;
-        // A duplicate stays open across `exec`. The balancer starts no other process that could inherit one.
+        let (tickets, mut writer) = io::pipe()?;
+        writer.write_all(ticket_secrets)?;
+        drop(writer);
+        // A duplicate stays open across `exec`. Only this thread starts processes, so no other child inherits one.
         let mut duplicates = Vec::new();
         let mut pass = |fd: BorrowedFd<'_>| {
             let duplicate = dup(fd)?;
@@ -57,6 +61,7 @@ impl Successor {
                 .map(|l| l.try_map(|fd| pass(fd.as_fd())))
                 .collect::<io::Result<_>>()?,
             has_registry,
+            tickets: Some(pass(tickets.as_fd())?),
         };
         let (mut command, mut args) = (Command::new(program), std::env::args_os());
         command.arg0(args.next().unwrap_or_default()).args(args);

@@ -60,7 +60,7 @@ fn last_log_line(log: &Path) -> String {
 }
 
 /// Returns HAProxy and nginx, with their versions if they are installed.
-pub(super) fn detect() -> Vec<Baseline> {
+pub(crate) fn detect() -> Vec<Baseline> {
     vec![
         Baseline { name: "haproxy", version: version("haproxy", "-v"), package: "haproxy" },
         Baseline { name: "nginx", version: version("nginx", "-v"), package: "nginx-light" },

@@ -63,6 +63,8 @@ fn check(role: Option<&str>, example: &str, dir: &Path) -> Result<(), String> {
         (r"[\w/.-]+\.pem", "cert.PEM"),
         (r"\.PEM", ".pem"),
         (r"TokenFile: *[\w/.-]+", "TokenFile: token"),
+        (r"[\w/.-]+\.key\b", "token"),
+        (r"dnsHook: *[\w/.-]+", "dnsHook: /bin/true"),
         (r"auditLog: *[\w/.-]+", "auditLog: audit.log"),
         // `check` refuses a port that the user may not listen on.
         (r"(0\.0\.0\.0|\[::\]):(80|443)\b", "$1:18$2"),

@@ -40,7 +40,7 @@ fn self_signed(
 }
 
 fn load(certificates: &[Certificate]) -> Certificates {
-    Certificates::load(&Tls { certificates: certificates.to_vec(), allow_tls12: true }).unwrap()
+    Certificates::load(&Tls { certificates: certificates.to_vec(), auto: false, allow_tls12: true }).unwrap()
 }
 
 fn subject(der: &[u8]) -> String {
@@ -98,7 +98,7 @@ async fn served(certificates: &Certificates, host: &'static str, schemes: &[Sign
         .with_no_client_auth();
     let (client, server) = tokio::io::duplex(1 << 16);
     let client = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(host.try_into().unwrap(), client);
-    match tokio::join!(client, certificates.acceptor().accept(server)) {
+    match tokio::join!(client, certificates.acceptor(&Arc::default()).accept(server)) {
         (Ok(client), _) => subject(&client.get_ref().1.peer_certificates().unwrap()[0]),
         (Err(error), _) => error.to_string(),
     }

@@ -1,0 +1,270 @@
+//! Obtains and renews a certificate for each host of the routes, together with the other balancers.
+//!
+//! All shared state is in the registry's table `certificates`. One task on the control thread follows that table, passes
+//! certificates and challenges to the listeners, and starts a job for each name that is due. Nothing that a client sends
+//! can start one.
+
+mod account;
+mod context;
+mod failure;
+mod hook;
+mod jobs;
+mod metrics;
+mod names;
+mod network;
+mod order;
+mod precheck;
+mod rows;
+mod schedule;
+mod seal;
+mod served;
+mod upkeep;
+mod view;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use flux::certificates::Holder;
+use flux::tables::{Table, TableUpdate, TableWatch};
+use flux_input::watch::{Source, Watched};
+use flux_routes::Host;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use self::context::Context;
+use self::jobs::Jobs;
+use self::metrics::{AcmeMetrics, STATES};
+use self::names::Names;
+use self::network::Network;
+use self::rows::now_ms;
+use self::seal::{KeyFile, Keys};
+use self::served::{Cache, Served};
+use self::view::View;
+use crate::config::Config;
+use crate::config::acme::Settings;
+use crate::control::resolver::ResolverSettings;
+use crate::control::store::state_file;
+use crate::net::listeners::Listeners;
+use crate::route::Routes;
+use crate::telemetry::metrics::Metrics;
+
+/// The longest time between two steps.
+const STEP_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The pause after a step or a save, as a multiple of its duration. Both grow with the number of names.
+const PAUSE_FACTOR: u32 = 20;
+
+/// How often the names are collected although the routes have not changed. A certificate file may have.
+const NAMES_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The delay after a failed save.
+const SAVE_RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// The dependencies of [`Acme`].
+pub struct Parts<'a> {
+    pub config: &'a Config,
+    pub participant: flux::Participant,
+    /// The routes from all sources.
+    pub routes: watch::Receiver<Arc<Routes>>,
+    pub listeners: Arc<Listeners>,
+    pub metrics: &'a Metrics,
+    /// Cancelled when the balancer begins to stop. It then leaves new jobs to the others.
+    pub stopping: CancellationToken,
+}
+
+/// The task. See [`Acme::run`].
+pub struct Acme {
+    context: Arc<Context>,
+    feed: TableWatch,
+    view: View,
+    jobs: Jobs,
+    routes: watch::Receiver<Arc<Routes>>,
+    listeners: Arc<Listeners>,
+    stopping: CancellationToken,
+    key_file: Watched<KeyFile>,
+    keys: Arc<Keys>,
+    cache: Option<PathBuf>,
+    /// The running save. It returns its duration, or `None` if it failed.
+    saving: JoinSet<Option<Duration>>,
+    next_save: Instant,
+    next_names: Instant,
+}
+
+/// Returns the first reason why the files of `settings` are unusable.
+pub fn check(settings: &Settings) -> Result<(), String> {
+    KeyFile(settings.seal_key_file.clone()).load()?;
+    context::load_tls(settings)?;
+    settings.external_account.as_ref().map(context::load_binding).transpose()?;
+    settings.dns_hook.as_ref().map_or(Ok(()), |command| hook::check(&command[0]))
+}
+
+impl Acme {
+    /// Creates the task if `acme` is set, and serves the cached certificates.
+    pub fn new(parts: Parts<'_>) -> anyhow::Result<Option<Acme>> {
+        let Parts { config, participant, routes, listeners, metrics, stopping } = parts;
+        let metrics = AcmeMetrics::register(metrics);
+        let Some(settings) = config.acme.clone() else { return Ok(None) };
+        participant.report(|report| report.follow_table(Table::Certificates));
+        let key_file = Watched::load(KeyFile(settings.seal_key_file.clone())).map_err(anyhow::Error::msg)?;
+        let tls = context::load_tls(&settings).map_err(anyhow::Error::msg)?;
+        let context = Arc::new(Context {
+            authority: rows::authority_id(&settings.directory),
+            settings,
+            client: config.registry_client().build()?,
+            holder: Holder { id: participant.id().to_owned(), name: config.name.clone() },
+            participant,
+            network: Arc::new(Network {
+                tls,
+                resolver: ResolverSettings::system(config.name_servers.clone()),
+            }),
+            automatic: listeners.automatic().clone(),
+            metrics,
+            shared_rows: tokio::sync::Mutex::default(),
+        });
+        let now = Instant::now();
+        let mut acme = Acme {
+            feed: context.client.watch_table(Table::Certificates, ""),
+            view: View::new(Served::new(context.automatic.clone(), context.authority.clone())),
+            jobs: Jobs::new(context.clone(), now),
+            context,
+            routes,
+            listeners,
+            stopping,
+            keys: key_file.get(),
+            key_file,
+            cache: config
+                .state_dir
+                .as_ref()
+                .map(|directory| state_file(directory, "certificates", &config.name)),
+            saving: JoinSet::new(),
+            next_save: now,
+            next_names: now,
+        };
+        acme.context.automatic.tickets.share(acme.keys.ticket_secrets());
+        acme.restore();
+        acme.step();
+        Ok(Some(acme))
+    }
+
+    fn restore(&mut self) {
+        match self.cache.as_deref().map(Cache::load) {
+            Some(Ok(cache)) if !cache.certificates.is_empty() => {
+                let (count, now_ms) = (cache.certificates.len(), now_ms());
+                for (id, record) in cache.certificates {
+                    self.view.served.install(&id, record, &self.keys, now_ms);
+                }
+                self.view.served.is_unsaved = false;
+                info!(count, "certificates restored from disk");
+            }
+            Some(Err(error)) => warn!(%error, "cannot read the saved certificates; starting without them"),
+            Some(Ok(_)) | None => {}
+        }
+    }
+
+    /// Waits up to `limit` for the registry's certificates, unless some were cached. Every handshake would fail meanwhile.
+    pub async fn load(&mut self, limit: Duration) {
+        if self.view.served.is_empty() {
+            match tokio::time::timeout(limit, self.feed.next()).await {
+                Ok(update) => self.apply(update),
+                Err(_) => {
+                    warn!(waited = ?limit, "no certificates yet; the registry needs this release, and the token the grant certificates")
+                }
+            }
+        }
+    }
+
+    /// Follows the table and the routes. Never returns.
+    pub async fn run(mut self) {
+        loop {
+            let began = Instant::now();
+            self.step();
+            let earliest = Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(STEP_INTERVAL);
+            let mut next_step = Instant::now() + STEP_INTERVAL;
+            while Instant::now() < next_step {
+                tokio::select! {
+                    update = self.feed.next() => self.apply(update),
+                    Ok(()) = self.routes.changed() => self.next_names = began,
+                    () = self.jobs.progress() => {}
+                    Some(took) = self.saving.join_next() => self.saved(took.ok().flatten()),
+                    () = tokio::time::sleep_until(next_step.into()) => {}
+                }
+                next_step = earliest;
+            }
+        }
+    }
+
+    /// Serves the changed certificates and challenges, and confirms that to the registry.
+    fn apply(&mut self, update: TableUpdate) {
+        let position = update.position.clone();
+        self.view.apply(update, &self.keys, Instant::now(), now_ms());
+        self.context.automatic.set_answers(self.view.answers());
+        self.context.participant.report(|report| report.set_table_position(&position));
+        self.save();
+    }
+
+    /// Takes in new keys and routes, reports the state of each name, and starts the jobs that are due.
+    fn step(&mut self) {
+        let (now, now_ms, keys) = (Instant::now(), now_ms(), self.key_file.get());
+        if !Arc::ptr_eq(&keys, &self.keys) {
+            self.context.automatic.tickets.share(keys.ticket_secrets());
+            self.view.served.retry(&keys, now_ms);
+            self.keys = keys;
+        }
+        // The report below ends the problem `NEW_ROUTES`, so it must cover the latest routes.
+        if self.next_names <= now || self.routes.has_changed().unwrap_or(false) {
+            self.next_names = now + NAMES_INTERVAL;
+            self.collect_names();
+        }
+        if self.view.is_loaded {
+            let View { served, statuses, .. } = &mut self.view;
+            served.prune(|id| statuses.contains_key(id), now_ms);
+            if !self.stopping.is_cancelled() {
+                self.jobs.start(&self.view, &self.keys, now, now_ms);
+            }
+        }
+        let Context { metrics, participant, .. } = &*self.context;
+        let state = self.view.report(&self.context.account_key(), &self.keys, now_ms);
+        for (label, count) in STATES.into_iter().zip(state.counts) {
+            metrics.certificates.with_label_values(&[label]).set(count);
+        }
+        metrics.expiry.set((state.earliest_expiry_ms.unwrap_or(0) / 1_000) as i64);
+        participant.report(|report| report.set_problems(Table::Certificates, state.problems));
+        self.save();
+    }
+
+    fn collect_names(&mut self) {
+        let (routes, files) = (self.routes.borrow_and_update().clone(), self.listeners.certificates());
+        let exact = routes.exact_hosts().map(|name| Host::Exact(name.to_owned()));
+        let hosts = exact.chain(routes.wildcard_hosts().map(|name| Host::Wildcard(name.to_owned())));
+        let names = Names::of(hosts, &self.context.settings, |name| {
+            files.iter().any(|set| set.needs_automatic(name))
+        });
+        self.view.needed = names.needed.iter().map(|name| self.context.id_of(name)).collect();
+        self.view.excluded = names.excluded;
+    }
+
+    fn save(&mut self) {
+        let is_due =
+            self.view.served.is_unsaved && self.saving.is_empty() && self.next_save <= Instant::now();
+        let Some(path) = self.cache.clone().filter(|_| is_due) else { return };
+        let cache = self.view.served.take_cache();
+        self.saving.spawn_blocking(move || {
+            let began = Instant::now();
+            if let Err(error) = cache.save(&path) {
+                warn!(%error, "cannot save the certificates; they will be missing after a restart without a registry");
+                return None;
+            }
+            Some(began.elapsed())
+        });
+    }
+
+    /// Schedules the next save after one has finished. `took` is `None` if it failed.
+    fn saved(&mut self, took: Option<Duration>) {
+        self.view.served.is_unsaved |= took.is_none();
+        let pause = took.map_or(SAVE_RETRY_DELAY, |took| (took * PAUSE_FACTOR).min(STEP_INTERVAL));
+        self.next_save = Instant::now() + pause;
+    }
+}

@@ -1,0 +1,141 @@
+//! This balancer's copy of the table `certificates`, and what it reports about it. Does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Instant;
+
+use bytes::Bytes;
+use flux::certificates::{ACCOUNT_PREFIX, EXCLUDED_PREFIX, SEAL_KEYS, STATUS_PREFIX, Status, seal_key_of};
+use flux::tables::{Problem, ProblemKind, Row, TableUpdate};
+
+use super::rows::{RECORD_PREFIX, name_of};
+use super::seal::{Keys, lacks};
+use super::served::Served;
+
+/// The rows, and the names that this balancer's routes need.
+pub struct View {
+    /// Whether the registry has sent the table. Until then, no certificate counts as missing.
+    pub is_loaded: bool,
+    /// By id.
+    pub statuses: BTreeMap<String, Entry>,
+    /// The accounts and budgets, by key.
+    pub shared: BTreeMap<String, Row>,
+    pub served: Served,
+    /// The ids of the certificates that the routes need.
+    pub needed: BTreeSet<String>,
+    /// The routed hosts that get no certificate, each with the reason.
+    pub excluded: BTreeMap<String, &'static str>,
+}
+
+/// The row of a status.
+pub struct Entry {
+    pub status: Status,
+    pub mod_rev: u64,
+    /// When this balancer received it.
+    pub received: Instant,
+}
+
+/// The state of the needed names.
+#[derive(Default)]
+pub struct Report {
+    pub problems: Vec<(String, Problem)>,
+    /// The number of names that are valid, failing and missing.
+    pub counts: [i64; 3],
+    pub earliest_expiry_ms: Option<u64>,
+}
+
+impl View {
+    pub fn new(served: Served) -> View {
+        View {
+            is_loaded: false,
+            statuses: BTreeMap::new(),
+            shared: BTreeMap::new(),
+            served,
+            needed: BTreeSet::new(),
+            excluded: BTreeMap::new(),
+        }
+    }
+
+    pub fn apply(&mut self, update: TableUpdate, keys: &Keys, now: Instant, now_ms: u64) {
+        self.is_loaded = true;
+        if update.reset {
+            self.statuses.clear();
+            self.shared.clear();
+        }
+        for (key, row) in update.rows {
+            if let Some(id) = key.strip_prefix(STATUS_PREFIX) {
+                let entry = |row: Row| Entry {
+                    status: Status::decode(&row.value),
+                    mod_rev: row.mod_rev,
+                    received: now,
+                };
+                set(&mut self.statuses, id, row.map(entry));
+            } else if let Some(id) = key.strip_prefix(RECORD_PREFIX) {
+                if let Some(record) = row.and_then(|row| serde_json::from_slice(&row.value).ok()) {
+                    self.served.install(id, record, keys, now_ms);
+                }
+            } else {
+                set(&mut self.shared, &key, row);
+            }
+        }
+    }
+
+    /// Returns the answers to all challenges, by token.
+    pub fn answers(&self) -> HashMap<String, Bytes> {
+        let challenges = self.statuses.values().filter_map(|entry| entry.status.challenge.clone());
+        challenges.map(|challenge| (challenge.token, challenge.answer.into())).collect()
+    }
+
+    /// Returns the key and the row of each account, with the id of its sealing key.
+    pub fn accounts(&self) -> impl Iterator<Item = (&str, &Row, &str)> {
+        let accounts = self.shared.iter().filter(|(key, _)| key.starts_with(ACCOUNT_PREFIX));
+        accounts.map(|(key, row)| {
+            (key.as_str(), row, seal_key_of(str::from_utf8(&row.value).unwrap_or_default()))
+        })
+    }
+
+    /// Returns the id of the key that seals the account in the row `account`, if `keys` lack it.
+    pub fn missing_key(&self, account: &str, keys: &Keys) -> Option<&str> {
+        self.accounts().find(|(key, _, id)| *key == account && !keys.has(id)).map(|(_, _, id)| id)
+    }
+
+    /// Judges each name. `account` is the key of the account's row.
+    pub fn report(&self, account: &str, keys: &Keys, now_ms: u64) -> Report {
+        let notice =
+            |key: String, reason: &str| (key, Problem { kind: ProblemKind::Notice, reason: reason.into() });
+        let mut report =
+            Report { problems: vec![notice(SEAL_KEYS.into(), &keys.ids().join(" "))], ..Report::default() };
+        let blocked = self.missing_key(account, keys).map(|id| format!("the ACME account {}", lacks(id)));
+        for id in &self.needed {
+            let (name, expiry) = (name_of(id), self.served.expiry(id));
+            let is_served = expiry.is_some_and(|expiry| expiry >= now_ms);
+            let own = self.served.problem(id).or(blocked.as_deref());
+            let error = self.statuses.get(id).and_then(|entry| entry.status.last_error.as_deref());
+            report.counts[if is_served { usize::from(own.or(error).is_some()) } else { 2 }] += 1;
+            report.earliest_expiry_ms = report.earliest_expiry_ms.into_iter().chain(expiry).min();
+            let (kind, reason) = match (is_served, own, error) {
+                (true, None, _) => continue,
+                (true, Some(own), _) => (ProblemKind::Notice, own.to_owned()),
+                (false, Some(own), _) => (ProblemKind::Failed, own.to_owned()),
+                (false, None, Some(error)) => (ProblemKind::Pending, error.to_owned()),
+                (false, None, None) if self.is_loaded => (ProblemKind::Pending, format!("ordering {name}")),
+                (false, None, None) => (ProblemKind::Pending, NOT_LOADED.to_owned()),
+            };
+            report.problems.push((name.to_owned(), Problem { kind, reason }));
+        }
+        let unused = self.statuses.keys().filter(|id| !self.needed.contains(*id));
+        report.problems.extend(unused.map(|id| notice(format!("{STATUS_PREFIX}{id}"), "unused")));
+        let excluded =
+            self.excluded.iter().map(|(name, why)| notice(format!("{EXCLUDED_PREFIX}{name}"), why));
+        report.problems.extend(excluded);
+        report
+    }
+}
+
+const NOT_LOADED: &str = "it has not read the certificates; check that its token has the grant certificates";
+
+fn set<T>(map: &mut BTreeMap<String, T>, key: &str, value: Option<T>) {
+    match value {
+        Some(value) => map.insert(key.to_owned(), value),
+        None => map.remove(key),
+    };
+}

@@ -1,0 +1,193 @@
+//! Renewal, back-off and the rotation of sealing keys.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    time::{Duration, Instant},
+};
+
+use flux::tables::{RowWrite, Table};
+use serde_json::json;
+
+use super::rig::{LIMIT, Rig, SEAL_KEY, certificate, get, name};
+use crate::support::{eventually, run};
+
+const SHOP: &str = "shop.example.com";
+const OLD: &str = "old.example.com";
+const DEAD: &str = "dead.example.com";
+const ALL: [usize; 3] = [0, 1, 2];
+
+/// Waits for the renewal window of `name`, and then moves its renewal into the past.
+async fn make_due(rig: &Rig, name: &str) {
+    let (key, mut status) = eventually("the renewal window is known", LIMIT, async || {
+        let (key, status) = rig.status(name).await;
+        status.certificate.as_ref()?.window_ms.map(|_| (key, status.clone()))
+    })
+    .await;
+    let (start, end) = status.certificate.as_ref().and_then(|it| it.window_ms).expect("a window");
+    assert!((start..=end).contains(&status.next_attempt_ms), "{status:?}");
+    status.next_attempt_ms = 1;
+    let write = vec![RowWrite::put(key, status.encode())];
+    rig.client().write_rows(Table::Certificates, write).await.expect("the registry responds");
+}
+
+#[test]
+fn routed_names_are_renewed_and_the_back_off_survives_restarts() {
+    run(Box::pin(async {
+        let binding = "c2VjcmV0LXNlY3JldC1zZWNyZXQtc2VjcmV0LXNlY3JldC0_Pg";
+        let mut rig = Rig::start("acme_renewal", 1, false, &[("EXTERNAL_ACCOUNT_KEY", binding)]).await;
+        fs::write(rig.path("binding.key"), format!("{}==\r\n", binding.replace('_', "/")))
+            .expect("a writable file");
+        rig.acme =
+            json!({"precheck": false, "externalAccount": {"id": "test", "keyFile": rig.path("binding.key")}});
+        rig.resolve(SHOP, rig.balancers[0]).await;
+        rig.resolve(OLD, rig.balancers[1]).await;
+        rig.start_balancers(&[SHOP, OLD, DEAD]).await;
+        let first = rig.served(SHOP, &ALL).await;
+        rig.served(OLD, &ALL).await;
+        rig.listed(DEAD, "missing", "dead.example.com does not resolve to a balancer for the authority")
+            .await;
+        // The second failure starts a pause of five minutes, which outlasts the test.
+        assert!(rig.exits(1, "certs renew dead.example.com --wait").await.contains("does not resolve"));
+        let failed = rig.status(DEAD).await.1;
+
+        for n in ALL {
+            rig.cluster.stop(&name(n)).await.expect("the balancer runs");
+        }
+        rig.start_balancers(&[SHOP, DEAD]).await;
+        rig.listed(OLD, "unused", "").await;
+        make_due(&rig, OLD).await;
+        make_due(&rig, SHOP).await;
+        eventually("the certificate is renewed", LIMIT, async || rig.served(SHOP, &ALL).await != first).await;
+        assert!(rig.proxy.state().orders[SHOP][1]["replaces"].is_string());
+        assert!(rig.exits(6, "certs renew old.example.com").await.contains("no route names it"));
+        rig.exits(3, "certs renew unknown.example.com").await;
+        assert_eq!(rig.status(DEAD).await.1, failed);
+        assert_eq!(rig.proxy.counts(), BTreeMap::from([(SHOP.into(), 2), (OLD.into(), 1), (DEAD.into(), 2)]));
+
+        rig.resolve(DEAD, rig.balancers[2]).await;
+        rig.exits(0, "certs renew Dead.Example.com. --wait").await;
+        get(&rig.tls(), rig.balancers[0], DEAD)
+            .await
+            .expect("the certificate is served once the command ends");
+    }));
+}
+
+#[test]
+fn sealing_key_is_rotated_without_an_order_and_a_lost_one_is_replaced() {
+    run(Box::pin(async {
+        let mut rig = Rig::start("acme_rotation", 1, false, &[]).await;
+        let files = ALL.map(|n| rig.path(&format!("{n}.key")));
+        let write = |n: usize, keys: &[&str]| {
+            let fresh = files[n].with_extension("new");
+            fs::write(&fresh, keys.join("\n"))
+                .and_then(|()| fs::rename(fresh, &files[n]))
+                .expect("a writable file");
+        };
+        rig.resolve(SHOP, rig.balancers[0]).await;
+        for n in ALL {
+            write(n, &[SEAL_KEY]);
+            rig.acme = json!({"sealKeyFile": files[n]});
+            rig.configure(n, &[SHOP]);
+            rig.start_balancer(n).await;
+        }
+        rig.served(SHOP, &ALL).await;
+        let old =
+            rig.listing("a key is in use", |listing| listing["seal_keys"][0].is_string()).await["seal_keys"]
+                .take();
+
+        // While one balancer lacks the new key, the others keep to the old one.
+        let new = "f".repeat(32);
+        (0..2).for_each(|n| write(n, &[&new, SEAL_KEY]));
+        eventually("the keys are reloaded", LIMIT, async || {
+            (0..2).all(|n| rig.log(n).contains("keys reloaded"))
+        })
+        .await;
+        rig.exits(0, "certs renew --all --wait").await;
+        let second = rig.served(SHOP, &ALL).await;
+        assert_eq!(rig.listing("it responds", |listing| listing.is_object()).await["seal_keys"], old);
+
+        write(2, &[&new, SEAL_KEY]);
+        rig.listing("only the new key is in use", |it| {
+            it["seal_keys"] != old && it["seal_keys"][1].is_null()
+        })
+        .await;
+        for n in ALL {
+            write(n, &[&new]);
+        }
+        rig.cluster.stop("lb-1").await.expect("the balancer runs");
+        fs::remove_dir_all(rig.path("lb-1/data")).expect("the balancer has a cache");
+        rig.start_balancer(0).await;
+        assert_eq!((rig.served(SHOP, &ALL).await, rig.proxy.counts()[SHOP]), (second.clone(), 2));
+
+        for n in ALL {
+            write(n, &[&"e".repeat(32)]);
+        }
+        rig.listed(SHOP, "failing", "which acme.sealKeyFile lacks").await;
+        assert_eq!(rig.served(SHOP, &ALL).await, second);
+        rig.exits(0, "certs renew --all --wait").await;
+        assert_ne!(rig.served(SHOP, &ALL).await, second);
+        rig.listed(SHOP, "valid", "").await;
+    }));
+}
+
+#[test]
+fn change_of_authority_orders_once_and_keeps_the_old_certificate_meanwhile() {
+    run(Box::pin(async {
+        let mut rig = Rig::start("acme_authority", 1, false, &[]).await;
+        rig.resolve(SHOP, rig.balancers[0]).await;
+        rig.start_balancers(&[SHOP]).await;
+        let staging = rig.served(SHOP, &ALL).await;
+        rig.acme = json!({"directory": format!("{}?production", rig.proxy.directory)});
+        rig.proxy.state().traps.insert(SHOP.into(), ("/certZ/", true));
+        for n in ALL {
+            rig.cluster.stop(&name(n)).await.expect("the balancer runs");
+            rig.configure(n, &[SHOP]);
+            rig.start_balancer(n).await;
+            if n == 0 {
+                assert_eq!(rig.served(SHOP, &ALL).await, staging);
+                rig.proxy.release();
+                eventually("it has the new one", LIMIT, async || rig.served(SHOP, &[0]).await != staging)
+                    .await;
+                assert_eq!(rig.served(SHOP, &[1, 2]).await, staging);
+            }
+        }
+        assert_ne!(rig.served(SHOP, &ALL).await, staging);
+        rig.listing("the old row is hidden", |it| {
+            it["certificates"].as_array().is_some_and(|all| all.len() == 1)
+        })
+        .await;
+        assert_eq!(rig.proxy.counts()[SHOP], 2);
+    }));
+}
+
+#[test]
+#[ignore = "takes minutes; .ci/full.sh runs it"]
+fn two_minute_certificates_renew_under_load_without_a_failed_handshake() {
+    run(Box::pin(async {
+        let mut rig = Rig::start("acme_short", 3, false, &[("SHORT_PROFILE_S", "120")]).await;
+        rig.acme = json!({"profile": "short"});
+        let names = ["a.example.com", "b.example.com", "c.example.com"];
+        for (name, address) in names.into_iter().zip(rig.balancers) {
+            rig.resolve(name, address).await;
+        }
+        rig.start_balancers(&names).await;
+        for name in names {
+            rig.served(name, &ALL).await;
+        }
+        let (tls, began) = (rig.tls(), Instant::now());
+        let load = names.into_iter().flat_map(|name| rig.balancers.map(|address| (name, address)));
+        let load = load.map(async |(name, address)| {
+            let (mut seen, mut ticks) = (BTreeSet::new(), tokio::time::interval(Duration::from_millis(100)));
+            // The first certificate expires after two minutes, and the third is due within 200 s.
+            while began.elapsed() < Duration::from_secs(130) || seen.len() < 3 {
+                assert!(began.elapsed() < Duration::from_secs(260), "{name} had {} certificates", seen.len());
+                ticks.tick().await;
+                let stream = get(&tls, address, name).await.unwrap_or_else(|error| panic!("{name}: {error}"));
+                seen.insert(certificate(&stream));
+            }
+        });
+        futures_util::future::join_all(load).await;
+        assert!(rig.proxy.counts().values().all(|count| (3..=4).contains(count)), "{:?}", rig.proxy.counts());
+    }));
+}

@@ -1,0 +1,218 @@
+//! The `certs` commands, which show and renew the balancers' automatic certificates.
+
+pub(super) mod overview;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use flux_routes::Host;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use self::overview::{Entry, Overview, State};
+use super::output::{line, table, time};
+use super::values::duration;
+use super::{CliError, Session, barriers};
+use crate::certificates::{STATUS_PREFIX, Status};
+use crate::tables::{Row, RowWrite, Table, TableBarrier};
+use crate::{Code, Error};
+
+/// How often `renew --wait` reads the state.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+const LIST_HINT: &str = "`registryctl certs` lists each name with its next attempt and last error";
+
+#[derive(Debug, Args)]
+pub(super) struct Certs {
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Order a new certificate now, whatever its renewal time or back-off. The authority's rate limits still apply.
+    Renew(Renew),
+}
+
+#[derive(Debug, Args)]
+struct Renew {
+    /// The host name, as `certs` lists it.
+    #[arg(required_unless_present = "all", conflicts_with = "all", value_parser = Host::configured)]
+    name: Option<Host>,
+    /// Renew every name that has a route.
+    #[arg(long)]
+    all: bool,
+    /// Wait until every balancer serves the new certificate. Exits with 1 if the attempt fails.
+    #[arg(long)]
+    wait: bool,
+    /// With --wait, how long to wait before exiting with 4.
+    #[arg(long, default_value = "2m", value_parser = duration, requires = "wait")]
+    deadline: Duration,
+}
+
+pub(super) async fn run(session: &mut Session<'_>, what: &Certs) -> Result<(), CliError> {
+    let overview = Box::pin(Overview::read(&session.client)).await;
+    let overview = overview.map_err(|error| CliError::call("cannot list the certificates", error))?;
+    match &what.command {
+        None => list(session, &overview),
+        Some(Command::Renew(what)) => Box::pin(renew(session, what, overview)).await,
+    }
+}
+
+fn list(session: &mut Session<'_>, overview: &Overview) -> Result<(), CliError> {
+    if session.output.json {
+        return session.print(&line(&json!(overview)));
+    }
+    let row = |entry: &Entry| {
+        let [expires, next] =
+            [entry.expires_ms, entry.next_attempt_ms].map(|at| at.map(time).unwrap_or_default());
+        vec![
+            entry.name.clone(),
+            entry.state.as_str().into(),
+            expires,
+            next,
+            entry.last_error.clone().unwrap_or_default(),
+        ]
+    };
+    let header = ["NAME", "STATE", "EXPIRES", "NEXT ATTEMPT", "LAST ERROR"];
+    session.print(&table(&header, overview.certificates.iter().map(row).collect()))?;
+    if overview.balancers == 0 {
+        session.log("no running balancer has the key acme, so nothing is ordered or renewed");
+    }
+    if !overview.seal_keys.is_empty() {
+        let keys = Vec::from_iter(overview.seal_keys.iter().map(String::as_str)).join(", ");
+        session.log(&format!("sealing keys in use: {keys}"));
+    }
+    Ok(())
+}
+
+async fn renew(session: &mut Session<'_>, what: &Renew, overview: Overview) -> Result<(), CliError> {
+    let name = what.name.as_ref().map(Host::to_string);
+    let mut entries = overview.certificates;
+    entries.retain(|entry| name.as_ref().is_none_or(|name| entry.name == *name));
+    let is_renewable = |entry: &&Entry| entry.state != State::Unused;
+    let keys: Vec<&str> =
+        entries.iter().filter(is_renewable).filter_map(|entry| entry.key.as_deref()).collect();
+    match (&name, entries.first()) {
+        _ if !keys.is_empty() => {}
+        (Some(name), Some(Entry { last_error, state, .. })) => {
+            let why =
+                last_error.as_deref().filter(|_| *state != State::Unused).unwrap_or("no route names it");
+            return Err(CliError::Refused {
+                what: format!("cannot renew {name}: {why}"),
+                hint: LIST_HINT.into(),
+            });
+        }
+        _ => {
+            let what =
+                format!("there is no automatic certificate for {}", name.as_deref().unwrap_or("any route"));
+            return Err(CliError::NotFound { what, hint: LIST_HINT.into() });
+        }
+    }
+    for key in &keys {
+        force(session, key).await.map_err(|error| CliError::call("cannot request the renewal", error))?;
+    }
+    if overview.balancers == 0 {
+        session.log("warning: no running balancer has the key acme, so the order waits for one");
+    }
+    if what.wait {
+        await_renewal(session, &keys, what.deadline).await?;
+    }
+    let names: BTreeSet<&str> = keys.iter().filter_map(|key| key.split('/').nth(1)).collect();
+    let state = if what.wait { "renewed" } else { "requested" };
+    if session.output.json {
+        return session.print(&line(&json!({"names": names, "state": state})));
+    }
+    session.print(&table(
+        &["NAME", "STATE"],
+        names.iter().map(|name| vec![(*name).into(), state.into()]).collect(),
+    ))
+}
+
+/// Makes an order due for the row `key`, unless one is in progress.
+async fn force(session: &Session<'_>, key: &str) -> Result<(), Error> {
+    loop {
+        let row = session.client.read_table(Table::Certificates, key).await?.rows.remove(key).flatten();
+        let Some(Row { value, mod_rev }) = row else { return Ok(()) };
+        let status = Status { forced: true, ..Status::decode(&value) };
+        if status.holder.is_some() {
+            return Ok(());
+        }
+        let write = RowWrite::put(key, status.encode()).expecting(mod_rev);
+        match session.client.write_rows(Table::Certificates, vec![write]).await {
+            Err(error) if error.code() == Code::Precondition => {}
+            result => return result.map(drop),
+        }
+    }
+}
+
+/// Waits until the attempts for the rows `keys` have ended, and every balancer serves their results.
+async fn await_renewal(session: &Session<'_>, keys: &[&str], deadline: Duration) -> Result<(), CliError> {
+    let (began, prefix) = (Instant::now(), if let [key] = keys { key } else { STATUS_PREFIX });
+    loop {
+        let update = session.client.read_table(Table::Certificates, prefix).await;
+        let update = update.map_err(|error| CliError::call("cannot wait for the renewal", error))?;
+        let rows = keys.iter().filter_map(|key| update.rows.get(*key)?.as_ref());
+        let statuses: Vec<Status> = rows.map(|row| Status::decode(&row.value)).collect();
+        let Some(open) = statuses.iter().find(|status| status.forced || status.holder.is_some()) else {
+            session.console.end_progress();
+            let failed =
+                statuses.iter().filter_map(|it| Some(format!("{}: {}", it.name, it.last_error.as_ref()?)));
+            if let Some(first) = failed.clone().next() {
+                return Err(CliError::Other(format!(
+                    "{} of {} renewals failed; {first}",
+                    failed.count(),
+                    keys.len()
+                )));
+            }
+            let barrier = session.client.table_barrier(Table::Certificates, update.position.revision);
+            return confirm(
+                session,
+                barrier,
+                began,
+                deadline,
+                "the new certificate is not served everywhere",
+            )
+            .await;
+        };
+        if began.elapsed() >= deadline {
+            let what = format!("{} is not renewed after {}", open.name, humantime::format_duration(deadline));
+            return Err(CliError::TimedOut { what, hint: format!("the attempt goes on; {LIST_HINT}") });
+        }
+        session.console.progress(&format!("ordering {}", open.name));
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Waits for `barrier`, and turns an unconfirmed one into an error that starts with `failure`.
+async fn confirm(
+    session: &Session<'_>,
+    barrier: TableBarrier,
+    began: Instant,
+    deadline: Duration,
+    failure: &str,
+) -> Result<(), CliError> {
+    // All balancers usually give the same reason.
+    let reason = |report: &crate::BarrierReport| {
+        report.unconfirmed.first().map_or(report.to_string(), ToString::to_string)
+    };
+    let barrier = barrier.deadline(deadline.saturating_sub(began.elapsed()));
+    let progress =
+        |report: &_| session.console.progress(&format!("certificate: waiting for {}", reason(report)));
+    let outcome = Box::pin(barrier.wait_with_progress(progress)).await;
+    session.console.end_progress();
+    let outcome = outcome.map_err(|error| CliError::call("cannot wait for the certificates", error))?;
+    if !outcome.failed.is_empty() {
+        return Err(CliError::Refused { what: format!("{failure}: {outcome}"), hint: LIST_HINT.into() });
+    }
+    if !outcome.report.is_confirmed() {
+        let what =
+            format!("{failure} after {}: {}", humantime::format_duration(deadline), reason(&outcome.report));
+        return Err(CliError::TimedOut { what, hint: LIST_HINT.into() });
+    }
+    if outcome.report.confirmed > 0 {
+        barriers::caveats(&outcome.report).for_each(|caveat| session.log(&caveat));
+    }
+    Ok(())
+}
