@@ -72,7 +72,7 @@ step "fuzzing the HTTP/1 codec" balancer/fuzz/run 60
 step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20
 step "installation from a git URL" cluster/tests/install/from-git.sh
 step "packages" cluster/deploy/package --no-build "$logs/package"
-step "docs/guides/install.md and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
+step "both installation procedures and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
 step "containers and the image, with a Docker daemon" cluster/tests/containers/run.sh "$bin/cluster"
 step "dashboard queries against Prometheus" cluster/tests/dashboard/run.sh "$bin/cluster"
 step "fault runs of 60 s" long_fault_runs

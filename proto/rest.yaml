@@ -30,6 +30,7 @@ document:
     - { name: Overview, description: Views of the whole cluster. }
     - { name: Admin, description: "Members, leadership and backups." }
     - { name: Auth, description: Tokens and the caller's identity. }
+    - { name: Hosts, description: "Hosts, their invitations and the tokens of their services." }
     - { name: Node, description: "Probes, metrics and this document." }
     - { name: Legacy, description: The API of the original registry. }
   components:
@@ -217,6 +218,16 @@ fields:
   TokenInfo.grants: *grants
   StoredToken.sha256: { pattern: "^[0-9a-fA-F]{64}$" }
   RestoreTokensRequest.tokens: { maxItems: 256 }
+  CreateInvitationRequest.by: *short
+  CreateInvitationRequest.why: *short
+  RevokeInvitationRequest.id: *name
+  RevokeInvitationRequest.by: *short
+  RevokeInvitationRequest.why: *short
+  RemoveHostRequest.name: *name
+  RemoveHostRequest.by: *short
+  RemoveHostRequest.why: *short
+  AddServiceTokenRequest.service: *name
+  RevokeServiceTokensRequest.service: *name
 
 # The methods of `registry.v1` that have no route of their own.
 grpcOnly:
@@ -394,6 +405,24 @@ routes:
   POST /v1/admin/restore-tokens:
     { id: restoreTokens, summary: Restore tokens from a backup, rpc: Auth.RestoreTokens, required: [tokens], errors: [409] }
   GET /v1/whoami: { id: whoAmI, summary: Get the caller's identity, rpc: Auth.WhoAmI }
+
+  GET /v1/hosts: { id: listHosts, summary: List the hosts and invitations, rpc: Hosts.ListHosts, errors: [409] }
+  DELETE /v1/hosts/{name}: { id: removeHost, summary: Remove a host, rpc: Hosts.RemoveHost, errors: [409] }
+  POST /v1/invitations:
+    { id: createInvitation, summary: Store an invitation, rpc: Hosts.CreateInvitation, required: [secretSha256, uses, ttlMs], errors: [409] }
+  DELETE /v1/invitations/{id}: { id: revokeInvitation, summary: Revoke an invitation, rpc: Hosts.RevokeInvitation, errors: [409] }
+  POST /v1/service-tokens/{service}:
+    { id: addServiceToken, summary: Add a token for a host's service, rpc: Hosts.AddServiceToken, required: [tokenSha256], errors: [409] }
+  DELETE /v1/service-tokens/{service}:
+    { id: revokeServiceTokens, summary: Revoke the tokens of a host's service, rpc: Hosts.RevokeServiceTokens, errors: [409] }
+  POST /v1/join:
+    id: joinHost
+    summary: Add a host with an invitation
+    rpc: Admission.JoinHost
+    tag: Hosts
+    open: true
+    required: [secret, name, address, hostToken, balancerTokenSha256, nowMs]
+    errors: [400, 409, 413, 429, 500, 503, 504, 507]
 
   GET /livez: { id: livez, summary: Check that the process runs, tag: Node, open: true, content: &text { text/plain: { type: string } } }
   GET /healthz: { id: healthz, summary: The same as /livez, tag: Node, open: true, content: *text }

@@ -8,11 +8,13 @@ mod barriers;
 mod certs;
 mod cluster;
 mod console;
+mod contexts;
 mod credential_flags;
 mod deploys;
 mod doctor;
 mod error;
 mod health_flags;
+mod hosts;
 mod instance_flags;
 mod leases;
 mod mix_up;
@@ -33,6 +35,7 @@ mod write;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
+use std::path::Path;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
@@ -57,8 +60,8 @@ const ENDPOINT_DEFAULT_TLS: &str = "https://127.0.0.1:8081";
 #[derive(Debug, Parser)]
 #[command(name = "registryctl", version = flux_runtime::VERSION, after_help = AFTER_HELP)]
 struct Args {
-    /// Registry node URLs, separated by commas. One is enough; more provide failover [default: http://127.0.0.1:8081, or
-    /// https:// with a CA file].
+    /// Registry node URLs, separated by commas. One is enough; more provide failover [default: those of `login`, else those
+    /// of `init` or `join`, else http://127.0.0.1:8081, or https:// with a CA file].
     #[arg(long, global = true, env = "REGISTRY_ENDPOINTS", value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Output format.
@@ -69,6 +72,8 @@ struct Args {
     timeout_s: u64,
     #[command(flatten)]
     credentials: CredentialFlags,
+    #[command(flatten)]
+    place: contexts::Place,
     #[command(subcommand)]
     command: Command,
 }
@@ -164,6 +169,10 @@ enum Command {
     /// Create a certificate authority and issue certificates. Needs no registry.
     #[command(subcommand, after_help = tls::HELP)]
     Tls(tls::Command),
+    #[command(flatten)]
+    Host(hosts::Command),
+    #[command(flatten)]
+    Context(contexts::Command),
 }
 
 const AFTER_HELP: &str = "Exit codes: 0 success, 1 other error, 2 invalid usage, 3 not found, 4 unavailable or timed out, 5 access denied, 6 conflict or refused, 7 deploy rolled back, 8 deploy waiting for promotion, 130 interrupted.";
@@ -173,6 +182,8 @@ struct Session<'a> {
     client: Client,
     endpoints: &'a [String],
     credentials: Sources,
+    /// The value of `--root`.
+    root: Option<&'a Path>,
     timeout: Duration,
     output: Output,
     out: &'a mut dyn Write,
@@ -253,11 +264,22 @@ impl Args {
     /// Returns the credentials, and sets the default endpoint, which depends on them.
     fn resolve(&mut self) -> Result<Sources, CliError> {
         // These commands must work while a variable names a file that does not exist yet.
-        let is_offline = matches!(
-            self.command,
-            Command::Tls(_) | Command::Reload(_) | Command::Snapshot(snapshot::Command::Inspect { .. })
-        );
-        let credentials = if is_offline { Sources::default() } else { self.credentials.resolve()? };
+        let is_offline = match &self.command {
+            Command::Tls(_) | Command::Reload(_) | Command::Snapshot(snapshot::Command::Inspect { .. }) => {
+                true
+            }
+            Command::Host(command) => command.uses_own_credentials(),
+            Command::Context(command) => !command.is_login(),
+            _ => false,
+        };
+        let mut credentials = if is_offline { Sources::default() } else { self.credentials.resolve()? };
+        match &mut self.command {
+            Command::Context(command) => {
+                command.resolve(&self.place, &mut self.endpoints, &mut credentials)?
+            }
+            _ if is_offline => {}
+            _ => self.place.complete(&mut self.endpoints, &mut credentials)?,
+        }
         if is_offline || self.endpoints.is_empty() {
             let endpoint = if credentials.has_tls_files() { ENDPOINT_DEFAULT_TLS } else { ENDPOINT_DEFAULT };
             self.endpoints = vec![endpoint.to_owned()];
@@ -287,6 +309,7 @@ async fn dispatch(
         client,
         endpoints: &args.endpoints,
         credentials,
+        root: args.place.root.as_deref(),
         timeout,
         output,
         out,
@@ -343,6 +366,8 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Token(command) => tokens::run(session, command).await,
         Command::Whoami => tokens::whoami(session).await,
         Command::Tls(command) => tls::run(session, command),
+        Command::Host(command) => Box::pin(hosts::run(session, command)).await,
+        Command::Context(command) => Box::pin(contexts::run(session, command)).await,
     }
 }
 

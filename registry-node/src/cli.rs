@@ -13,9 +13,8 @@ use registry_catalog::{FEATURE_LEVEL, Invalid, check_address, check_label};
 use registry_core::config::{Advertise, Config, Limits, Origin, Timers, TlsMode};
 use registry_storage::StoreKind;
 
-pub use self::adapters::AdapterArgs;
+pub use self::{adapters::AdapterArgs, security::SecurityArgs};
 use self::{
-    security::SecurityArgs,
     sources::Sources,
     values::{NO_MEMBER, Value, bytes, mebibytes, millis, number},
 };

@@ -21,6 +21,7 @@ use registry_core::config::{Config, Tls};
 use crate::{
     cli::{Args, CheckArgs},
     exit_code::{EX_CONFIG, EX_USAGE},
+    renewal,
 };
 
 /// An invalid setting, or an unusable file that a setting names.
@@ -46,6 +47,16 @@ pub struct Setup {
 impl Setup {
     /// Reads and validates the configuration file, the certificates and the root token. Changes nothing.
     pub fn load(given: &Args, streams: Streams) -> Result<Self, Error> {
+        Self::read(given, streams, |_| None)
+    }
+
+    /// Like [`Setup::load`], but first renews the node's certificate if that is due.
+    pub fn load_for_start(given: &Args) -> Result<Self, Error> {
+        Self::read(given, Streams::Allow, renewal::at_start)
+    }
+
+    /// `prepare` runs before the certificates are read. Its result is added to their error.
+    fn read(given: &Args, streams: Streams, prepare: fn(&Args) -> Option<String>) -> Result<Self, Error> {
         let (args, file) = file::apply(given, streams).map_err(|message| Error {
             message,
             exit_code: EX_CONFIG,
@@ -60,11 +71,12 @@ impl Setup {
         let mut config = args.clone().check().map_err(|error| fail(usage, &error))?;
         let security = &args.security;
         if let Some((files, client_mode)) = security.tls_files(args.id).zip(security.client_mode()) {
+            let advice = prepare(&args).unwrap_or_default();
             // Decide first: the condition could end just after the failure.
             let is_passing = passing::affects_tls(&files);
             let certificates = Reloading::load(files);
             let certificates = certificates.map_err(|error| Error {
-                message: error.to_string(),
+                message: format!("{error}{advice}"),
                 exit_code: EX_CONFIG,
                 is_passing,
             })?;

@@ -10,7 +10,9 @@ mod checks;
 mod cli;
 mod config;
 mod exit_code;
+mod hosts;
 mod offline;
+mod renewal;
 mod run;
 #[cfg(test)]
 mod tidy;

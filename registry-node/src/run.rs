@@ -12,7 +12,6 @@ use std::{
 };
 
 use anyhow::Context;
-use flux_config::input_file::Streams;
 use flux_runtime::{Lines, LogFormat, log_to_stderr, systemd};
 use registry_core::{
     access::Access,
@@ -37,7 +36,7 @@ use crate::{
     cli::{self, Args, Command},
     config::{self, Setup},
     exit_code::{EX_CONFIG, EX_IOERR, EX_USAGE},
-    offline,
+    hosts, offline, renewal,
 };
 
 /// Interval between checks of free disk space. A released ballast file is recreated at the next check that allows it.
@@ -65,7 +64,7 @@ pub fn main(args: Args) -> ExitCode {
             return ExitCode::from(EX_USAGE);
         }
     };
-    let setup = match Setup::load(&args, Streams::Allow) {
+    let setup = match Setup::load_for_start(&args) {
         Ok(setup) => setup,
         Err(error) => {
             report(args.log_format, &error.to_string());
@@ -158,6 +157,10 @@ async fn serve(
     if let Some(tls) = &config.tls {
         tracker.spawn(watch_certificates(tls.clone(), metrics.clone(), stop.clone()));
     }
+    if let Some(renewal) = renewal::of(&reloader.started.args) {
+        tracker.spawn(renewal::run(renewal, stop.clone()));
+    }
+    let security = reloader.started.args.security.clone();
     let peer = listen("peers", config.peer).await?;
 
     let settings = Arc::new(adapters::Settings::new(&reloader.started.args.adapters, &config));
@@ -219,6 +222,7 @@ async fn serve(
         tracker.spawn(checks::run(probes, settings.check_policy.clone(), stop.clone()));
     }
     let gate = Gate::start(registry, access);
+    Box::pin(hosts::start(&gate, &security, &tracker, &stop)).await;
     clients.finish(adapters::Context { gate, limits, metrics, settings, stop: stop.clone() });
     systemd::ready();
     info!(node = config.id, rest = %config.rest, grpc = %config.grpc, peer = %config.peer, cluster = %consensus.cluster_id(), version = flux_runtime::VERSION, "started");

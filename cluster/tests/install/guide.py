@@ -1,4 +1,4 @@
-"""Follows docs/guides/install.md on Debian machines that run systemd, then operates the installed services.
+"""Follows docs/reference/manual-installation.md on Debian machines that run systemd, then operates the installed services.
 
 Usage: guide.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
@@ -12,11 +12,12 @@ from pathlib import Path
 from machines import Site, enter, eventually, first_child, run
 
 GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "install.md"
+MANUAL = GUIDE.parents[1] / "reference" / "manual-installation.md"
 
 
-def steps(*places):
+def steps(*places, page=MANUAL):
     """Returns the guide's commands for these places, as (place, script). A block's first line names its place."""
-    blocks = re.findall(r"```sh\n# On (.+?), as root\n(.*?)```", GUIDE.read_text(), re.DOTALL)
+    blocks = re.findall(r"```sh\n# On (.+?), as root\n(.*?)```", page.read_text(), re.DOTALL)
     found = [(place, script) for place, script in blocks if place in places]
     assert {place for place, _ in found} == set(places), f"the guide has no commands for one of {places}"
     return found
@@ -178,6 +179,7 @@ def one_host(site, packages):
     for _, script in steps("a single host"):
         host.run(script)
     host.run(next(script for _, script in steps("the first host") if "flux-run@web" in script))
+    assert "existing installation" in host.output("registryctl init 2>&1")
     assert host.run("curl -fsS http://127.0.0.1/README.md").startswith("# flux\n")
 
     for program in ("registry-node", "balancer", "registryctl", "flux-cluster"):
@@ -194,7 +196,7 @@ def one_host(site, packages):
 def tarball(site, packages):
     host = Host(site, 12, packages)
     host.run("sha256sum -c SHA256SUMS")
-    for _, script in steps("a host without the package"):
+    for _, script in steps("a host without the package", page=GUIDE):
         host.run(script)
     host.run("systemctl start flux-registry")
     eventually("the node is ready", lambda: host.output("curl -fs --cacert /etc/flux/ca.pem https://localhost:8081/readyz"))

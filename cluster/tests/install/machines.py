@@ -47,6 +47,10 @@ class Site(contextlib.ExitStack):
         run("ip", "-n", namespace, "link", "set", "eth0", "up")
         return namespace
 
+    def cut(self, address: str) -> None:
+        """Unplugs a machine, so that it is silent, as one without power is."""
+        run("ip", "-n", self.switch, "link", "set", f"port{address.split('.')[-1]}", "down")
+
     def root(self, name):
         """Returns a writable copy of the base system."""
         upper, work, root = (self.work / name / part for part in ("upper", "work", "root"))

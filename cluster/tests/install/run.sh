@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the package on scratch Debian machines and follows docs/guides/install.md,
-# then runs the services of compose.yaml.
+# Installs the package on scratch Debian machines and follows docs/guides/install.md and
+# docs/reference/manual-installation.md, then runs the services of compose.yaml.
 #
 #   cluster/tests/install/run.sh PACKAGE_DIRECTORY
 #
@@ -19,8 +19,10 @@ fi
 
 work=$(mktemp -d)
 trap 'rm -rf --one-file-system "$work"' EXIT
-mkdir "$work/guide" "$work/compose"
+../../testkit/scripts/pebble.sh --install
+mkdir "$work/hosts" "$work/guide" "$work/compose"
 ./compose.sh -f ../../deploy/container/compose.yaml config --format json >"$work/compose.json"
 export PYTHONDONTWRITEBYTECODE=1
+timeout --signal INT 900 python3 hosts.py "$base" "$work/hosts" "$packages"
 timeout --signal INT 600 python3 guide.py "$base" "$work/guide" "$packages"
 timeout --signal INT 300 python3 compose.py "$base" "$work/compose" "$packages" "$work/compose.json"

@@ -31,8 +31,9 @@ for program in usr/bin/{registry-node,balancer,registryctl} usr/lib/flux/first-s
 done
 mkdir -p "$root/usr/lib/systemd"
 cp -r /lib/systemd/system "$root/usr/lib/systemd/"
-cp $deploy/systemd/*.{service,socket} "$root/usr/lib/systemd/system/"
-findings=$(systemd-analyze verify --root "$root" --man=no flux-{registry,balancer,run@web}.service flux-balancer.socket 2>&1) ||
+cp $deploy/systemd/*.{service,socket,timer} "$root/usr/lib/systemd/system/"
+findings=$(systemd-analyze verify --root "$root" --man=no flux-{registry,balancer,run@web,refresh}.service \
+    flux-balancer.socket flux-refresh.timer 2>&1) ||
     findings+=" (failed)"
 [[ -z $findings ]] || { echo "systemd-analyze verify: $findings" && exit 1; }
 echo "The units, alert rules and compose file are valid."

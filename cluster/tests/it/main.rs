@@ -29,6 +29,8 @@ mod deploys;
 #[cfg(feature = "system-tests")]
 mod faults;
 #[cfg(feature = "system-tests")]
+mod hosts;
+#[cfg(feature = "system-tests")]
 mod lifecycle;
 #[cfg(feature = "system-tests")]
 mod load;

@@ -195,7 +195,7 @@ async fn retry_change(
 }
 
 /// Promotes a learner, waiting up to `limit` for it to catch up.
-async fn promote(
+pub(super) async fn promote(
     session: &mut Session<'_>,
     id: u64,
     limit: Duration,
@@ -213,7 +213,7 @@ async fn promote(
 }
 
 /// Removes a member, first transferring leadership if it is the leader.
-async fn remove(
+pub(super) async fn remove(
     session: &mut Session<'_>,
     node: &Member,
     force: bool,
@@ -387,7 +387,7 @@ async fn identify_new_node(session: &mut Session<'_>, url: &str) -> Result<Membe
     Ok(node)
 }
 
-async fn members(session: &mut Session<'_>) -> Result<Answer<Vec<Member>>, CliError> {
+pub(super) async fn members(session: &mut Session<'_>) -> Result<Answer<Vec<Member>>, CliError> {
     session.client.members().await.map_err(|error| CliError::call("cannot list the nodes", error))
 }
 

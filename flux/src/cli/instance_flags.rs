@@ -16,7 +16,7 @@ use crate::{Client, Instance, Status, WEIGHT_DEFAULT};
 pub(super) struct Reason {
     /// Reason for the change, recorded in the history. At most 256 bytes.
     #[arg(long, default_value = "", hide_default_value = true)]
-    why: String,
+    pub(super) why: String,
 }
 
 impl Reason {

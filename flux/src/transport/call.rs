@@ -6,6 +6,8 @@ mod routes;
 mod rollouts;
 mod tables;
 mod traffic;
+#[cfg(feature = "cli")]
+mod hosts;
 
 use std::future::Future;
 use std::time::Duration;

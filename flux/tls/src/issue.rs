@@ -1,5 +1,7 @@
 //! A small certificate authority. Keys are ECDSA P-256, which every TLS client accepts.
 
+mod renewal;
+
 use std::fmt;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -13,8 +15,9 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
 };
-use tokio_rustls::rustls::pki_types::DnsName;
+use tokio_rustls::rustls::pki_types::{CertificateDer, DnsName};
 
+pub use self::renewal::{Renewal, Renewed};
 use crate::node_id::DOMAIN;
 use crate::{Error, Identity, KeyFiles, node_name, pem};
 
@@ -98,12 +101,19 @@ pub struct Issued {
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
+    certificate: CertificateDer<'static>,
     not_after: SystemTime,
 }
 
 impl Authority {
     /// Creates a CA in `dir`, as `ca.pem` and `ca-key.pem`. It never replaces a file.
     pub fn create(dir: &Path, lifetime: Duration) -> Result<Authority, IssueError> {
+        Authority::generate(lifetime)?.write(dir, Overwrite::Refuse)?;
+        Authority::open(dir)
+    }
+
+    /// Returns the certificate and the key of a new CA.
+    pub fn generate(lifetime: Duration) -> Result<Issued, IssueError> {
         let (now, key) = (SystemTime::now(), generate_key()?);
         let not_after = end(now, lifetime)?;
         let mut params = CertificateParams::default();
@@ -114,9 +124,7 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let cert_pem = params.self_signed(&key).map_err(cannot_sign)?.pem();
-        Issued { name: "ca".into(), cert_pem, key_pem: key.serialize_pem(), not_after }
-            .write(dir, Overwrite::Refuse)?;
-        Authority::open(dir)
+        Ok(Issued { name: "ca".into(), cert_pem, key_pem: key.serialize_pem(), not_after })
     }
 
     /// Loads the CA in `dir`. `ca.pem` may also hold other CAs, as it does during a rotation.
@@ -126,20 +134,19 @@ impl Authority {
             let why = "there is no CA key here; name the CA's directory, or create a CA with `registryctl tls init`";
             return Err(Error::new(&files.key, why).into());
         }
-        let identity = Identity::load_valid(&files)?;
+        Authority::load(&files)
+    }
+
+    /// Like [`Authority::open`], for files with any names.
+    pub fn load(files: &KeyFiles) -> Result<Authority, IssueError> {
+        let identity = Identity::load_valid(files)?;
         let own = &identity.key.cert[0];
         if !x509_parser::parse_x509_certificate(own).is_ok_and(|(_, parsed)| parsed.is_ca()) {
             return Err(Error::new(&files.cert, "is not a CA certificate, so it cannot issue others").into());
         }
-        let key = KeyPair::try_from(&pem::private_key(&files.key)?).map_err(|_| {
-            Error::new(
-                &files.key,
-                "is not a PKCS#8 key; convert it with: openssl pkey -in FILE -out NEW_FILE",
-            )
-        })?;
-        let issuer = Issuer::from_ca_cert_der(own, key)
+        let issuer = Issuer::from_ca_cert_der(own, load_key(&files.key)?)
             .map_err(|error| Error::new(&files.cert, format!("cannot issue from this CA ({error})")))?;
-        Ok(Authority { issuer, not_after: identity.info.not_after })
+        Ok(Authority { issuer, certificate: own.clone(), not_after: identity.info.not_after })
     }
 
     /// Returns when the CA expires.
@@ -149,6 +156,10 @@ impl Authority {
 
     /// Creates a key and a certificate for it.
     pub fn issue(&self, request: &Request) -> Result<Issued, IssueError> {
+        self.certify(request, &generate_key()?)
+    }
+
+    fn certify(&self, request: &Request, key: &KeyPair) -> Result<Issued, IssueError> {
         check_name(&request.name)?;
         if request.node_id == Some(0) {
             return Err(IssueError::Invalid("invalid node id 0: ids start at 1".into()));
@@ -164,8 +175,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages.extend(is_server.then_some(ExtendedKeyUsagePurpose::ServerAuth));
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
-        let key = generate_key()?;
-        let cert_pem = params.signed_by(&key, &self.issuer).map_err(cannot_sign)?.pem();
+        let cert_pem = params.signed_by(key, &self.issuer).map_err(cannot_sign)?.pem();
         Ok(Issued { name: request.name.clone(), cert_pem, key_pem: key.serialize_pem(), not_after })
     }
 }
@@ -267,6 +277,17 @@ fn check_host(host: &str) -> Result<String, IssueError> {
         Err(_) => "give one DNS name or IP address, without a scheme or port",
     };
     Err(IssueError::Invalid(format!("invalid host {host:?}: {why}")))
+}
+
+/// Returns a new private key, in PEM.
+pub fn new_key() -> Result<String, IssueError> {
+    Ok(generate_key()?.serialize_pem())
+}
+
+fn load_key(path: &Path) -> Result<KeyPair, Error> {
+    KeyPair::try_from(&pem::private_key(path)?).map_err(|_| {
+        Error::new(path, "is not a PKCS#8 key; convert it with: openssl pkey -in FILE -out NEW_FILE")
+    })
 }
 
 fn generate_key() -> Result<KeyPair, IssueError> {

@@ -47,6 +47,23 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
     read_private_key(path).map_err(|why| Error::new(path, why))
 }
 
+/// Writes a certificate in PEM.
+#[cfg(feature = "issue")]
+pub fn encode_certificate(der: &[u8]) -> String {
+    const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let mut text = "-----BEGIN CERTIFICATE-----\n".to_owned();
+    for line in der.chunks(48) {
+        for group in line.chunks(3) {
+            let bits =
+                (0..3).fold(0, |bits, at| (bits << 8) | usize::from(group.get(at).copied().unwrap_or(0)));
+            let digit = |at: usize| char::from(BASE64[(bits >> (18 - 6 * at)) & 63]);
+            text.extend((0..4).map(|at| if at <= group.len() { digit(at) } else { '=' }));
+        }
+        text.push('\n');
+    }
+    text + "-----END CERTIFICATE-----\n"
+}
+
 fn read_certificates(path: &Path, mebibytes_max: u64) -> Result<Vec<CertificateDer<'static>>, String> {
     let blocks = match contents(path, "a certificate", mebibytes_max)? {
         Contents::Pem(blocks) => blocks,

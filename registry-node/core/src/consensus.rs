@@ -212,7 +212,23 @@ impl Consensus {
 
     /// Promotes a learner that has nearly caught up to voter. Leader only.
     pub async fn promote(&self, id: u64) -> Result<(), Error> {
-        self.0.members.promote(id).await
+        self.0.members.promote(&[id]).await
+    }
+
+    /// Promotes several learners in one change. Leader only.
+    pub(crate) async fn promote_all(&self, ids: &[u64]) -> Result<(), Error> {
+        self.0.members.promote(ids).await
+    }
+
+    /// Returns whether this node is the leader, and node `id` responds and has nearly all of the log.
+    pub(crate) fn has_caught_up(&self, id: u64) -> bool {
+        leadership::followers::has_caught_up(&self.0.node, id).is_ok()
+    }
+
+    /// Returns node `id`, if it responds at the URL `peer` and has stored the id of this cluster.
+    pub(crate) async fn find_new_node(&self, id: u64, peer: &str) -> Option<Member> {
+        let address = self.0.members.monitor().identify_at(id, peer).await.ok()?;
+        address.validate().is_ok().then(|| Member::new(id, address, Role::Learner))
     }
 
     /// Removes a member permanently. Leader only. Fails if the remaining voters would have no reachable quorum.

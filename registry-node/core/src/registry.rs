@@ -15,6 +15,7 @@ mod conflicts;
 mod deploys;
 mod gate;
 mod handle;
+mod hosts;
 mod lookups;
 mod overview;
 mod pages;
@@ -31,7 +32,7 @@ mod traffic;
 mod watches;
 mod writes;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use registry_catalog::Catalog;
 pub use registry_catalog::ServiceSummary;
@@ -43,6 +44,7 @@ pub use self::{
     deploys::{Drained, Revised, WAIT_MAX},
     gate::Gate,
     handle::{Client, Registry},
+    hosts::HostFiles,
     lookups::{Lookup, RecentChanges, Visibility},
     pages::PageRequest,
     pipeline::{CallResponse, Done, Pipeline},
@@ -99,6 +101,8 @@ struct Core {
     watcher_quota: ClientQuota,
     /// The single permit for expensive queries.
     blocking_slot: Arc<Semaphore>,
+    /// Set if this node can admit hosts.
+    host_files: OnceLock<HostFiles>,
 }
 
 impl Core {
@@ -119,7 +123,18 @@ impl Core {
             lost_after,
         );
         let deploys = Deploys::new(coordinator, &limits);
-        Self { consensus, watchable, keeper, checks, deploys, limits, watcher_quota, blocking_slot }
+        let host_files = OnceLock::new();
+        Self {
+            consensus,
+            watchable,
+            keeper,
+            checks,
+            deploys,
+            limits,
+            watcher_quota,
+            blocking_slot,
+            host_files,
+        }
     }
 
     /// Returns a response header for this node's current state.

@@ -37,9 +37,11 @@ pub async fn authenticate(api: &Api, request: &mut Request, operation: Option<&s
     Ok(())
 }
 
-/// Returns whether `path` is a health probe, a static file of the web interface or the description of the API.
+/// Returns whether `path` is a health probe, a static file of the web interface, the description of the API, or the call
+/// that takes an invitation instead of a token.
 fn is_open(path: &str) -> bool {
     matches!(path, "/livez" | "/healthz" | "/readyz" | "/actuator/health" | "/" | "/ui" | "/openapi.json")
+        || matches!(path, "/v1/join" | "/registry.v1.Admission/JoinHost")
         || path.starts_with("/ui/")
         || path.starts_with("/grpc.health.v1.Health/")
 }

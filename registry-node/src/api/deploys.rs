@@ -4,6 +4,7 @@
 
 mod client;
 mod convert;
+mod hosts;
 mod overview;
 mod routes;
 mod rollouts;
@@ -49,6 +50,7 @@ pub fn routes(api: &Api) -> Router<Api> {
         .merge(rollouts::routes(api))
         .merge(settings::routes(api))
         .merge(routes::routes(api))
+        .merge(hosts::routes(api))
         .merge(tables::routes(api))
         .merge(traffic::routes(api))
         .merge(overview::routes(api))
@@ -60,6 +62,7 @@ const OTHER_OPERATIONS: &[fn(&http::Method, &str) -> Option<&'static str>] = &[
     |_, path| overview::operation(path),
     routes::operation,
     rollouts::operation,
+    hosts::operation,
     tables::operation,
 ];
 

@@ -24,6 +24,14 @@ pub struct SecurityArgs {
     /// --id
     #[arg(long, env = "REGISTRY_TLS_CA", value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
+    /// The key of a CA in --tls-ca. The node then renews --tls-cert by itself, and admits hosts that have an invitation.
+    /// `registryctl init` and `join` set it
+    #[arg(long, env = "REGISTRY_TLS_CA_KEY", value_name = "FILE", hide_env_values = true)]
+    pub tls_ca_key: Option<PathBuf>,
+    /// The first host, its tokens and an invitation, which a new cluster stores at its first start. `registryctl init`
+    /// writes the file. It may be missing
+    #[arg(long, env = "REGISTRY_SEED_FILE", value_name = "FILE")]
+    pub seed_file: Option<PathBuf>,
     /// Require TLS clients to present a certificate from one of these CAs
     #[arg(long, env = "REGISTRY_TLS_CLIENT_CA", value_name = "FILE")]
     pub tls_client_ca: Option<PathBuf>,
@@ -50,7 +58,11 @@ impl SecurityArgs {
     pub(super) fn check(&self) -> Result<(), Error> {
         let (cert, ca) = (("--tls-cert", self.tls_cert.is_some()), ("--tls-ca", self.tls_ca.is_some()));
         let key = ("--tls-key", self.tls_key.is_some());
+        let ca_key = ("--tls-ca-key", self.tls_ca_key.is_some());
         let needs = [
+            (ca_key, ca),
+            (ca_key, ("--root-token-file", self.root_token_file.is_some())),
+            (("--seed-file", self.seed_file.is_some()), ca_key),
             (cert, key),
             (key, cert),
             (ca, cert),

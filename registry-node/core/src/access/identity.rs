@@ -78,11 +78,16 @@ enum Kind {
     Root,
     Anonymous(Grants),
     Token(Arc<Token>),
+    /// The node itself.
+    Registry,
 }
 
 impl Identity {
     /// Every caller's identity while authentication is off.
     pub(crate) const UNRESTRICTED: Identity = Identity(Kind::Unrestricted);
+
+    /// The identity of the changes that a node makes by itself, or for a host that joins.
+    pub(crate) const REGISTRY: Identity = Identity(Kind::Registry);
 
     pub(super) fn root() -> Identity {
         Identity(Kind::Root)
@@ -101,6 +106,7 @@ impl Identity {
         match &self.0 {
             Kind::Unrestricted => "",
             Kind::Root => ROOT,
+            Kind::Registry => "registry",
             Kind::Anonymous(_) => ANONYMOUS,
             Kind::Token(token) => &token.name,
         }
@@ -128,7 +134,7 @@ impl Identity {
     /// Returns the caller's grants. They are `admin` for a root token, and while authentication is off.
     pub fn grants(&self) -> &Grants {
         match &self.0 {
-            Kind::Unrestricted | Kind::Root => &ALL_GRANTS,
+            Kind::Unrestricted | Kind::Root | Kind::Registry => &ALL_GRANTS,
             Kind::Anonymous(grants) => grants,
             Kind::Token(token) => &token.grants,
         }

@@ -82,14 +82,14 @@ impl Members {
         self.change(false, ChangeMembers::AddNodes(BTreeMap::from([(member.id, address)]))).await
     }
 
-    /// Promotes a learner to voter. Leader only. Fails until the learner has nearly caught up: a lagging or unreachable
+    /// Promotes learners to voters. Leader only. Fails until each has nearly caught up: a lagging or unreachable
     /// voter counts toward the quorum size, and removing it again would need a quorum.
-    pub async fn promote(&self, id: u64) -> Result<(), Error> {
-        has_caught_up(&self.node, id)?;
+    pub async fn promote(&self, ids: &[u64]) -> Result<(), Error> {
+        ids.iter().try_for_each(|id| has_caught_up(&self.node, *id))?;
         let mut voters = self.node.voters();
-        voters.insert(id);
+        voters.extend(ids);
         self.check_quorum_reachable(&voters).await?;
-        self.change(true, ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await
+        self.change(true, ChangeMembers::AddVoterIds(ids.iter().copied().collect())).await
     }
 
     /// Removes a member permanently. Leader only. Fails if the remaining voters would have no reachable quorum.

@@ -76,6 +76,11 @@ impl Gate {
         identified.inspect_err(|rejection| access.metrics().denied(rejection.reason())).ok()
     }
 
+    /// Returns the node's state, with a handle that records changes as the node's own.
+    pub(super) fn internal(&self, address: Option<IpAddr>) -> (Registry, &Arc<Core>) {
+        (Registry::internal(&self.0.core, &self.0.access, address), &self.0.core)
+    }
+
     /// Returns whether authentication is on.
     pub fn is_enabled(&self) -> bool {
         self.0.access.is_enabled()

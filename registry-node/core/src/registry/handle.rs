@@ -105,6 +105,24 @@ impl Registry {
         Ok(Self(Arc::new(Session { core, access, client, identity, epoch, has_auth_level, behind })))
     }
 
+    /// Returns a handle that only names the node in proposals and the audit log. It cannot be authorized.
+    pub(super) fn internal(core: &Arc<Core>, access: &Access, address: Option<IpAddr>) -> Self {
+        Self(Arc::new(Session {
+            core: core.clone(),
+            access: access.clone(),
+            client: Client { credential: Credential::Malformed, address },
+            identity: Identity::REGISTRY,
+            epoch: AtomicU64::new(u64::MAX),
+            has_auth_level: false,
+            behind: None,
+        }))
+    }
+
+    /// Records that the caller's invitation was not accepted.
+    pub(super) fn deny_invitation(&self) {
+        self.0.client.record_denial(&self.0.access, "join_host", "invalid_token", json!({}));
+    }
+
     /// Returns the caller's identity.
     pub fn identity(&self) -> &Identity {
         &self.0.identity

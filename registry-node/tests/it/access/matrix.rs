@@ -116,6 +116,12 @@ const RULES: &[(Allowed, &[&str])] = &[
     (ADMIN, &["POST /v1/snapshot/restore", "Admin/Restore", "POST /v1/admin/restore-tokens", "Auth/RestoreTokens"]),
     (ADMIN, &["POST /v1/tokens", "Auth/CreateToken", "GET /v1/tokens", "Auth/ListTokens"]),
     (ADMIN, &["DELETE /v1/tokens/{name}", "Auth/RevokeToken"]),
+    (ADMIN, &["GET /v1/hosts", "Hosts/ListHosts", "DELETE /v1/hosts/{name}", "Hosts/RemoveHost"]),
+    (ADMIN, &["POST /v1/invitations", "Hosts/CreateInvitation", "DELETE /v1/invitations/{id}", "Hosts/RevokeInvitation"]),
+    // These refuse every caller without an invitation or a host's token. The tests of the package `cluster` check that.
+    (Everyone, &["POST /v1/join", "Admission/JoinHost"]),
+    (AnyToken, &["POST /v1/service-tokens/{service}", "Hosts/AddServiceToken"]),
+    (AnyToken, &["DELETE /v1/service-tokens/{service}", "Hosts/RevokeServiceTokens"]),
 ];
 
 /// A node id that is no member, so that the calls of administrators change nothing.

@@ -222,7 +222,8 @@ impl PeerMonitor {
         }
     }
 
-    async fn identify_at(&self, id: u64, url: &str) -> Result<Address, String> {
+    /// Returns the advertised addresses of the node at `url`, if it is node `id` of this cluster.
+    pub async fn identify_at(&self, id: u64, url: &str) -> Result<Address, String> {
         self.identify_member(id, url, self.node.peers().client_at(Some(id), url)).await
     }
 

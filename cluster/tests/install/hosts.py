@@ -1,0 +1,185 @@
+"""Follows docs/guides/install.md on Debian machines that run systemd, with Pebble as the certificate authority.
+
+Usage: hosts.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
+"""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from guide import GUIDE, Host, steps, under_load
+from machines import Site, eventually, run
+
+PEBBLE = Path(__file__).parents[2] / "testkit" / "scripts" / "pebble.sh"
+AUTHORITY = "10.0.0.53"
+SITE = "shop.example.com"
+SERVER = """#!/usr/bin/python3
+import os, sys
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200 if self.path == "/health" else STATUS)
+        self.end_headers()
+        self.wfile.write(" ".join(["VERSION", *sys.argv[1:]]).encode())
+    def log_message(self, *args):
+        pass
+ThreadingHTTPServer(("", int(os.environ["PORT"])), Handler).serve_forever()
+"""
+
+
+class Internet:
+    """What the hosts find around them: the certificate authority, and DNS for the site."""
+
+    def __init__(self, site: Site) -> None:
+        self.files = site.work / "pebble"
+        self.inside = ["ip", "netns", "exec", site.network("pebble", AUTHORITY)]
+        command = [*self.inside, str(PEBBLE), str(self.files), AUTHORITY, "80"]
+        pebble = site.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        assert pebble.stdout and pebble.stdout.readline() == "ready\n"
+        record = json.dumps({"host": SITE, "addresses": ["10.0.0.1"]})
+        run(*self.inside, "curl", "-fsS", "--noproxy", "*", "-d", record, f"http://{AUTHORITY}:8055/add-a")
+
+    def host(self, site: Site, number: int, packages: str) -> Host:
+        """Returns a machine that has the package's file and three versions of the program, of which v3 fails every request."""
+        host = Host(site, number, packages)
+        (host.root / "etc/hosts").write_text(f"127.0.0.1 localhost\n10.0.0.1 {SITE}\n")
+        (host.root / "etc/resolv.conf").write_text(f"nameserver {AUTHORITY}\n")
+        for name in ("ca.pem", "root.pem"):
+            shutil.copy(self.files / name, host.root / "root" / f"pebble-{name}")
+        for version, status in (("v1", "200"), ("v2", "200"), ("v3", "500")):
+            program = host.root / "srv/web" / version / "server"
+            program.parent.mkdir(parents=True)
+            program.write_text(SERVER.replace("VERSION", version).replace("STATUS", status))
+            program.chmod(0o755)
+        return host
+
+
+def script(place: str, command: str) -> str:
+    """Returns the guide's block for `place` that has `command`."""
+    return next(text for _, text in steps(place, page=GUIDE) if command in text).strip()
+
+
+def url(number: int) -> str:
+    """Returns curl's arguments for the site at one host."""
+    return f"--cacert /root/pebble-root.pem --resolve {SITE}:443:10.0.0.{number} https://{SITE}/"
+
+
+def await_version(host: Host, number: int, version: str) -> None:
+    eventually(f"host {number} serves {version} over HTTPS", lambda: host.output(f"curl -fs {url(number)}") == version, 120)
+
+
+def invitation_in(output: str) -> str:
+    found = re.search(r"registryctl join (\S+)$", output)
+    assert found, f"the output does not end with the join command:\n{output}"
+    return found[1]
+
+
+def add(host: Host, invitation: str) -> None:
+    """The three commands of a host that joins."""
+    host.run(script("every host", "apt-get"))
+    print(host.run(script("each other host", "join").replace("INVITATION", invitation) + " 2>&1"))
+    host.run(script("every host", "registryctl install"))
+
+
+def nodes(host: Host) -> dict[str, str]:
+    return {one["name"]: one["node_state"] for one in json.loads(host.run("registryctl hosts -o json"))["hosts"]}
+
+
+def failure(host: Host, command: str) -> str:
+    """Returns the output of a command that must fail."""
+    return host.run(f"if {command} 2>&1; then false; fi")
+
+
+def check_failed_init(host: Host, init: str) -> None:
+    """A failure after the node has started undoes everything."""
+    state = "find /etc/flux /etc/systemd/system /var/lib/flux-* -type f -o -type l 2>/dev/null | sort | xargs -r md5sum"
+    host.run("mkdir -p /run/systemd/system/flux-balancer.service.d")
+    fault = "/run/systemd/system/flux-balancer.service.d/fault.conf"
+    host.run(f"printf '[Service]\\nExecStartPre=false\\n' >{fault}")
+    before = host.output(state)
+    assert "cannot start flux-balancer" in failure(host, init)
+    assert host.output(state) == before
+    assert host.output("systemctl list-units --plain --no-legend --state=active,activating 'flux-*'") == ""
+    host.run(f"rm {fault}")
+
+
+def check_services(host: Host) -> None:
+    """Arguments arrive as they were given, a failed change keeps the old copy, and a failed first start leaves nothing."""
+    flags = """--route other.example.com --meta 'note=two "words"' --version v1"""
+    install = f"registryctl install other {flags} -- /srv/web/v1/server"
+    host.run(install + """ 'a "b"' '$HOME' '%i' 'c\\d' '$PORT'""")
+    [instance] = json.loads(host.run("registryctl instances other -o json"))["instances"]
+    assert instance["metadata"]["note"] == 'two "words"', instance
+    assert host.output(f"curl -fs {instance['url']}") == f"""v1 a "b" $HOME %i c\\d {instance["port"]}"""
+    host.run(install)
+    assert "unchanged" in host.run(install)
+    assert "exit status: 1" in failure(host, f"registryctl install other {flags} -- false")
+    assert "unchanged" in host.run(install)
+    host.run("registryctl uninstall other")
+    assert "cannot start flux-run@other" in failure(host, "registryctl install other -- false")
+    assert host.output("ls /etc/flux/services").split() == ["web.env", "web.token"]
+    assert "other" not in host.run("registryctl token list; registryctl instances")
+    assert host.output("systemctl list-units --plain --no-legend --state=active,activating 'flux-run@other*'") == ""
+
+
+def follow_guide(site: Site, packages: str) -> None:
+    internet = Internet(site)
+    first, second, third, fourth = (internet.host(site, number, packages) for number in (1, 2, 3, 4))
+    first.run(script("every host", "apt-get"))
+    init = script("the first host", "init") + f" --acme-directory https://{AUTHORITY}:14000/dir --acme-ca-file pebble-ca.pem"
+    check_failed_init(first, init)
+    output = first.run(init)
+    print(output)
+    invitation = invitation_in(output)
+    first.run(script("every host", "registryctl install"))
+    await_version(first, 1, "v1")
+    assert invitation_in(first.run(init)) == invitation
+
+    def grow_to_three() -> None:
+        add(second, invitation)
+        assert nodes(first) == {"host-1": "voter", "host-2": "learner"}
+        add(third, invitation)
+        assert set(nodes(first).values()) == {"voter"}
+
+    def deploy_a_good_version() -> None:
+        print(second.run(script("any node", "deploy") + " --hold 2s"))
+
+    def deploy_a_broken_version() -> None:
+        print(failure(second, script("any node", "deploy").replace("v2", "v3") + " --hold 5s"))
+
+    def replace_a_dead_host() -> None:
+        site.cut("10.0.0.1")
+        add(fourth, invitation_in(second.run(script("a remaining node", "hosts remove"))))
+        assert nodes(fourth) == {"host-2": "voter", "host-3": "voter", "host-4": "voter"}
+
+    under_load(first, url(1), grow_to_three)
+    for number in (2, 3):
+        await_version(second, number, "v1")
+    for action in (deploy_a_good_version, deploy_a_broken_version):
+        under_load(second, url(3), action)
+        await_version(second, 2, "v2")
+    print(first.run("registryctl hosts; registryctl doctor"))
+    check_services(third)
+    first.run("systemctl start flux-refresh.service; grep -q 10.0.0.3 /etc/flux/client.env; systemctl is-active flux-refresh.timer")
+    under_load(second, url(3), replace_a_dead_host)
+    await_version(second, 4, "v2")
+
+    files = "/etc/flux/*.token /etc/flux/*/*.token /etc/flux/balancer/seal.key"
+    for host in (first, second, third, fourth):
+        journal = host.output("journalctl -o cat")
+        assert "flux" in journal and not any(secret in journal for secret in [invitation, *host.run(f"cat {files}").split()])
+
+
+def main(base: str, work: str, packages: str) -> None:
+    # The machines need no ssh.
+    (Path(work) / "ssh").mkdir()
+    with Site(base, work) as site:
+        follow_guide(site, packages)
+    print("install: follow_guide passed")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

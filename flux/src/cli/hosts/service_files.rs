@@ -1,0 +1,70 @@
+//! The files of the unit `flux-run@NAME`, and the quoting in them.
+//!
+//! A word is quoted twice: for the shell or for systemd's splitting of `$OPTIONS`, and then for the environment file. Double
+//! quotes and backslashes mean the same to all three.
+
+const BEGIN: &str = "# `registryctl install` replaces the lines up to the next comment.\n";
+const END: &str = "# Variables for the program may follow. `systemctl reload` applies them.\n";
+
+/// The drop-in of a service with `--image`. The words after `--` are the engine's, and the engine needs root.
+pub(super) const IMAGE_DROP_IN: &str = "# Written by `registryctl install`.
+[Unit]
+After=docker.service
+
+[Service]
+ExecStart=
+ExecStart=/usr/bin/registryctl run %i $OPTIONS -- $COMMAND
+ExecReload=
+ExecReload=/usr/bin/registryctl reload $MAINPID -- %i $OPTIONS -- $COMMAND
+DynamicUser=no
+PrivateDevices=no
+Delegate=yes
+";
+
+/// Returns the part of an environment file that belongs to the user, or `None` if `install` did not write the file.
+pub(super) fn user_part(text: &str) -> Option<String> {
+    let text = text.replace("\r\n", "\n");
+    let (before, rest) = text.split_once(BEGIN)?;
+    rest.split_once(END).map(|(_, after)| format!("{before}{after}"))
+}
+
+/// Returns the environment file. With `expands_port`, the shell replaces `$PORT` in the command.
+pub(super) fn env_file(
+    command: &[String],
+    expands_port: bool,
+    options: &[String],
+    user_part: &str,
+) -> String {
+    let command = join(command.iter().map(|word| quote(word, expands_port)));
+    let options = join(options.iter().map(|word| quote(word, false)));
+    format!("{BEGIN}COMMAND={}\nOPTIONS={}\n{END}{user_part}", env_value(&command), env_value(&options))
+}
+
+/// Returns `text` as a value in an environment file.
+pub(super) fn env_value(text: &str) -> String {
+    quote(text, false)
+}
+
+fn join(words: impl Iterator<Item = String>) -> String {
+    words.collect::<Vec<_>>().join(" ")
+}
+
+fn quote(word: &str, expands_port: bool) -> String {
+    if !word.is_empty()
+        && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+:,@=".contains(&byte))
+    {
+        return word.to_owned();
+    }
+    let is_port = |rest: &str| {
+        let is_longer = |after: &str| after.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
+        rest.starts_with("${PORT}") || rest.strip_prefix("$PORT").is_some_and(|after| !is_longer(after))
+    };
+    let mut quoted = String::from('"');
+    for (at, c) in word.char_indices() {
+        if "\"\\$`".contains(c) && !(expands_port && is_port(&word[at..])) {
+            quoted.push('\\');
+        }
+        quoted.push(c);
+    }
+    quoted + "\""
+}
