@@ -63,7 +63,13 @@ impl FromStr for AddressRange {
         let Some(range) = length.and_then(|length| IpNet::new(address, length).ok()) else {
             return Err(format!("{text:?} has an invalid prefix length; write a number from 0 to {bits}"));
         };
-        Ok(AddressRange(unmapped(range).map_or(range, IpNet::V4)))
+        Ok(range.into())
+    }
+}
+
+impl From<IpNet> for AddressRange {
+    fn from(range: IpNet) -> AddressRange {
+        AddressRange(unmapped(range).map_or(range, IpNet::V4))
     }
 }
 

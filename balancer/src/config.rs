@@ -15,18 +15,20 @@ use crate::control::record::Probe;
 use crate::control::state;
 use crate::picker;
 use crate::pool::{AllowedNetworks, TlsSettings};
-use crate::route::Routes;
+use crate::route::{Features, Routes};
 use crate::telemetry::access::Sink;
 use crate::telemetry::trace;
 
 pub mod acme;
 mod args;
 mod error;
+mod features;
 mod file;
 mod forwarding;
 pub mod listeners;
 mod load_balancing;
 mod paths;
+mod policies;
 mod registry;
 mod resolve;
 mod route_sources;
@@ -115,6 +117,8 @@ pub struct Config {
     pub tracing: Option<trace::Settings>,
     /// The compiled routes and the upstream protocol of each service.
     pub routes: Arc<Routes>,
+    /// The policies, and the top-level values of the optional features of routes.
+    pub features: Features,
     /// A human-readable summary line for each configured route.
     pub route_lines: Vec<String>,
     /// Settings that are valid but probably unintended.

@@ -83,7 +83,7 @@ pub fn trailers_only(mut response: Response<()>, text: &[u8]) -> Response<()> {
 }
 
 /// Maps the status of a local reply as gRPC's "HTTP to gRPC Status Code Mapping" does. The balancer knows more in two cases:
-/// timeouts get DEADLINE_EXCEEDED, and oversized heads RESOURCE_EXHAUSTED.
+/// timeouts get DEADLINE_EXCEEDED, and oversized requests RESOURCE_EXHAUSTED.
 fn status(status: StatusCode) -> u16 {
     const DEADLINE_EXCEEDED: u16 = 4;
     const PERMISSION_DENIED: u16 = 7;
@@ -98,7 +98,7 @@ fn status(status: StatusCode) -> u16 {
         StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
             UNAVAILABLE
         }
-        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => RESOURCE_EXHAUSTED,
+        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE | StatusCode::PAYLOAD_TOO_LARGE => RESOURCE_EXHAUSTED,
         StatusCode::UNAUTHORIZED => UNAUTHENTICATED,
         StatusCode::FORBIDDEN => PERMISSION_DENIED,
         StatusCode::NOT_FOUND => UNIMPLEMENTED,

@@ -5,16 +5,19 @@
 //!   ├─▶ forwarded, response_head      the real client of a request; cookies and `Location` in a response
 //!   └─▶ exchange      the phases of a request and the attempt loop; start reading here
 //!         ├─▶ local_reply, select (pick), failure, mirror      the decisions of each phase
+//!         ├─▶ access ─▶ subrequest                             passwords and forward authentication
 //!         ├─▶ failover, stream_drain                           reactions to an endpoint that goes down or drains
-//!         ├─▶ relay                                            the state of both body transfers
+//!         ├─▶ relay                                            both body transfers, as parts that suit either protocol
 //!         └─▶ context ─▶ headers, affinity, deploy, worker     the state of a request and of its thread
 //! ```
 //!
 //! One task serves an HTTP/1 connection or an HTTP/2 stream and also drives the upstream connection. A request between
 //! HTTP/1 peers therefore needs no channel or extra task, and it reuses its buffers.
 
+mod access;
 mod affinity;
 mod cache_control;
+mod compression;
 mod context;
 mod date;
 mod debug_headers;
@@ -28,9 +31,9 @@ mod failure;
 mod forwarded;
 pub(crate) mod h1;
 mod h2;
-mod head_lines;
 mod headers;
 mod https;
+mod identity;
 mod local_reply;
 mod location;
 mod max_forwards;
@@ -42,6 +45,7 @@ mod relay;
 mod response_head;
 mod select;
 mod stream_drain;
+mod subrequest;
 mod tunnel;
 pub(crate) mod worker;
 

@@ -30,13 +30,15 @@ pub mod control;
 mod dial;
 mod free_list;
 mod grpc;
-mod header_map;
 #[doc(hidden)]
 pub mod http;
+mod message;
 #[doc(hidden)]
 pub mod net;
 #[doc(hidden)]
 pub mod picker;
+#[doc(hidden)]
+pub mod policy;
 #[doc(hidden)]
 pub mod pool;
 mod preflight;

@@ -13,16 +13,21 @@ use std::time::Duration;
 
 use rpds::RedBlackTreeMapSync;
 
+use flux_routes::compression::Compression;
+
 use crate::picker::{Settings, Strategy, hash, mix};
+use crate::policy::Policy;
 use crate::pool::Protocol;
 
 mod build;
 mod explain;
+mod features;
 pub mod forwarding;
 pub mod limit;
 mod registered;
 
 pub use build::Defaults;
+pub use features::Features;
 pub use flux_routes::spec::{ALL_SERVICES, NONE, Retry, Selector};
 pub use flux_routes::{matcher, path, pattern, rewrite, rules};
 pub use limit::Limiter;
@@ -97,6 +102,12 @@ pub struct Route {
     /// The name of the signed session cookie, which is the same on every balancer. Routes to the same services share a
     /// cookie, and other routes do not overwrite it.
     pub session: Arc<str>,
+    /// The policies that must all admit a request.
+    pub policies: Vec<Arc<Policy>>,
+    /// The largest request body, or `u64::MAX`.
+    pub body_bytes_max: u64,
+    /// Present if responses are compressed.
+    pub compression: Option<Arc<Compression>>,
 }
 
 /// The action that a route takes for a request.
@@ -179,6 +190,9 @@ impl Route {
             rate: None,
             upgrades: vec![UPGRADE.to_owned()],
             session: SESSION.into(),
+            policies: Vec::new(),
+            body_bytes_max: u64::MAX,
+            compression: None,
         }
     }
 
@@ -314,6 +328,13 @@ impl Routes {
     /// Sets the upstream protocol by service name. [`ALL_SERVICES`] sets the default.
     pub fn with_protocols(self, protocols: BTreeMap<String, Protocol>) -> Routes {
         Routes { protocols: Arc::new(protocols), ..self }
+    }
+
+    /// Gives the top-level `features` to the route that is not configured: the catch-all, or the one for unmatched requests.
+    pub fn with_features(mut self, features: &Features) -> Routes {
+        let index = self.no_route_index();
+        features.inherit(&mut self.routes[index]);
+        self
     }
 
     /// Sets the handling of forwarding headers.

@@ -162,10 +162,9 @@ impl BodyDecoder {
         };
     }
 
-    /// Ends the body after `left` more bytes, with the validated lines in `trailer`. This is for a body whose end is
-    /// signalled outside its data, as in HTTP/2.
-    pub fn end_after(&mut self, left: u64, trailer: Vec<u8>) {
-        *self = BodyDecoder { trailer, ..BodyDecoder::new(Framing::Length(left)) };
+    /// Ends the body after `left` more bytes. This is for a body whose end is signalled outside its data, as in HTTP/2.
+    pub fn end_after(&mut self, left: u64) {
+        *self = BodyDecoder::new(Framing::Length(left));
     }
 
     /// Returns the trailer lines of a complete body, without the final empty line.

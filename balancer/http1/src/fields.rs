@@ -156,6 +156,12 @@ impl Fields {
         self.slots = slots;
     }
 
+    /// Returns the number of fields, and an upper bound on the bytes of their names and values.
+    #[inline]
+    pub fn size(&self) -> (usize, usize) {
+        (self.slots.len(), self.bytes.len())
+    }
+
     /// All fields, in order.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = Field<'_>> {

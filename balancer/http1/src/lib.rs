@@ -41,5 +41,5 @@ pub use head::{Request, Response};
 pub use lines::HeadScanner;
 pub use malformed::Malformed;
 pub use requests::{Event, RequestDecoder};
-pub use trailer::{check_request_trailer, check_trailer};
+pub use trailer::{check_parsed_trailer, is_request_trailer, is_response_trailer};
 pub use write::{write_field, write_status_line};

@@ -89,6 +89,8 @@ pub fn route(file: &Spanned<RouteFile>) -> Result<Spec, Problem> {
         of.timeouts.as_ref().map(|s| ("timeouts", s.referenced)),
         of.retry.as_ref().map(|s| ("retry", s.referenced)),
         of.upgrades.as_ref().map(|s| ("upgrades", s.referenced)),
+        of.max_body_bytes.as_ref().map(|s| ("maxBodyBytes", s.referenced)),
+        of.compress.as_ref().map(|s| ("compress", s.referenced)),
     ];
     if let (false, Some((key, place))) =
         (matches!(action, Action::Forward(_)), needs_endpoint.into_iter().flatten().next())
@@ -140,6 +142,8 @@ pub fn route(file: &Spanned<RouteFile>) -> Result<Spec, Problem> {
         }
         route.policies.push(policy.clone());
     }
+    route.body_bytes_max = of.max_body_bytes.as_ref().map(|limit| limit.value.0);
+    route.compression = of.compress.as_ref().map(|compress| compress.value.clone());
     Ok(route)
 }
 

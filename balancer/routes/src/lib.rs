@@ -7,6 +7,7 @@
 //! ```
 
 pub mod compile;
+pub mod compression;
 pub mod hashing;
 pub mod matcher;
 pub mod path;

@@ -11,8 +11,9 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
+use crate::compression::Compression;
 use crate::rewrite::LocationMode;
-use crate::values::{GoDuration, HashKey, StrategyName};
+use crate::values::{BodyLimit, GoDuration, HashKey, StrategyName};
 
 /// The keys that count as absent if they have no value, because their defaults lift no restriction. An entry also covers
 /// the keys below it. Any other key without a value is an error.
@@ -75,8 +76,12 @@ pub struct RouteFile {
     pub rate_limit: Option<Spanned<RateLimitFile>>,
     /// Protocols that clients may upgrade to. `[]` allows none. `h2c` is never allowed. Default: `websocket`.
     pub upgrades: Option<Spanned<Vec<String>>>,
-    /// The name of the balancer's access policy for this route. Default: none.
+    /// Name of one of the balancer's [access policies](policies.md). Default: none.
     pub policy: Option<Spanned<String>>,
+    /// Largest [request body](policies.md#body-limits). Default: top-level value.
+    pub max_body_bytes: Option<Spanned<BodyLimit>>,
+    /// [Compresses responses](compression.md): `true`, `false` or a block. Default: top-level value.
+    pub compress: Option<Spanned<Compression>>,
 }
 
 /// `match`.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use flux_config::yaml::{Problem, Spanned};
 use ipnet::IpNet;
 
+use crate::compression::Compression;
 use crate::hashing::{hash, mix};
 use crate::rewrite::{DirectResponse, HeaderEdits, Redirect, Rewrite};
 use crate::rules::Rules;
@@ -55,6 +56,10 @@ pub struct Spec {
     pub allow: Vec<IpNet>,
     /// The clients that are refused.
     pub deny: Vec<IpNet>,
+    /// The largest request body.
+    pub body_bytes_max: Option<u64>,
+    /// Which responses are compressed.
+    pub compression: Option<Compression>,
 }
 
 impl Spec {

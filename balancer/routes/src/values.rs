@@ -102,3 +102,17 @@ impl<'de> Deserialize<'de> for StrategyName {
         deserializer.deserialize_enum("Strategy", STRATEGIES, NameVisitor)
     }
 }
+
+/// A value of `maxBodyBytes`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BodyLimit(pub u64);
+
+impl<'de> Deserialize<'de> for BodyLimit {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match flux_config::yaml::ByteSize::deserialize(deserializer)?.0 {
+            // nginx reads 0 as no limit.
+            0 => Err(D::Error::custom("maxBodyBytes must be at least 1; for no limit, leave the key out")),
+            bytes => Ok(BodyLimit(bytes as u64)),
+        }
+    }
+}

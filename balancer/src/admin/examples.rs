@@ -17,7 +17,7 @@ fn endpoint() -> Value {
 fn route() -> Value {
     json!({
         "name": "web", "source": "file", "strategy": "round_robin", "conditions": ["host shop.example"],
-        "takes": "instances of web (weight 1)",
+        "takes": "instances of web (weight 1)", "options": [],
         "targets": [
             { "instances": "instances of web", "percent": 100, "is_mirror": false, "endpoints": 1, "in_rotation": 1 },
         ],

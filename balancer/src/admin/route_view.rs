@@ -31,6 +31,8 @@ pub struct Route {
     conditions: Vec<String>,
     /// A description of what the route does with a request.
     takes: String,
+    /// The route's policies and optional features, as text.
+    options: Vec<String>,
     /// The instances that get the route's requests. Empty if the balancer responds itself.
     targets: Vec<Target>,
     /// The number of endpoints in the route's pools.
@@ -74,6 +76,7 @@ impl Route {
                 strategy: route.load_balancing.strategy.name(),
                 conditions: table.routes.conditions(index),
                 takes: takes(table, route),
+                options: route.policies_and_options(),
                 endpoints: primary().map(|target| target.endpoints).sum(),
                 in_rotation: primary().map(|target| target.in_rotation).sum(),
                 targets,

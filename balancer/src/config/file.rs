@@ -7,10 +7,13 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use flux_routes::compression::Compression;
 use flux_routes::schema::{self, RouteFile};
+use flux_routes::values::BodyLimit;
 use serde::Deserialize;
 
 use super::error::Error;
+use super::policies::PolicyFile;
 use super::values::{GoDuration, HashKey, LogFormatName, ProbeKind, ProtocolName, RegistryType};
 use super::yaml::{self, Spanned};
 use crate::picker::Strategy;
@@ -169,6 +172,12 @@ pub struct File {
     pub upstream_networks: Option<Vec<crate::cidr::AddressRange>>,
     /// [Settings](#upstreamtls) for `https` instances. Default: none.
     pub upstream_tls: Option<UpstreamTlsFile>,
+    /// Maps names to [access policies](policies.md), which routes refer to. Default: none.
+    pub policies: Option<BTreeMap<String, Spanned<PolicyFile>>>,
+    /// Largest [request body](policies.md#body-limits). Default: none.
+    pub max_body_bytes: Option<BodyLimit>,
+    /// [Compresses responses](compression.md): `true`, `false` or a block. Default: `false`.
+    pub compress: Option<Compression>,
 
     /// The path of the file, for error messages.
     #[serde(skip)]

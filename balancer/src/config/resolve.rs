@@ -41,7 +41,8 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     let admin_token_file = security::path(&flags.admin_token_file, &file.admin_token_file, &file);
     let upstream_networks = security::networks(&file, &mut warnings)?;
     let upstream_tls = security::upstream_tls(file.upstream_tls.take().unwrap_or_default(), &file.origin)?;
-    let compiled = compile(&file, &load_balancing, &route_limits)?;
+    let features = super::features::resolve(&mut file, &mut warnings)?;
+    let compiled = compile(&file, &load_balancing, &route_limits, &features)?;
     warnings.extend(compiled.warnings.into_iter().map(|problem| match problem.at {
         Some(_) => Error::in_file(&file.origin, problem).to_string(),
         None => problem.message,
@@ -50,7 +51,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     let forwarding = forwarding::resolve(&file, &name)?;
     warnings.extend(forwarding::warnings(&forwarding));
     let protocols = file.protocols.into_iter().flatten().map(|(service, protocol)| (service, protocol.0));
-    let routes = compiled.routes.with_protocols(protocols.collect()).with_forwarding(forwarding);
+    let routes = compiled.routes.with_protocols(protocols.collect()).with_forwarding(forwarding).with_features(&features);
     let (host, port) = (flags.host.or(file.host), flags.port.or(file.port));
     let listeners = match file.listeners {
         Some(_) if host.is_some() || port.is_some() => {
@@ -96,6 +97,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         log_format: flags.log_format.or(file.log_format.map(|format| format.0)).unwrap_or_default(),
         load_balancing,
         routes: Arc::new(routes),
+        features,
         route_lines: compiled.lines,
         warnings: warnings.iter().map(|warning| shorten(warning)).collect(),
         workers: within("workers", flags.workers.or(file.workers).unwrap_or(cores.max(2)), 1, 1024)?,
@@ -187,10 +189,11 @@ fn compile(
     file: &File,
     load_balancing: &picker::Settings,
     limits: &route::Limits,
+    features: &route::Features,
 ) -> Result<routes::Compiled, Error> {
     let (load_balancing, limits) = (load_balancing.clone(), limits.clone());
     let (defaults, in_file) =
-        (route::Defaults { load_balancing, limits }, |e| Error::in_file(&file.origin, e));
+        (route::Defaults { load_balancing, limits, features: features.clone() }, |e| Error::in_file(&file.origin, e));
     let stored = file.registry_routes.unwrap_or_default();
     let sources = route_sources::resolve(stored, file.tag_routes.as_ref(), &defaults).map_err(in_file)?;
     match (&file.routes, sources) {

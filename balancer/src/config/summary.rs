@@ -70,6 +70,12 @@ impl fmt::Display for Config {
         for (service, protocol) in self.routes.protocols() {
             write!(f, "\nprotocol  {service}: {}", protocol.name())?;
         }
+        for (name, policy) in &self.features.policies {
+            write!(f, "\npolicy    {name}: {}", policy.describe())?;
+        }
+        for option in self.features.describe() {
+            write!(f, "\ndefaults  {option}")?;
+        }
         for line in &self.route_lines {
             write!(f, "\nroute     {line}")?;
         }

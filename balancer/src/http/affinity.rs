@@ -3,7 +3,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::{head_lines, headers};
+use super::headers;
+use crate::message::FieldSink;
 use crate::picker::{self, COOKIE_AGE, HashOn, Key, Session, Signer, Strategy};
 use crate::pool::{Endpoint, Entry, Pool};
 use crate::route::Route;
@@ -55,7 +56,7 @@ impl Affinity {
         key
     }
 
-    /// Returns the `Set-Cookie` value to add to the serialised response `head` from `endpoint`, if any.
+    /// Returns the `Set-Cookie` value to add to the response `head` from `endpoint`, if any.
     ///
     /// An application that sets `SESSIONID` keeps that session on `endpoint`, whereas the new value may hash anywhere.
     /// The balancer leaves that cookie alone and adds its own, which names the endpoint.
@@ -64,11 +65,10 @@ impl Affinity {
         route: &Route,
         endpoint: &Endpoint,
         is_https: bool,
-        head: &[u8],
+        head: &impl FieldSink,
     ) -> Option<Vec<u8>> {
-        let set_by_application = |name: &str| {
-            head_lines::values(head, "set-cookie").filter(|cookie| is_named(cookie, name)).last()
-        };
+        let set_by_application =
+            |name: &str| head.values("set-cookie").filter(|cookie| is_named(cookie, name)).last();
         if route.load_balancing.signer.is_some() && set_by_application(&route.session).is_some() {
             return None;
         }

@@ -4,7 +4,7 @@
 
 use std::time::SystemTime;
 
-use super::head_lines;
+use crate::message::FieldSink;
 
 #[cfg(test)]
 mod tests;
@@ -12,8 +12,8 @@ mod tests;
 /// The headers that override `Cache-Control` in some shared caches, besides the `*-Cache-Control` family (RFC 9213).
 const OVERRIDES: [&str; 3] = ["edge-control", "expires", "x-accel-expires"];
 
-/// Marks the response with the serialised `head` as private.
-pub fn make_private(head: &mut Vec<u8>) {
+/// Marks the response with `head` as private.
+pub fn make_private(head: &mut impl FieldSink) {
     let is_shared = |directive: &&[u8]| ["public", "private", "s-maxage"].iter().any(|n| is(directive, n));
     let kept: Vec<&[u8]> = directives(head, "cache-control").filter(|d| !is_shared(d)).collect();
     // `Expires` is removed, because HTTP/1.0 caches obey it and ignore `private`.
@@ -21,16 +21,17 @@ pub fn make_private(head: &mut Vec<u8>) {
     let max_age = lifetime(head).filter(|_| !has_max_age).map(|seconds| format!("max-age={seconds}"));
     let private = list("private", max_age.iter().map(String::as_bytes).chain(kept));
     // The `content` directive requests processing, such as edge side includes, which must still happen.
-    let surrogate = head_lines::values(head, "surrogate-control")
+    let surrogate = head
+        .values("surrogate-control")
         .next()
         .map(|_| list("no-store", directives(head, "surrogate-control").filter(|d| is(d, "content"))));
-    head_lines::remove(head, |name| {
+    head.remove_if(|name| {
         let name = name.to_ascii_lowercase();
         name.ends_with(b"-cache-control") || OVERRIDES.iter().any(|other| name == other.as_bytes())
     });
-    head_lines::set(head, "cache-control", &private);
+    head.set("cache-control", &private);
     if let Some(surrogate) = surrogate {
-        head_lines::set(head, "surrogate-control", &surrogate);
+        head.set("surrogate-control", &surrogate);
     }
 }
 
@@ -39,7 +40,7 @@ fn list<'a>(first: &'a str, rest: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
 }
 
 /// Returns the directives of all headers called `name`. A quoted argument may contain commas.
-fn directives<'a>(head: &'a [u8], name: &str) -> impl Iterator<Item = &'a [u8]> {
+fn directives<'a>(head: &'a impl FieldSink, name: &str) -> impl Iterator<Item = &'a [u8]> {
     let split = |value: &'a [u8]| {
         // An unclosed quote must not hide the directives that follow it.
         let has_quotes = value.iter().filter(|&&b| b == b'"').count() % 2 == 0;
@@ -49,7 +50,7 @@ fn directives<'a>(head: &'a [u8], name: &str) -> impl Iterator<Item = &'a [u8]> 
             b == b',' && !is_quoted
         })
     };
-    head_lines::values(head, name).flat_map(split).map(<[u8]>::trim_ascii).filter(|d| !d.is_empty())
+    head.values(name).flat_map(split).map(<[u8]>::trim_ascii).filter(|d| !d.is_empty())
 }
 
 fn is(directive: &[u8], name: &str) -> bool {
@@ -59,9 +60,9 @@ fn is(directive: &[u8], name: &str) -> bool {
 
 /// Returns the seconds from `Date` to `Expires`, if the latter is present. An invalid date is in the past (RFC 9111
 /// §5.3).
-fn lifetime(head: &[u8]) -> Option<u64> {
+fn lifetime(head: &impl FieldSink) -> Option<u64> {
     let parse = |value: &[u8]| httpdate::parse_http_date(std::str::from_utf8(value).ok()?).ok();
-    let expires = parse(head_lines::values(head, "expires").next()?);
-    let date = head_lines::values(head, "date").next().and_then(parse).unwrap_or_else(SystemTime::now);
+    let expires = parse(head.values("expires").next()?);
+    let date = head.values("date").next().and_then(parse).unwrap_or_else(SystemTime::now);
     Some(expires.and_then(|expires| expires.duration_since(date).ok()).unwrap_or_default().as_secs())
 }

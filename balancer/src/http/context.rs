@@ -10,9 +10,12 @@ use http::StatusCode;
 
 use super::affinity::Affinity;
 use super::deploy::{self, DeployState};
+use super::compression::Coding;
 use super::headers::{self, UpstreamRequestParts};
+use super::identity::Identity;
 use super::worker::Worker;
-use super::{head_lines, max_forwards, prefix};
+use super::{max_forwards, prefix};
+use crate::message::{FieldSink, Http2Fields};
 use crate::picker::Key;
 use crate::pool::{Endpoint, InFlight};
 use crate::route::{Limits, MatchError, MatchInput, Mirror, Route};
@@ -46,6 +49,10 @@ pub struct RequestContext {
     pub affinity: Affinity,
     /// Present if the route leads to a service that is being deployed.
     pub deploy: Option<Box<DeployState>>,
+    /// Present once forward authentication has admitted the request.
+    pub identity: Option<Box<Identity>>,
+    /// What compression does to the response.
+    pub coding: Coding,
     /// The request target, if the route rewrites it.
     rewritten_target: Option<String>,
     /// The request ID, if the client did not send a valid one.
@@ -90,6 +97,8 @@ impl RequestContext {
             target_draw,
             metrics,
             affinity,
+            identity: None,
+            coding: Coding::Unaffected,
             generated_id,
             record: None,
         };
@@ -131,7 +140,7 @@ impl RequestContext {
         self.generated_id.as_deref().or_else(|| headers::request_id(&request.fields)).unwrap_or_default()
     }
 
-    /// Replaces the contents of `head` with the request head for `endpoint`.
+    /// Replaces the contents of `head` with the HTTP/1 request head for `endpoint`.
     pub fn write_request_head(
         &self,
         request: &Request,
@@ -139,8 +148,36 @@ impl RequestContext {
         endpoint: &Endpoint,
         head: &mut Vec<u8>,
     ) {
+        let parts = self.request_parts(request, client, endpoint);
+        head.clear();
+        headers::start_request(&request.method, parts.full_target(), parts.sent_host(request), head);
+        self.write_request_fields(request, client, &parts, head);
+        head.extend_from_slice(b"\r\n");
+    }
+
+    /// Returns the HTTP/2 request head for `endpoint`, or `None` if HTTP/2 cannot represent it.
+    pub fn http2_request_head(
+        &self,
+        request: &Request,
+        client: &ClientInfo<'_>,
+        endpoint: &Endpoint,
+    ) -> Option<http::Request<()>> {
+        let parts = self.request_parts(request, client, endpoint);
+        let more_bytes = parts.base_path.len() + parts.target.len() + parts.edits.added_lines().len();
+        let mut fields = Http2Fields::for_forwarding(&request.fields, more_bytes);
+        self.write_request_fields(request, client, &parts, &mut fields);
+        let (host, target) = (parts.sent_host(request), parts.full_target());
+        fields.into_request(&request.method, endpoint.address.is_tls, host, target)
+    }
+
+    fn request_parts<'a>(
+        &'a self,
+        request: &'a Request,
+        client: &ClientInfo<'a>,
+        endpoint: &'a Endpoint,
+    ) -> UpstreamRequestParts<'a> {
         let route = self.route();
-        let parts = UpstreamRequestParts {
+        UpstreamRequestParts {
             client: client.peer,
             scheme: client.scheme,
             target: self.rewritten_target.as_deref().unwrap_or_else(|| request.target()),
@@ -150,15 +187,26 @@ impl RequestContext {
             host: &endpoint.authority,
             id: self.request_id(request),
             span: self.record.as_ref().and_then(|record| record.span()),
-        };
-        head.clear();
-        headers::to_upstream(request, &parts, head);
+        }
+    }
+
+    fn write_request_fields(
+        &self,
+        request: &Request,
+        client: &ClientInfo<'_>,
+        parts: &UpstreamRequestParts<'_>,
+        head: &mut impl FieldSink,
+    ) {
+        headers::to_upstream(request, parts, head);
+        if let Some(identity) = &self.identity {
+            identity.apply(head);
+        }
         let forwarding = self.local.table.routes.forwarding();
-        prefix::announce(route, request, forwarding.trusted.is_some(), head);
+        prefix::announce(self.route(), request, forwarding.trusted.is_some(), head);
         max_forwards::decrement(request, head);
         if let Some(name) = &forwarding.via {
             let version = client.protocol.trim_start_matches("HTTP/");
-            head_lines::append(head, "via", format!("{version} {name}").as_bytes());
+            head.add_parts(b"via", [version, " ", name].map(str::as_bytes));
         }
     }
 
@@ -203,6 +251,13 @@ impl RequestContext {
     pub fn set_reason(&mut self, reason: Reason) {
         if let Some(record) = &mut self.record {
             record.set_reason(reason);
+        }
+    }
+
+    /// Adds a field to the request's line in the access log.
+    pub fn log_field(&mut self, name: &str, text: &str) {
+        if let Some(record) = &mut self.record {
+            record.add_field(name, text);
         }
     }
 

@@ -5,16 +5,7 @@ use std::time::Duration;
 use balancer_http1::Request;
 
 use super::context::RequestContext;
-use super::headers;
 use crate::telemetry::access::line::write;
-
-/// Adds the debug headers, if any, to the complete response `head`.
-pub fn append(context: &RequestContext, request: &Request, head: &mut Vec<u8>) {
-    let lines = render(context, request);
-    if !lines.is_empty() {
-        headers::add(&lines, head);
-    }
-}
 
 /// Returns the debug header lines for the response to `request`. The result is empty unless they are enabled.
 pub fn render(context: &RequestContext, request: &Request) -> Vec<u8> {

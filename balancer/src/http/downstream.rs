@@ -7,6 +7,7 @@ use balancer_http1::{Framing, Request, Response};
 use super::context::RequestContext;
 use super::headers::LocalReplyParts;
 use super::relay::{Download, DownloadError, Upload, UploadError};
+use crate::message::Trailers;
 use crate::net::deadline::Deadline;
 use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::binding::Bindings;
@@ -31,6 +32,8 @@ pub struct UpstreamResponse<'a> {
     pub framing: Framing,
     /// Whether the whole body has been received, too.
     pub is_buffered: bool,
+    /// Whether neither data nor trailers follow the head.
+    pub is_over: bool,
     /// Whether the whole request has been read from the client.
     pub request_complete: bool,
 }
@@ -90,8 +93,8 @@ pub trait Downstream {
         head: &[u8],
     ) -> Poll<Result<(), UploadError>>;
 
-    /// Returns the trailers of a completely read request as header lines.
-    fn request_trailer(&self) -> &[u8];
+    /// Returns the trailers of a completely read request.
+    fn request_trailers(&self) -> Trailers<'_>;
 
     /// Sends `100 Continue`.
     fn send_continue(&mut self, cx: &mut Context<'_>);
@@ -99,8 +102,8 @@ pub trait Downstream {
     /// Forwards any other 1xx response, such as early hints, if the client can receive it.
     fn send_interim(&mut self, cx: &mut Context<'_>, response: &Response);
 
-    /// Serialises the head of the final response into `head` and prepares to send the response. Nothing has been sent if it
-    /// fails.
+    /// Writes the head of the final response, into `head` for HTTP/1, and prepares to send the body. Nothing has been sent if
+    /// it fails.
     fn start_response(
         &mut self,
         context: &RequestContext,

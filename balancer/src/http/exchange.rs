@@ -3,7 +3,7 @@
 //! | phase | function | what happens |
 //! |---|---|---|
 //! | 1. Route | [`Exchange::new`] | Match a route and start the request's telemetry. |
-//! | 2. Filter | [`local_reply::filter_request`] | Reject, redirect or answer requests that need no endpoint. |
+//! | 2. Filter | [`local_reply::filter_request`] | Apply policies and limits, and answer requests that need no endpoint. |
 //! | 3. Select | [`UpstreamSelector`] | Pick an endpoint, or wait in the pending queue if all are at their limit. |
 //! | 4. Connect | [`Exchange::connect`] | Take an idle connection or open a new one. |
 //! | 5. Send | [`Exchange::poll_response_head`] | Send the request, forward 1xx responses, wait for the final head. |
@@ -28,12 +28,12 @@ use super::downstream::{Downstream, Outcome, UpstreamResponse};
 use super::failover::Failover;
 use super::failure::{self, AttemptError};
 use super::headers::{self, LocalReplyParts};
-use super::local_reply::{self, LocalReply};
+use super::local_reply::{self, LocalReply, ReplyKind};
 use super::relay::{ClientError, Download, DownloadError, ReplayBuffer, Upload, UploadError};
 use super::select::{Selection, UpstreamSelector};
 use super::stream_drain::{BodyCloser, Phase, StreamDrain};
 use super::worker::{ExchangeBuffers, Worker};
-use super::{debug_headers, https, mirror};
+use super::{access, debug_headers, https, mirror};
 use crate::pool::Endpoint;
 use crate::report::Failure;
 use crate::telemetry::access::reason::Reason;
@@ -43,6 +43,7 @@ use crate::upstream::retry::{Fault, RequestBody};
 use crate::upstream::reuse::SentRequest;
 use crate::{clock, grpc};
 
+mod compress;
 mod ending;
 mod repeat;
 mod upgrade;
@@ -68,7 +69,7 @@ pub struct Exchange<'a, D> {
     pub downstream: D,
     /// The last response head of the current attempt.
     response: &'a mut Response,
-    /// The serialised head that is being sent. The exclusive borrow keeps other requests from writing to it while a write is
+    /// The HTTP/1 head that is being sent. The exclusive borrow keeps other requests from writing to it while a write is
     /// pending.
     head: &'a mut Vec<u8>,
     /// The number of 1xx responses in the current attempt.
@@ -87,7 +88,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         head.clear();
         let context = RequestContext::new(worker, downstream.request(), &downstream.client());
         Exchange {
-            upload: Upload::new(context.mirror.is_some()),
+            upload: Upload::new(context.mirror.is_some(), context.route().body_bytes_max),
             selector: UpstreamSelector::new(&context, &downstream.request().method),
             call_drain: match worker.limits.stream_drain.is_some() && downstream.is_grpc() {
                 true => StreamDrain::new(&context).map(Box::new),
@@ -107,9 +108,13 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     pub async fn run(&mut self) -> Outcome {
         let (request, client) = (self.downstream.request(), self.downstream.client());
         let must_redirect = self.downstream.redirects_to_https() && client.scheme != "https";
-        let reply = https::filter(&self.context.worker.automatic, request, must_redirect);
+        let mut reply = https::filter(&self.context.worker.automatic, request, must_redirect)
+            .or_else(|| local_reply::filter_request(&mut self.context, request, &client));
+        if reply.is_none() && self.context.route().policies.iter().any(|policy| policy.authenticates()) {
+            reply = Box::pin(access::authenticate(&mut self.context, request, client)).await;
+        }
         let mut selection =
-            match reply.or_else(|| local_reply::filter_request(&mut self.context, request, &client)) {
+            match reply.or_else(|| local_reply::answer(self.context.route(), request, &client)) {
                 Some(reply) => Selection::LocalReply(reply),
                 None => match self.selector.bound(&mut self.context, self.downstream.bindings()) {
                     Some(selection) => selection,
@@ -195,7 +200,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             // Rare paths are boxed, because a task occupies the memory of its largest state for its whole life.
             None => Box::pin(self.connect(endpoint)).await?,
         };
-        self.begin_request(endpoint);
+        self.begin_request(endpoint, &mut upstream);
         poll_fn(|cx| self.poll_response_head(cx, endpoint, &mut upstream)).await?;
         failure::check_stale_408(self.response, &upstream, &self.selector.retry, self.body_for_retry())?;
         self.context.metrics.response_received(self.response);
@@ -206,16 +211,15 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     }
 
     /// Prepares to send the request to `endpoint` from its start.
-    fn begin_request(&mut self, endpoint: &Endpoint) {
+    fn begin_request(&mut self, endpoint: &Endpoint, upstream: &mut UpstreamConnection) {
         self.interim_responses = 0;
         self.upload.restart();
         self.downstream.rewind_body(&mut self.upload);
-        self.context.write_request_head(
-            self.downstream.request(),
-            &self.downstream.client(),
-            endpoint,
-            self.head,
-        );
+        let (request, client) = (self.downstream.request(), self.downstream.client());
+        match upstream.http2() {
+            Some(stream) => stream.set_head(self.context.http2_request_head(request, &client, endpoint)),
+            None => self.context.write_request_head(request, &client, endpoint, self.head),
+        }
     }
 
     /// Binds the client's connection to `endpoint`, and returns its private pool.
@@ -329,7 +333,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 return Poll::Ready(Err(self.head_failed(error, upstream)));
             }
             match self.response.status {
-                status if !status.is_informational() => return Poll::Ready(Ok(())),
+                status if !status.is_informational() => {
+                    upstream.prefetch_body(cx, self.response, D::IS_HTTP2);
+                    return Poll::Ready(Ok(()));
+                }
                 StatusCode::SWITCHING_PROTOCOLS if !D::IS_HTTP2 => return Poll::Ready(Ok(())),
                 StatusCode::SWITCHING_PROTOCOLS => break UNREQUESTED_UPGRADE.to_owned(),
                 _ if self.interim_responses == INTERIM_RESPONSES_MAX => {
@@ -438,17 +445,23 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         let awaits_trailers = matches!(framing, Framing::Length(_))
             && upstream.is_http2()
             && (D::IS_HTTP2 || headers::accepts_trailers(self.downstream.request()));
+        let received = if awaits_trailers { Framing::UntilClose } else { framing };
+        let mut download = Download::new(received);
+        download.takes_frames = D::IS_HTTP2;
+        upstream.apply_stream_end(&mut download.decoder);
+        if self.context.route().compression.is_some() {
+            self.start_compression(&mut download, upstream);
+        }
         let response = UpstreamResponse {
             head: self.response,
-            framing: if awaits_trailers { Framing::UntilClose } else { framing },
-            is_buffered,
+            framing: if download.filter.is_some() { Framing::UntilClose } else { received },
+            is_buffered: is_buffered && download.filter.is_none(),
+            is_over: download.decoder.is_done() && download.filter.is_none() && !upstream.has_trailers(),
             request_complete: self.upload.complete,
         };
-        let mut download = Download::new(response.framing);
-        upstream.apply_stream_end(&mut download.decoder);
         self.downstream.start_response(&self.context, response, &mut download, self.head).ok()?;
         self.context.response_started(self.response.status);
-        let body = || self.upload.buffered_body().map(|data| (data, self.downstream.request_trailer()));
+        let body = || self.upload.buffered_body().map(|data| (data, self.downstream.request_trailers()));
         mirror::spawn(&self.context, self.downstream.request(), &self.downstream.client(), body);
         self.upload.replay.discard();
         self.upload.upstream_closed = false;
@@ -513,6 +526,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 Poll::Ready(Err(UploadError::Client(ClientError::HalfClosed))) => {
                     self.upload.truncate(cx, upstream)
                 }
+                Poll::Ready(Err(UploadError::Client(ClientError::TooLarge))) => {
+                    return Poll::Ready(Err(Reason::TooLarge));
+                }
                 Poll::Ready(Err(UploadError::Client(_))) => return Poll::Ready(Err(Reason::ClientLeft)),
                 Poll::Ready(Err(UploadError::UpstreamClosed | UploadError::NothingSent)) => {
                     self.upload.upstream_closed = true;
@@ -560,6 +576,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 self.context.set_reason(Reason::ClientSilent);
                 Some(LocalReply::plain(StatusCode::REQUEST_TIMEOUT, "Timed out waiting for the request body"))
             }
+            ClientError::TooLarge => {
+                self.context.reject(Reason::TooLarge);
+                Some(LocalReply::too_large(self.context.route().body_bytes_max))
+            }
             ClientError::Malformed(why) => {
                 self.context.reject(Reason::Malformed);
                 Some(LocalReply::plain(StatusCode::BAD_REQUEST, format!("Bad request: {why}")))
@@ -575,14 +595,18 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     /// Ends the request with a local reply. The future is boxed to keep the task of a forwarded request small.
     fn reply(&mut self, reply: LocalReply) -> impl Future<Output = Outcome> {
         Box::pin(async move {
-            let LocalReply { status, content_type, body, is_scrape, headers: reply_headers } = reply;
-            let body = if is_scrape { self.context.worker.exposition.text().await } else { body };
+            let LocalReply { status, content_type, body, kind, headers: reply_headers } = reply;
+            let body =
+                if kind == ReplyKind::Scrape { self.context.worker.exposition.text().await } else { body };
             self.context.response_started(status);
             self.context.set_body_bytes(self.upload.body_bytes, body.len() as u64);
             let request = self.downstream.request();
             let id = status.is_server_error().then(|| self.context.request_id(request).to_owned());
             let mut headers = debug_headers::render(&self.context, request);
             headers.extend_from_slice(&reply_headers);
+            if let Some(identity) = &self.context.identity {
+                headers.extend_from_slice(identity.cookies());
+            }
             let parts = LocalReplyParts {
                 status,
                 content_type: &content_type,

@@ -70,7 +70,7 @@ enum Outcome {
     Full,
     /// Rejected with 503, because no endpoint is available.
     NobodyThere,
-    /// Rejected as malformed, unsupported or unroutable.
+    /// Rejected as malformed, unsupported or unroutable, or by an address list.
     Refused,
     /// Answered by the balancer itself.
     AnsweredHere,
@@ -164,7 +164,12 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
         |(n, why)| PassedOver { name: routes.get(n).name.to_string(), source: routes.source(n).name(), why };
     let passed_over = others.into_iter().map(other).collect();
     let origin = routes.origin(index);
+    let refusing = route.policies.iter().find(|policy| !policy.admits(question.client.parse().ok()));
     let mut explanation = match &route.action {
+        _ if refusing.is_some() => {
+            let why = format!("rejected with 403, because a policy does not admit {}", question.client);
+            Explanation::without_endpoint(table, Outcome::Refused, why)
+        }
         Action::Forward(_) if found.is_ok() && max_forwards::remaining(&request) == Some(0) => {
             Explanation::without_endpoint(table, Outcome::AnsweredHere, "Max-Forwards is 0".to_owned())
         }
@@ -194,6 +199,9 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
     };
     if let Some(rate) = &route.rate {
         explanation.why += &format!("; rejected with 429 above {}", rate.limit);
+    }
+    for option in route.policies_and_options() {
+        explanation.why += &format!("; {option}");
     }
     explanation.route = found.is_ok().then(chosen);
     explanation.routes_passed_over = passed_over;

@@ -142,7 +142,8 @@ pub fn is_forwarding_header(name: &[u8]) -> bool {
         || ADDRESS_HEADERS.iter().any(|header| is_spelling_of(name, header))
 }
 
-fn is_spelling_of(text: &[u8], name: &str) -> bool {
+/// Whether `text` is `name` in any case, with hyphens or underscores.
+pub fn is_spelling_of(text: &[u8], name: &str) -> bool {
     let plain = |b: &u8| if *b == b'_' { b'-' } else { b.to_ascii_lowercase() };
     text.len() == name.len() && text.iter().map(plain).eq(name.as_bytes().iter().map(plain))
 }

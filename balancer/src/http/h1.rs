@@ -70,6 +70,8 @@ struct Connection {
 enum Head {
     Complete,
     Malformed(Malformed),
+    /// The connection starts with the HTTP/2 preface.
+    Http2,
     /// The client closed the connection, or the header timeout expired.
     Closed,
 }
@@ -87,7 +89,7 @@ impl Connection {
         let head = poll_fn(|cx| self.poll_head(cx, &mut request)).await;
         let after = match head {
             Head::Closed => After::Close,
-            Head::Malformed(_) if self.has_http2_preface() => After::Http2,
+            Head::Http2 => After::Http2,
             Head::Malformed(why) => self.reject(why).await,
             Head::Complete => {
                 let after = downstream::serve(&mut self.client, &mut request).await;
@@ -97,11 +99,6 @@ impl Connection {
         };
         self.client.worker.requests.give_back(request);
         after
-    }
-
-    /// The HTTP/1 parser rejects the preface as an unknown version, so only rejected heads need this check.
-    fn has_http2_preface(&self) -> bool {
-        self.is_first_request && self.client.input.bytes().starts_with(h2::PREFACE_HEAD)
     }
 
     /// Ready with `true` when the first byte of a head is buffered, and with `false` on close or timeout.
@@ -123,6 +120,10 @@ impl Connection {
     fn poll_head(&mut self, cx: &mut Context<'_>, request: &mut Request) -> Poll<Head> {
         loop {
             let Client { decoder, input, .. } = &mut self.client;
+            // The decoder waits for an empty line, so it neither consumes nor rejects a part of these bytes.
+            if self.is_first_request && input.bytes().starts_with(h2::PREFACE_HEAD) {
+                return Poll::Ready(Head::Http2);
+            }
             match decoder.advance(input.bytes(), request, &mut BodyRanges::default()) {
                 Err(why) => return Poll::Ready(Head::Malformed(why)),
                 Ok((_, Event::Closed)) => return Poll::Ready(Head::Closed),

@@ -3,11 +3,11 @@
 //! ```text
 //! serve ─▶ the h2 crate ─▶ wire (socket I/O) ─▶ frames (flood and error detection)
 //!   ├─▶ streams (activity, for timeouts)
-//!   └─▶ downstream (one stream) ─▶ heads (conversion to and from HTTP/1), body, writer
+//!   └─▶ downstream (one stream) ─▶ heads (validation), body, writer
 //! ```
 //!
-//! The `h2` crate implements framing, HPACK and flow control. Request heads are validated by the HTTP/1 codec, so routing,
-//! header rules and rejections are the same for both protocols.
+//! The `h2` crate implements framing, HPACK and flow control. Request heads pass the same validation as in HTTP/1, so
+//! routing, header rules and rejections are the same for both protocols.
 //!
 //! The connection is closed if the client opens no stream within the header timeout, stays idle for the keep-alive timeout,
 //! does not acknowledge a PING, stops reading its responses, or exceeds the limits in [`frames`].

@@ -1,12 +1,13 @@
-//! Rewrites and serialises request and response heads for forwarding.
+//! Rewrites request and response heads for forwarding, and writes their fields to a [`FieldSink`].
 //!
 //! RFC 9110 §7.6.1 (hop-by-hop fields) and §7.8 (upgrades), RFC 6265 (cookies).
 
 use bytes::Bytes;
 
-use balancer_http1::{Fields, Framing, Name, Request, Response, list_items, write_field, write_status_line};
+use balancer_http1::{Fields, Framing, Name, Request, Response, list_items, write_status_line};
 
 use super::forwarded;
+use crate::message::{FieldSink, split_lines};
 use crate::route::rewrite::HeaderEdits;
 use crate::telemetry::span::{self, RequestSpan};
 
@@ -44,17 +45,30 @@ pub struct UpstreamRequestParts<'a> {
     pub span: Option<&'a RequestSpan>,
 }
 
-/// Writes the upstream request head. The body keeps its framing: Content-Length or chunked.
-pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mut Vec<u8>) {
-    out.extend_from_slice(request.method.as_str().as_bytes());
-    out.push(b' ');
-    if parts.target != "*" {
-        out.extend_from_slice(parts.base_path.as_bytes());
+impl<'a> UpstreamRequestParts<'a> {
+    /// Returns the two parts of the target that the endpoint is sent.
+    pub fn full_target(&self) -> [&'a str; 2] {
+        [if self.target == "*" { "" } else { self.base_path }, self.target]
     }
-    out.extend_from_slice(parts.target.as_bytes());
+
+    /// Returns the host that the endpoint is sent.
+    pub fn sent_host(&self, request: &'a Request) -> &'a [u8] {
+        self.host_override.map(str::as_bytes).or_else(|| request.host()).unwrap_or(self.host.as_bytes())
+    }
+}
+
+/// Writes the request line and the Host header of an HTTP/1.1 request for the concatenation of `target`.
+#[inline]
+pub fn start_request(method: &http::Method, target: [&str; 2], host: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(method.as_str().as_bytes());
+    out.push(b' ');
+    target.iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
     out.extend_from_slice(b" HTTP/1.1\r\n");
-    let host = request.host().unwrap_or(parts.host.as_bytes());
-    write_field(out, b"host", parts.host_override.map_or(host, str::as_bytes));
+    out.add(b"host", host);
+}
+
+/// Writes the fields of the upstream request, apart from the host. The body keeps its framing: Content-Length or chunked.
+pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mut impl FieldSink) {
     let edits = (!parts.edits.is_empty()).then_some(parts.edits);
     // Drop every spelling of a header that the route sets, so that the endpoint sees no duplicate.
     let drops = |name: &[u8]| edits.is_some_and(|edits| edits.drops_any_spelling(name));
@@ -77,43 +91,37 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
             Name::Other if parts.span.is_some() && span::is_trace_header(f.text) => continue,
             _ => {}
         }
-        write_field(out, f.text, f.value);
+        out.add(f.text, f.value);
     }
     // Some servers send trailers only after this offer.
     if has_te && accepts_trailers(request) {
-        write_field(out, b"te", b"trailers");
+        out.add_hop_by_hop(b"te", b"trailers");
     }
     if let Some(span) = parts.span {
         span.write(out);
     }
     if request.expects_continue {
-        write_field(out, b"expect", b"100-continue");
+        out.add(b"expect", b"100-continue");
     }
     match request.framing {
         Framing::Length(n) => number(out, b"content-length", n),
         // Without this header, the endpoint would assume that there is no body.
-        Framing::Chunked => write_field(out, b"transfer-encoding", b"chunked"),
+        Framing::Chunked => out.add_hop_by_hop(b"transfer-encoding", b"chunked"),
         Framing::Empty | Framing::UntilClose => {}
     }
-    out.extend_from_slice(b"x-forwarded-for: ");
-    for before in request.fields.all(Name::XForwardedFor) {
-        out.extend_from_slice(before);
-        out.extend_from_slice(b", ");
-    }
-    out.extend_from_slice(parts.client.as_bytes());
-    out.extend_from_slice(b"\r\n");
-    if !named_host && request.host().is_some() {
-        write_field(out, b"x-forwarded-host", host);
+    let before = request.fields.all(Name::XForwardedFor).flat_map(|before| [before, &b", "[..]]);
+    out.add_parts(b"x-forwarded-for", before.chain([parts.client.as_bytes()]));
+    if let Some(host) = request.host().filter(|_| !named_host) {
+        out.add(b"x-forwarded-host", host);
     }
     if !named_proto {
-        write_field(out, b"x-forwarded-proto", parts.scheme.as_bytes());
+        out.add(b"x-forwarded-proto", parts.scheme.as_bytes());
     }
-    write_field(out, b"x-request-id", parts.id.as_bytes());
-    out.extend_from_slice(parts.edits.added_lines());
+    out.add(b"x-request-id", parts.id.as_bytes());
+    out.add_lines(parts.edits.added_lines());
     if let Some(protocol) = request.upgrade() {
         switch(out, protocol);
     }
-    out.extend_from_slice(b"\r\n");
 }
 
 /// Whether the client has offered to take trailers (RFC 9110 §10.1.4).
@@ -147,9 +155,8 @@ pub struct DownstreamResponseParts<'a> {
     pub date: &'a str,
 }
 
-/// Writes the downstream head for an endpoint's response.
-pub fn to_downstream(response: &Response, to: &DownstreamResponseParts<'_>, out: &mut Vec<u8>) {
-    write_status_line(out, to.is_http11, response.status, response.reason());
+/// Writes the downstream fields for an endpoint's response.
+pub fn to_downstream(response: &Response, to: &DownstreamResponseParts<'_>, out: &mut impl FieldSink) {
     let nominated = Nominated::by(&response.fields);
     // 1xx, 204 and chunked responses must not have a Content-Length (RFC 9110 §8.6).
     let has_length = !response.status.is_informational()
@@ -166,24 +173,23 @@ pub fn to_downstream(response: &Response, to: &DownstreamResponseParts<'_>, out:
             Name::Date => dated = true,
             _ => {}
         }
-        write_field(out, f.text, f.value);
+        out.add(f.text, f.value);
     }
-    out.extend_from_slice(to.edits.added_lines());
+    out.add_lines(to.edits.added_lines());
     if !dated && !response.status.is_informational() {
-        write_field(out, b"date", to.date.as_bytes());
+        out.add(b"date", to.date.as_bytes());
     }
     if to.framing == Framing::Chunked {
-        write_field(out, b"transfer-encoding", b"chunked");
+        out.add_hop_by_hop(b"transfer-encoding", b"chunked");
     }
     match to.upgrade {
         Some(protocol) => switch(out, protocol),
         None => connection(out, to.is_http11, to.keep_alive),
     }
-    out.extend_from_slice(b"\r\n");
 }
 
-/// Writes the head of an interim (1xx) response (RFC 9110 §15.2).
-pub fn interim(response: &Response, out: &mut Vec<u8>) {
+/// Writes the fields of an interim (1xx) response (RFC 9110 §15.2).
+pub fn interim(response: &Response, out: &mut impl FieldSink) {
     let to = DownstreamResponseParts {
         is_http11: true,
         framing: Framing::Empty,
@@ -193,13 +199,6 @@ pub fn interim(response: &Response, out: &mut Vec<u8>) {
         date: "",
     };
     to_downstream(response, &to, out);
-}
-
-/// Inserts the CRLF-terminated lines `fields` before the final empty line of `head`.
-pub fn add(fields: &[u8], head: &mut Vec<u8>) {
-    head.truncate(head.len().saturating_sub(2));
-    head.extend_from_slice(fields);
-    head.extend_from_slice(b"\r\n");
 }
 
 /// A response generated by the balancer.
@@ -216,7 +215,7 @@ pub struct LocalReplyParts<'a> {
     pub headers: &'a [u8],
 }
 
-/// Writes the head of `reply`. The other arguments are as in [`DownstreamResponseParts`].
+/// Writes the HTTP/1 head of `reply`. The other arguments are as in [`DownstreamResponseParts`].
 pub fn local_reply(
     reply: &LocalReplyParts<'_>,
     is_http11: bool,
@@ -226,23 +225,31 @@ pub fn local_reply(
 ) {
     let reason = reply.status.canonical_reason().unwrap_or_default();
     write_status_line(out, is_http11, reply.status, reason.as_bytes());
-    write_field(out, b"content-type", reply.content_type.as_bytes());
+    local_reply_fields(reply, date, out);
+    connection(out, is_http11, keep_alive);
+    out.extend_from_slice(b"\r\n");
+}
+
+/// Writes the fields of `reply` that do not depend on the protocol.
+pub fn local_reply_fields(reply: &LocalReplyParts<'_>, date: &str, out: &mut impl FieldSink) {
+    out.add(b"content-type", reply.content_type.as_bytes());
     // Omit Content-Length for statuses that have no body (RFC 9110 §8.6).
     if !matches!(reply.status, http::StatusCode::NO_CONTENT | http::StatusCode::NOT_MODIFIED) {
         number(out, b"content-length", reply.body.len() as u64);
     }
-    write_field(out, b"date", date.as_bytes());
+    out.add(b"date", date.as_bytes());
+    let has = |name: &[u8]| split_lines(reply.headers).any(|(own, _)| own.eq_ignore_ascii_case(name));
     match reply.status {
-        http::StatusCode::SERVICE_UNAVAILABLE => write_field(out, b"retry-after", b"1"),
-        http::StatusCode::METHOD_NOT_ALLOWED => write_field(out, b"allow", ALLOWED_METHODS.as_bytes()),
+        http::StatusCode::SERVICE_UNAVAILABLE if !has(b"retry-after") => out.add(b"retry-after", b"1"),
+        http::StatusCode::METHOD_NOT_ALLOWED if !has(b"allow") => {
+            out.add(b"allow", ALLOWED_METHODS.as_bytes())
+        }
         _ => {}
     }
     if let Some(id) = reply.id {
-        write_field(out, b"x-request-id", id.as_bytes());
+        out.add(b"x-request-id", id.as_bytes());
     }
-    out.extend_from_slice(reply.headers);
-    connection(out, is_http11, keep_alive);
-    out.extend_from_slice(b"\r\n");
+    out.add_lines(reply.headers);
 }
 
 /// Whether a response is a stream of server-sent events, which may be idle indefinitely.
@@ -255,6 +262,20 @@ pub fn is_event_stream(fields: &Fields) -> bool {
 /// Whether a request asks for server-sent events and nothing else, as `EventSource` does.
 pub fn accepts_only_events(fields: &Fields) -> bool {
     fields.get_all(b"accept").next().is_some_and(|kind| kind.eq_ignore_ascii_case(b"text/event-stream"))
+}
+
+/// Returns the weight of `name` in the `values` of a header such as `Accept`, from 0 to 1000, if they list it (RFC 9110
+/// §12.4.2). An invalid weight counts as 0.
+pub fn weight<'a>(values: impl Iterator<Item = &'a [u8]>, name: &str) -> Option<u16> {
+    values.flat_map(list_items).find_map(|item| {
+        let mut parts = item.split(|&b| b == b';').map(<[u8]>::trim_ascii);
+        parts.next().filter(|own| own.eq_ignore_ascii_case(name.as_bytes()))?;
+        let Some(text) = parts.find_map(|part| part.strip_prefix(b"q=").or(part.strip_prefix(b"Q="))) else {
+            return Some(1000);
+        };
+        let number = str::from_utf8(text).ok().and_then(|text| text.parse::<f32>().ok());
+        Some(number.map_or(0, |number| (number.clamp(0.0, 1.0) * 1000.0).round() as u16))
+    })
 }
 
 /// The client's cookie `name`, if it has a value. Cookies need not be valid UTF-8.
@@ -285,19 +306,19 @@ impl<'a> Nominated<'a> {
     }
 }
 
-fn connection(out: &mut Vec<u8>, is_http11: bool, keep_alive: bool) {
+fn connection(out: &mut impl FieldSink, is_http11: bool, keep_alive: bool) {
     match (is_http11, keep_alive) {
-        (_, false) => write_field(out, b"connection", b"close"),
-        (false, true) => write_field(out, b"connection", b"keep-alive"),
+        (_, false) => out.add_hop_by_hop(b"connection", b"close"),
+        (false, true) => out.add_hop_by_hop(b"connection", b"keep-alive"),
         (true, true) => {}
     }
 }
 
-fn switch(out: &mut Vec<u8>, protocol: &[u8]) {
-    write_field(out, b"connection", b"upgrade");
-    write_field(out, b"upgrade", protocol);
+fn switch(out: &mut impl FieldSink, protocol: &[u8]) {
+    out.add_hop_by_hop(b"connection", b"upgrade");
+    out.add_hop_by_hop(b"upgrade", protocol);
 }
 
-fn number(out: &mut Vec<u8>, name: &[u8], n: u64) {
-    write_field(out, name, itoa::Buffer::new().format(n).as_bytes());
+fn number(out: &mut impl FieldSink, name: &[u8], n: u64) {
+    out.add(name, itoa::Buffer::new().format(n).as_bytes());
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt::Display;
 use std::time::Duration;
 
-use balancer_http1::Request;
+use balancer_http1::{Framing, Request};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use tracing::debug;
@@ -21,16 +21,27 @@ use crate::telemetry::request_info::ClientInfo;
 /// Metrics are also served on the data port, because existing scrape configurations expect them there.
 const METRICS_PATH: &str = "/metrics";
 
+/// Where the body of a [`LocalReply`] comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplyKind {
+    /// The balancer wrote it.
+    Generated,
+    /// A route or another service supplied it.
+    Verbatim,
+    /// It is the metrics text, which is rendered when the reply is sent.
+    Scrape,
+}
+
 /// A response that does not come from an endpoint.
 pub struct LocalReply {
     /// The status code.
     pub status: StatusCode,
     /// The value of `Content-Type`.
     pub content_type: Cow<'static, str>,
-    /// The body, unless `is_scrape` is set.
+    /// The body.
     pub body: Bytes,
-    /// Whether the body is the metrics text, which is rendered when the reply is sent.
-    pub is_scrape: bool,
+    /// Where the body comes from.
+    pub kind: ReplyKind,
     /// Additional header lines, each with its line ending.
     pub headers: Vec<u8>,
 }
@@ -42,12 +53,21 @@ impl LocalReply {
             status,
             content_type: PLAIN.into(),
             body: body.into(),
-            is_scrape: false,
+            kind: ReplyKind::Generated,
             headers: Vec::new(),
         }
     }
 
-    fn too_many_requests(wait: Duration) -> LocalReply {
+    /// Creates the reply to a request whose body is longer than `bytes_max`.
+    pub fn too_large(bytes_max: u64) -> LocalReply {
+        LocalReply::plain(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("The request body exceeds {bytes_max} bytes"),
+        )
+    }
+
+    /// Creates the reply to a client that must `wait` before it tries again.
+    pub fn too_many_requests(wait: Duration) -> LocalReply {
         let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
         let headers = format!("retry-after: {}\r\n", seconds.max(1)).into_bytes();
         LocalReply { headers, ..LocalReply::plain(StatusCode::TOO_MANY_REQUESTS, "Too many requests") }
@@ -66,7 +86,7 @@ pub fn is_scrape(request: &Request, routes: &Routes, index: usize) -> bool {
         && !routes.rules(index).is_some_and(|rules| rules.has_path(METRICS_PATH))
 }
 
-/// Returns the reply to a request that must not be forwarded, or `None` if it needs an endpoint.
+/// Returns the reply to a request that its route must not handle. Authentication follows these checks.
 pub fn filter_request(
     context: &mut RequestContext,
     request: &Request,
@@ -85,19 +105,46 @@ pub fn filter_request(
             ));
         }
         let content_type = prometheus::TEXT_FORMAT.into();
-        return Some(LocalReply { content_type, is_scrape: true, ..LocalReply::plain(StatusCode::OK, "") });
+        return Some(LocalReply {
+            content_type,
+            kind: ReplyKind::Scrape,
+            ..LocalReply::plain(StatusCode::OK, "")
+        });
     }
     let is_last_hop = max_forwards::remaining(request) == Some(0);
     // `OPTIONS *` asks about the balancer itself, so it needs no route.
     if let Some(error) = context.route_error.filter(|_| !(is_last_hop && request.target() == "*")) {
         return Some(no_route(context, error));
     }
+    if !context.route().policies.is_empty() && !admits_address(context, client) {
+        return Some(LocalReply::plain(StatusCode::FORBIDDEN, "Forbidden"));
+    }
     if let Some(wait) = check_rate_limit(context.route(), request, client) {
         context.reject(Reason::RateLimit);
         return Some(LocalReply::too_many_requests(wait));
     }
-    route_reply(context.route(), request, client)
-        .or_else(|| is_last_hop.then(|| last_hop_reply(request, client)))
+    let bytes_max = context.route().body_bytes_max;
+    if matches!(request.framing, Framing::Length(length) if length > bytes_max) {
+        context.reject(Reason::TooLarge);
+        return Some(LocalReply::too_large(bytes_max));
+    }
+    None
+}
+
+/// Applies the address lists of the route's policies, and records a refusal.
+pub fn admits_address(context: &mut RequestContext, client: &ClientInfo<'_>) -> bool {
+    let address = client.address.parse().ok();
+    let refusing = context.route().policies.iter().find(|policy| !policy.admits(address));
+    let Some(name) = refusing.map(|policy| policy.name.clone()) else { return true };
+    context.log_field("policy", &name);
+    context.reject(Reason::Denied);
+    false
+}
+
+/// Returns the reply to an admitted request that needs no endpoint.
+pub fn answer(route: &Route, request: &Request, client: &ClientInfo<'_>) -> Option<LocalReply> {
+    let is_last_hop = || max_forwards::remaining(request) == Some(0);
+    route_reply(route, request, client).or_else(|| is_last_hop().then(|| last_hop_reply(request, client)))
 }
 
 /// Returns the reply to an OPTIONS or TRACE request with `Max-Forwards: 0`.
@@ -139,6 +186,7 @@ fn route_reply(route: &Route, request: &Request, client: &ClientInfo<'_>) -> Opt
         Action::Forward(_) | Action::NoRoute => None,
         Action::Respond(direct) => Some(LocalReply {
             content_type: direct.kind.clone().into(),
+            kind: ReplyKind::Verbatim,
             headers: route.response.added_lines().to_vec(),
             ..LocalReply::plain(direct.status, direct.text.clone())
         }),

@@ -7,15 +7,16 @@ use balancer_http1::Request;
 use http::Method;
 
 use super::context::{RequestContext, with_match_input};
-use super::{head_lines, prefix};
+use super::prefix;
+use crate::message::FieldSink;
 use crate::route::MatchInput;
 use crate::route::rewrite::LocationMode;
 
-/// Rewrites `Location` in `head`, the serialised response to `request`, if necessary.
-pub fn rewrite(context: &RequestContext, request: &Request, head: &mut Vec<u8>) {
-    let location = head_lines::values(head, "location").next().and_then(|v| std::str::from_utf8(v).ok());
+/// Rewrites `Location` in `head`, the response to `request`, if necessary.
+pub fn rewrite(context: &RequestContext, request: &Request, head: &mut impl FieldSink) {
+    let location = head.values("location").next().and_then(|v| std::str::from_utf8(v).ok());
     if let Some(public) = location.and_then(|location| translate(context, request, location)) {
-        head_lines::set(head, "location", public.as_bytes());
+        head.set("location", public.as_bytes());
     }
 }
 

@@ -3,7 +3,7 @@
 use balancer_http1::{Request, write_field};
 use http::Method;
 
-use super::head_lines;
+use crate::message::FieldSink;
 
 const NAME: &str = "max-forwards";
 
@@ -23,13 +23,13 @@ pub fn remaining(request: &Request) -> Option<u64> {
     values.map(|digits| digits.iter().fold(0, add_digit)).min()
 }
 
-/// Decrements the limit in `head`, the serialised upstream head of `request`.
+/// Decrements the limit in `head`, the upstream head of `request`.
 #[inline]
-pub fn decrement(request: &Request, head: &mut Vec<u8>) {
+pub fn decrement(request: &Request, head: &mut impl FieldSink) {
     if let Some(limit) = remaining(request)
-        && head_lines::values(head, NAME).next().is_some()
+        && head.values(NAME).next().is_some()
     {
-        head_lines::set(head, NAME, limit.saturating_sub(1).to_string().as_bytes());
+        head.set(NAME, limit.saturating_sub(1).to_string().as_bytes());
     }
 }
 

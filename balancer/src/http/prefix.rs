@@ -2,7 +2,7 @@
 
 use balancer_http1::Request;
 
-use super::head_lines;
+use crate::message::{FieldSink, split_lines};
 use crate::route::{Route, path};
 
 const NAME: &str = "x-forwarded-prefix";
@@ -16,12 +16,13 @@ pub fn matched(route: &Route, request: &Request) -> String {
     path.normal[..end].to_owned()
 }
 
-/// Sets the header in `head`, the serialised upstream head of `request`, unless the route edits that header itself.
+/// Sets the header in `head`, the upstream head of `request`, unless the route edits that header itself.
 /// `is_verified` means that a value in the request comes from a trusted proxy, whose own prefix then stays in front.
-pub fn announce(route: &Route, request: &Request, is_verified: bool, head: &mut Vec<u8>) {
+pub fn announce(route: &Route, request: &Request, is_verified: bool, head: &mut impl FieldSink) {
     let Some((_, replacement)) = &route.rewrite.prefix else { return };
     let is_edited = route.request.drops_any_spelling(NAME.as_bytes())
-        || head_lines::values(route.request.added_lines(), NAME).next().is_some();
+        || split_lines(route.request.added_lines())
+            .any(|(name, _)| name.eq_ignore_ascii_case(NAME.as_bytes()));
     let matched = matched(route, request);
     // The header can express only a removal, such as `/api/v1` to `/v1`.
     let removed = matched.strip_suffix(replacement.as_str()).unwrap_or_default();
@@ -29,8 +30,8 @@ pub fn announce(route: &Route, request: &Request, is_verified: bool, head: &mut 
         return;
     }
     let Some(outer) = request.fields.get_all(NAME.as_bytes()).last() else {
-        return head_lines::append(head, NAME, removed.as_bytes());
+        return head.add(NAME.as_bytes(), removed.as_bytes());
     };
     let outer = if is_verified { outer.strip_suffix(b"/").unwrap_or(outer) } else { &[] };
-    head_lines::set(head, NAME, &[outer, removed.as_bytes()].concat());
+    head.set(NAME, &[outer, removed.as_bytes()].concat());
 }

@@ -1,19 +1,22 @@
-//! The state of the two body transfers of a request: [`Upload`] to the endpoint and [`Download`] to the client. The I/O
-//! depends on the client's protocol and lives in `h1::body` and `h2::body`.
+//! The state of the two body transfers of a request: [`Upload`] to the endpoint and [`Download`] to the client. The
+//! client's side depends on its protocol and lives in `h1::body` and `h2::body`.
 //!
 //! A transfer reads from one side only after the other side has accepted all earlier data, so a slow receiver slows the
 //! sender down. Only a short request body is buffered, for retries and mirroring.
 
+use std::borrow::Cow;
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
-use balancer_http1::{BodyDecoder, Framing, Malformed, Request};
+use balancer_http1::{BodyDecoder, BodyRanges, Framing, Malformed, Request};
 use tokio::io::AsyncWrite;
 
+use super::compression::encoder::{Encoder, Then};
 use super::stream_drain::BodyCloser;
 use crate::clock;
+use crate::message::{BodyPart, Data, Trailers};
 use crate::net::buffer::WriteBuffer;
 use crate::upstream::connection::UpstreamConnection;
 use crate::upstream::retry::RequestBody;
@@ -23,6 +26,9 @@ mod tests;
 
 /// Maximum size of a buffered request body: enough for a form or a gRPC call. A longer body cannot be sent again.
 const REPLAY_BYTES_MAX: usize = 16 * 1024;
+
+/// After compressing this much, a task lets the worker's other tasks run. It takes up to a millisecond.
+const FILTER_STEP_BYTES: usize = 64 * 1024;
 
 /// Ready when `stream` has accepted everything in `output`. Updates `last_progress` if it accepts any byte.
 pub fn poll_flush(
@@ -50,6 +56,8 @@ pub enum ClientError {
     Malformed(Malformed),
     /// The body idle timeout expired.
     Timeout,
+    /// The body is longer than `maxBodyBytes`.
+    TooLarge,
 }
 
 /// Why an upload stopped.
@@ -148,11 +156,12 @@ pub struct Upload {
     pub body_bytes: u64,
     /// The forwarded body, for a retry or a mirror.
     pub replay: ReplayBuffer,
+    body_bytes_max: u64,
 }
 
 impl Upload {
     /// Creates the state of a request of which nothing has been sent.
-    pub fn new(is_mirrored: bool) -> Upload {
+    pub fn new(is_mirrored: bool, body_bytes_max: u64) -> Upload {
         Upload {
             head_sent: false,
             complete: false,
@@ -162,6 +171,7 @@ impl Upload {
             continue_sent: false,
             last_progress: clock::now(),
             body_bytes: 0,
+            body_bytes_max,
             replay: ReplayBuffer { is_mirrored, ..ReplayBuffer::default() },
         }
     }
@@ -190,6 +200,14 @@ impl Upload {
     /// Returns the replay buffer if it holds the whole body.
     pub fn buffered_body(&self) -> Option<&[u8]> {
         self.replay.bytes().filter(|_| self.complete)
+    }
+
+    /// Fails if `len` more bytes would make the body too long. The endpoint then never receives its end.
+    pub fn check_length(&self, len: usize) -> Result<(), UploadError> {
+        match self.body_bytes + len as u64 > self.body_bytes_max {
+            true => Err(UploadError::Client(ClientError::TooLarge)),
+            false => Ok(()),
+        }
     }
 
     /// Records a successful write of `body_bytes`, which included the head if that had not been sent.
@@ -222,6 +240,38 @@ impl Upload {
     }
 }
 
+/// The state of compressing a body.
+pub struct Filter {
+    encoder: Encoder,
+    /// The endpoint's trailers, until the end of the compressed data has been sent.
+    trailers: Option<Trailers<'static>>,
+    must_yield: bool,
+}
+
+impl Filter {
+    /// Creates a filter that passes the body through `encoder`.
+    pub fn new(encoder: Encoder) -> Box<Filter> {
+        Box::new(Filter { encoder, trailers: None, must_yield: false })
+    }
+
+    /// Compresses `part`, and returns the length of its data.
+    fn write(&mut self, part: BodyPart<'_>) -> io::Result<usize> {
+        let (mut result, is_last) = (Ok(0), part.is_last());
+        match part {
+            BodyPart::Data { data, .. } => data.for_each_slice(|slice| {
+                if let Ok(len) = result {
+                    result = self.encoder.write(slice, Then::Continue).map(|()| len + slice.len());
+                }
+            }),
+            BodyPart::Trailers(trailers) => self.trailers = Some(trailers.into_owned()),
+        }
+        if is_last && result.is_ok() {
+            self.encoder.write(&[], Then::Finish)?;
+        }
+        result
+    }
+}
+
 /// The state of sending a response to the client.
 pub struct Download {
     /// Decodes the body that the endpoint sends.
@@ -236,6 +286,10 @@ pub struct Download {
     pub body_bytes: u64,
     /// Present for a stream that must end if its endpoint drains.
     pub closer: Option<Box<BodyCloser>>,
+    /// Whether the DATA frames of an HTTP/2 endpoint are passed on as they are, instead of through the read buffer.
+    pub takes_frames: bool,
+    /// Present if the body is compressed.
+    pub filter: Option<Box<Filter>>,
 }
 
 impl Download {
@@ -248,6 +302,8 @@ impl Download {
             last_progress: clock::now(),
             body_bytes: 0,
             closer: None,
+            takes_frames: false,
+            filter: None,
         }
     }
 
@@ -257,25 +313,124 @@ impl Download {
             && !self.decoder.is_done()
     }
 
-    /// Returns the trailer section of a body that has ended.
-    pub fn trailer(&self) -> &[u8] {
-        match &self.closer {
+    /// Passes the next part of the body to `send`. Call it only while the download is not complete.
+    #[inline]
+    pub fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+        upstream: &mut UpstreamConnection,
+        send: impl FnOnce(&mut Context<'_>, BodyPart<'_>) -> Result<(), DownloadError>,
+    ) -> Poll<Result<(), DownloadError>> {
+        let (mut len, mut is_last) = (0, false);
+        let send = |cx: &mut Context<'_>, part: BodyPart<'_>| {
+            is_last = part.is_last();
+            if let BodyPart::Data { data, .. } = &part {
+                len = data.len();
+            }
+            send(cx, part)
+        };
+        match self.filter.take() {
+            None => ready!(self.poll_received(cx, upstream, send))?,
+            Some(mut filter) => {
+                let part = self.poll_filtered(cx, upstream, &mut filter);
+                self.filter = Some(filter);
+                send(cx, ready!(part)?)?;
+            }
+        }
+        self.body_bytes += len as u64;
+        self.complete = is_last;
+        Poll::Ready(Ok(()))
+    }
+
+    /// Returns the next part of the compressed body. If the endpoint breaks off, the compressed stream is not finished,
+    /// because it would look complete.
+    #[inline(never)]
+    fn poll_filtered(
+        &mut self,
+        cx: &mut Context<'_>,
+        upstream: &mut UpstreamConnection,
+        filter: &mut Filter,
+    ) -> Poll<Result<BodyPart<'static>, DownloadError>> {
+        if let Some(trailers) = filter.trailers.take() {
+            return Poll::Ready(Ok(BodyPart::Trailers(trailers)));
+        }
+        if std::mem::take(&mut filter.must_yield) {
+            // The first poll makes the runtime wake this task after it has checked for input.
+            ready!(pin!(tokio::task::yield_now()).poll(cx));
+        }
+        let mut len = 0;
+        while len < FILTER_STEP_BYTES && !filter.encoder.is_finished() {
+            let polled = self.poll_received(cx, upstream, |_, part| {
+                len += filter.write(part).map_err(|_| DownloadError::Upstream)?;
+                Ok(())
+            });
+            if polled?.is_pending() {
+                if filter.encoder.is_flushed() {
+                    return Poll::Pending;
+                }
+                filter.encoder.write(&[], Then::Flush).map_err(|_| DownloadError::Upstream)?;
+                break;
+            }
+        }
+        filter.must_yield = len >= FILTER_STEP_BYTES;
+        let is_last = filter.encoder.is_finished() && filter.trailers.is_none();
+        Poll::Ready(Ok(BodyPart::Data { data: Data::Shared(filter.encoder.take_output()), is_last }))
+    }
+
+    /// Passes the next part of the body to `send` as the endpoint sent it.
+    #[inline]
+    fn poll_received(
+        &mut self,
+        cx: &mut Context<'_>,
+        upstream: &mut UpstreamConnection,
+        send: impl FnOnce(&mut Context<'_>, BodyPart<'_>) -> Result<(), DownloadError>,
+    ) -> Poll<Result<(), DownloadError>> {
+        let (mut ranges, mut frame, mut consumed) = (BodyRanges::default(), None, 0);
+        let mut is_end = self.decoder.is_done() || self.is_cut();
+        if !is_end {
+            self.awaiting_upstream = true;
+            if let Some(stream) = upstream.http2().filter(|_| self.takes_frames) {
+                frame = Some(ready!(stream.poll_data(cx)).map_err(|_| DownloadError::Upstream)?);
+                upstream.apply_stream_end(&mut self.decoder);
+            } else if !upstream.input.is_empty() || ready!(self.poll_read(cx, upstream))? {
+                let decoded = self.decoder.decode(upstream.input.bytes(), &mut ranges);
+                consumed = decoded.map_err(|_| DownloadError::Upstream)?;
+            } else {
+                is_end = true;
+            }
+            self.awaiting_upstream = false;
+            is_end |= self.decoder.is_done();
+        }
+        self.last_progress = clock::now();
+        let lines = match &self.closer {
             Some(closer) if self.is_cut() => closer.trailer,
             _ => self.decoder.trailer(),
+        };
+        let has_trailers = is_end && (!lines.is_empty() || upstream.has_trailers());
+        if has_trailers && ranges.is_empty() && frame.as_ref().is_none_or(|frame| frame.is_empty()) {
+            let map = upstream.http2().filter(|_| lines.is_empty()).and_then(|stream| stream.take_trailers());
+            let trailers = map.map_or(Trailers::of_lines(lines), |map| Trailers::Map(Cow::Owned(map)));
+            send(cx, BodyPart::Trailers(trailers))?;
+        } else {
+            let mut data = frame.map_or(Data::Ranges(upstream.input.bytes(), &ranges), Data::Shared);
+            if let Some(closer) = self.closer.as_mut().filter(|closer| closer.has_messages()) {
+                let mut bytes = data.into_bytes();
+                bytes.truncate(closer.boundary.advance(&bytes, closer.is_closing && !is_end));
+                data = Data::Shared(bytes);
+            }
+            send(cx, BodyPart::Data { data, is_last: is_end && !has_trailers })?;
         }
+        upstream.input.consume(consumed);
+        Poll::Ready(Ok(()))
     }
 
     /// Reads more of the body into the input buffer of `upstream`. Ready with `false` if the endpoint ended the body by
-    /// closing the connection or the stream, or if the body [is cut](Download::is_cut).
-    pub fn poll_read(
+    /// closing the connection or the stream.
+    fn poll_read(
         &mut self,
         cx: &mut Context<'_>,
         upstream: &mut UpstreamConnection,
     ) -> Poll<Result<bool, DownloadError>> {
-        if self.is_cut() {
-            return Poll::Ready(Ok(false));
-        }
-        self.awaiting_upstream = true;
         let read = upstream.input.poll_fill(cx, &mut upstream.stream);
         upstream.apply_stream_end(&mut self.decoder);
         read.map(|read| match read {

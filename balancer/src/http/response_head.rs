@@ -4,26 +4,28 @@
 use balancer_http1::{Name, Request, Response, list_items};
 use http::StatusCode;
 
+use super::compression::{self, Coding};
 use super::context::RequestContext;
-use super::{cache_control, debug_headers, head_lines, location};
+use super::{cache_control, debug_headers, location};
+use crate::message::FieldSink;
 use crate::picker::Strategy;
 use crate::pool::Protocol;
 use crate::telemetry::request_info::ClientInfo;
 
-/// Completes `head`, the serialised form of `response` for `client`.
+/// Completes `head`, the fields of `response` for `client`.
 pub fn finish(
     context: &RequestContext,
     request: &Request,
     client: &ClientInfo<'_>,
     response: &Response,
-    head: &mut Vec<u8>,
+    head: &mut impl FieldSink,
 ) {
     let route = context.route();
     if route.load_balancing.strategy == Strategy::StickySessions
         && let Some(endpoint) = context.metrics.endpoint()
         && let Some(cookie) = context.affinity.set_cookie(route, endpoint, client.scheme == "https", head)
     {
-        head_lines::append(head, "set-cookie", &cookie);
+        head.add(b"set-cookie", &cookie);
         cache_control::make_private(head);
     }
     if let (Some(deploy), Some(endpoint)) = (&context.deploy, context.metrics.endpoint())
@@ -32,6 +34,13 @@ pub fn finish(
     {
         head_lines::append(head, "set-cookie", cookie.as_bytes());
         cache_control::make_private(head);
+    }
+    if let Some(identity) = context.identity.as_ref().filter(|identity| !identity.cookies().is_empty()) {
+        head.add_lines(identity.cookies());
+        cache_control::make_private(head);
+    }
+    if context.coding != Coding::Unaffected {
+        compression::edit(context.coding, head);
     }
     match response.status.as_u16() {
         201 | 202 | 300..=303 | 307 | 308 => location::rewrite(context, request, head),
@@ -46,18 +55,18 @@ pub fn finish(
             Some(Protocol::Http1) | None => "1.0",
             Some(_) => "2",
         };
-        head_lines::append(head, "via", format!("{version} {name}").as_bytes());
+        head.add(b"via", format!("{version} {name}").as_bytes());
     }
-    debug_headers::append(context, request, head);
+    head.add_lines(&debug_headers::render(context, request));
 }
 
 /// Restores the hop-by-hop `Upgrade` header that a 426 must have (RFC 9110 §15.5.22), with the protocols that the route
 /// allows.
-fn offer_upgrades(context: &RequestContext, response: &Response, head: &mut Vec<u8>) {
+fn offer_upgrades(context: &RequestContext, response: &Response, head: &mut impl FieldSink) {
     let offered = response.fields.all(Name::Upgrade).flat_map(list_items);
     let allowed: Vec<&[u8]> = offered.filter(|protocol| context.route().allows_upgrade(protocol)).collect();
     if !allowed.is_empty() {
-        head_lines::append(head, "connection", b"upgrade");
-        head_lines::append(head, "upgrade", &allowed.join(&b", "[..]));
+        head.add_hop_by_hop(b"connection", b"upgrade");
+        head.add_hop_by_hop(b"upgrade", &allowed.join(&b", "[..]));
     }
 }

@@ -81,4 +81,9 @@ impl BodyCloser {
         };
         BodyCloser { drain, boundary: MessageBoundary::new(format), can_close, is_closing: false, trailer }
     }
+
+    /// Whether the body may end only at certain places, so that [`BodyCloser::boundary`] must see all of it.
+    pub fn has_messages(&self) -> bool {
+        !self.trailer.is_empty()
+    }
 }

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
+use super::compression::encoder::Encoders;
 use super::date::DateCache;
 use super::endpoint_monitor::EndpointMonitor;
 use crate::config::{DebugHeaders, Limits};
@@ -23,6 +24,7 @@ use crate::net::deadline::{Deadline, Deadlines};
 use crate::net::socket::WriteBatch;
 use crate::net::splice::PipePool;
 use crate::net::tls::automatic::Automatic;
+use crate::policy::PasswordChecker;
 use crate::pool::{PendingQueue, hash};
 use crate::report::Reporter;
 use crate::route::Route;
@@ -54,6 +56,8 @@ pub struct Shared {
     pub table: Arc<ArcSwap<Table>>,
     /// The queue of requests that wait for an endpoint with a free slot.
     pub pending_queue: Arc<PendingQueue>,
+    /// Checks the passwords of basic authentication.
+    pub passwords: Arc<PasswordChecker>,
     /// Limits and timeouts of the data path.
     pub limits: Limits,
     /// Sends endpoint failures to the control plane.
@@ -103,6 +107,8 @@ pub struct Worker {
     pub table: TableCache,
     /// See [`Shared::pending_queue`].
     pub pending_queue: Arc<PendingQueue>,
+    /// Checks the passwords of basic authentication.
+    pub passwords: Arc<PasswordChecker>,
     /// Limits and timeouts of the data path.
     pub limits: Limits,
     /// The process's metrics.
@@ -127,6 +133,8 @@ pub struct Worker {
     pub buffers: Rc<BufferPool>,
     /// Pipes for splicing large responses.
     pub pipes: Rc<PipePool>,
+    /// The encoders that compress responses.
+    pub encoders: Rc<Encoders>,
     /// Short writes that are sent with one system call.
     pub write_batch: Rc<WriteBatch>,
     /// The timeouts of this worker's tasks.
@@ -162,6 +170,7 @@ impl Worker {
         Worker {
             table: TableCache::new(&shared.table),
             pending_queue: shared.pending_queue.clone(),
+            passwords: shared.passwords.clone(),
             limits: shared.limits.clone(),
             metrics: shared.metrics.clone(),
             local_metrics: Rc::new(local_metrics),
@@ -175,6 +184,7 @@ impl Worker {
             buffers,
             write_batch,
             pipes: Rc::default(),
+            encoders: Encoders::new(shared.metrics.compression.clone()),
             deadlines: Rc::default(),
             requests: FreeList::default(),
             exchange_buffers: FreeList::default(),

@@ -7,7 +7,7 @@ use flux_routes::values::StrategyName;
 use flux_routes::{Error, Spec, spec};
 
 use super::limit::RateLimit;
-use super::{Action, Limiter, Limits, Mirror, Route, Selector, Target};
+use super::{Action, Features, Limiter, Limits, Mirror, Route, Selector, Target};
 use crate::picker::{Settings, Strategy};
 
 /// The settings that a route inherits unless it overrides them.
@@ -17,19 +17,14 @@ pub struct Defaults {
     pub load_balancing: Settings,
     /// The top-level timeouts.
     pub limits: Limits,
+    /// The policies, and the top-level values of the optional features.
+    pub features: Features,
 }
 
 impl Defaults {
     /// Builds a route, or says why this balancer cannot serve it. `index_of` returns the number by which the route refers
     /// to a selector.
     pub fn route(&self, spec: &Spec, index_of: &mut dyn FnMut(&Selector) -> usize) -> Result<Route, Error> {
-        if let Some(policy) = spec.policies.first() {
-            let message = format!("unknown policy {:?}; this balancer has no policies", policy.value);
-            return Err(Error::new(policy.referenced, message));
-        }
-        if !(spec.allow.is_empty() && spec.deny.is_empty()) {
-            return Err(Error { at: None, message: "this balancer has no address lists".to_owned() });
-        }
         let action = match &spec.action {
             spec::Action::Forward(targets) => {
                 let target =
@@ -59,6 +54,7 @@ impl Defaults {
             let limiter = Limiter::new(RateLimit { requests, per, burst, by });
             route.rate = Some(Arc::new(limiter.expect("a validated rate can be represented")));
         }
+        self.features.apply(spec, &mut route, index_of)?;
         Ok(route)
     }
 

@@ -32,6 +32,7 @@ use crate::control::{Control, DiscoveryStatus, Parts, traffic};
 use crate::http::Shared;
 use crate::net::listeners::ListenerSockets;
 use crate::net::tls::automatic::Automatic;
+use crate::policy::PasswordChecker;
 use crate::pool::{PendingQueue, UpstreamTls};
 use crate::reload::{ApplyListeners, Reloader};
 use crate::report::{self, Reporter};
@@ -283,6 +284,7 @@ fn worker_state(
         open: admin.open.clone(),
         table: common.table.clone(),
         pending_queue: common.pending_queue.clone(),
+        passwords: Arc::new(PasswordChecker::new(config.workers)),
         limits,
         reporter,
         metrics: common.metrics.clone(),

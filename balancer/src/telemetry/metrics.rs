@@ -30,8 +30,21 @@ pub const NO_BACKEND: &str = "none";
 pub const RETRY_REASONS: [&str; 5] = ["connect", "unsent", "stale", "broke", "endpoint_down"];
 
 /// The `reason` labels of `balancer_refused_total`.
-pub const REFUSAL_REASONS: [&str; 9] =
-    ["malformed", "method", "no_endpoint", "full", "waited", "handshake", "no_route", "path", "rate_limit"];
+pub const REFUSAL_REASONS: [&str; 13] = [
+    "malformed",
+    "method",
+    "no_endpoint",
+    "full",
+    "waited",
+    "handshake",
+    "no_route",
+    "path",
+    "rate_limit",
+    "denied",
+    "unauthenticated",
+    "auth_failed",
+    "too_large",
+];
 
 /// The `result` labels of `balancer_config_reloads_total`.
 const RELOAD_RESULTS: [&str; 3] = ["done", "unchanged", "failed"];
@@ -60,6 +73,17 @@ const REQUEST_LABELS: [&str; 5] = ["path", "method", "status", "backend_id", "st
 const BACKEND_LABELS: [&str; 2] = ["backend_host", "backend_id"];
 const BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
+/// The metrics of response compression.
+#[derive(Clone)]
+pub struct CompressionMetrics {
+    /// Responses that were chosen for compression, by coding or `busy`.
+    pub responses: IntCounterVec,
+    /// Body bytes before compression.
+    pub input_bytes: IntCounter,
+    /// Body bytes after compression.
+    pub output_bytes: IntCounter,
+}
+
 /// All metrics. Fields that need more than `inc` or `set` are private behind a method.
 pub struct Metrics {
     registry: Registry,
@@ -81,6 +105,10 @@ pub struct Metrics {
     pub repeats: IntCounter,
     /// Requests that the balancer itself rejected, by reason.
     pub refused: IntCounterVec,
+    /// Authentications, by result.
+    pub authentications: IntCounterVec,
+    /// Response compression.
+    pub compression: CompressionMetrics,
     /// Certificate reloads, by result.
     pub tls_reloads: IntCounterVec,
     /// The expiry time of each certificate in use, by file.
@@ -177,6 +205,17 @@ impl Metrics {
                 "Requests that a deploy's new version failed, and that were repeated on its old version",
             ),
             refused: counters(r, "balancer_refused_total", "Requests rejected by the balancer", &["reason"]),
+            authentications: counters(
+                r,
+                "balancer_authentications_total",
+                "Authentications that policies required",
+                &["result"],
+            ),
+            compression: CompressionMetrics {
+                responses: counters(r, "balancer_compressed_responses_total", "Responses chosen for compression, by coding, or `busy` if no encoder was free", &["result"]),
+                input_bytes: counter(r, "balancer_compression_input_bytes_total", "Body bytes before compression"),
+                output_bytes: counter(r, "balancer_compression_output_bytes_total", "Body bytes after compression"),
+            },
             tls_reloads: counters(
                 r,
                 "balancer_tls_reloads_total",
@@ -243,6 +282,12 @@ impl Metrics {
         }
         for result in ["done", "failed"] {
             self.tls_reloads.with_label_values(&[result]);
+        }
+        for result in ["admitted", "rejected", "failed"] {
+            self.authentications.with_label_values(&[result]);
+        }
+        for result in ["zstd", "gzip", "busy"] {
+            self.compression.responses.with_label_values(&[result]);
         }
         for result in RELOAD_RESULTS {
             self.config_reloads.with_label_values(&[result]);

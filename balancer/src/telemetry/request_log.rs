@@ -239,6 +239,11 @@ impl RequestRecord {
         self.body_bytes = bytes;
     }
 
+    /// Adds a field that only some requests have.
+    pub fn add_field(&mut self, name: &str, text: &str) {
+        JsonObject::resume(&mut self.line).text(name, text.as_bytes(), TEXT_BYTES_MAX);
+    }
+
     /// Sets the reason code of a failed request. Only the first call has an effect.
     pub fn set_reason(&mut self, reason: Reason) {
         self.reason.get_or_insert(reason);

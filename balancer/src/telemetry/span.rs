@@ -4,6 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use super::request_info::{ClientInfo, PATH_BYTES_MAX, RequestEnd, TEXT_BYTES_MAX};
+use crate::message::FieldSink;
 use crate::pool::Endpoint;
 use crate::telemetry::access::line::truncate;
 use crate::telemetry::trace::context::{SpanId, TraceId, TraceParent, join_tracestate};
@@ -80,14 +81,12 @@ impl RequestSpan {
     }
 
     /// Writes the trace context headers for the current attempt.
-    pub fn write(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(b"traceparent: ");
-        TraceParent { span: self.attempt, ..self.here }.write(out);
-        out.extend_from_slice(b"\r\n");
+    pub fn write(&self, out: &mut impl FieldSink) {
+        let mut parent = [0; 55];
+        TraceParent { span: self.attempt, ..self.here }.write(&mut &mut parent[..]);
+        out.add(b"traceparent", &parent);
         if !self.state.is_empty() {
-            out.extend_from_slice(b"tracestate: ");
-            out.extend_from_slice(&self.state);
-            out.extend_from_slice(b"\r\n");
+            out.add(b"tracestate", &self.state);
         }
     }
 

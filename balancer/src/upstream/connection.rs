@@ -5,6 +5,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use balancer_http1::{BodyDecoder, Framing, HeadScanner, PIECES_MAX, Request, Response, chunk_header};
+use bytes::Bytes;
 use http::Method;
 use tokio_util::either::Either;
 
@@ -12,6 +13,7 @@ use super::error::HeadError;
 use super::h2c;
 use super::retry::{Fault, is_idempotent};
 use super::tls::TlsSocket;
+use crate::message::Trailers;
 use crate::net::buffer::{ReadBuffer, WriteBuffer};
 use crate::net::socket::Socket;
 
@@ -23,14 +25,16 @@ pub type Transport = Either<Http1Stream, Box<h2c::Stream>>;
 
 /// The next part of a request, in a form that does not depend on the endpoint's protocol.
 pub struct RequestPart<'a> {
-    /// The serialised head. Empty in all parts but the first.
+    /// The HTTP/1 head. Empty in all parts but the first. An HTTP/2 stream [holds its own](h2c::Stream::set_head).
     pub head: &'a [u8],
     /// Body data without framing, in at most [`PIECES_MAX`] slices.
     pub data: &'a [&'a [u8]],
+    /// The same data, if it is in a buffer that HTTP/2 can send without a copy.
+    pub shared: Option<&'a Bytes>,
     /// Whether the head announces a chunked body. In HTTP/1, no other body has trailers.
     pub is_chunked: bool,
-    /// Present in the last part: the trailers as header lines, if there are any.
-    pub end: Option<&'a [u8]>,
+    /// Present in the last part: the trailers, which may be empty.
+    pub end: Option<Trailers<'a>>,
 }
 
 impl RequestPart<'_> {
@@ -54,9 +58,10 @@ impl RequestPart<'_> {
             true => (chunk_header(len, &mut scratch), b"\r\n"),
             false => (b"", b""),
         };
-        let last_chunk: [&[u8]; 3] = match self.end {
-            Some(trailer) if self.is_chunked => [b"0\r\n", trailer, b"\r\n"],
-            _ => [b"", b"", b""],
+        let trailer = self.end.as_ref().filter(|_| self.is_chunked).map(Trailers::lines);
+        let last_chunk: [&[u8]; 3] = match trailer.as_deref() {
+            Some(trailer) => [b"0\r\n", trailer, b"\r\n"],
+            None => [b"", b"", b""],
         };
         for group in [&[self.head, size][..], self.data, &[crlf], &last_chunk] {
             for &slice in group.iter().filter(|slice| !slice.is_empty()) {
@@ -74,12 +79,12 @@ impl RequestPart<'_> {
         output: &mut WriteBuffer,
     ) -> io::Result<()> {
         let len = self.data_len();
-        if !self.head.is_empty() {
-            let has_body = len > 0 || !self.end.is_some_and(<[u8]>::is_empty);
-            stream.open(self.head, has_body)?;
+        stream.open(len > 0 || !self.end.as_ref().is_some_and(Trailers::is_empty))?;
+        if let Some(trailers) = &self.end {
+            stream.end_request_after(output.len() + len, trailers);
         }
-        if let Some(trailer) = self.end {
-            stream.end_request_after(output.len() + len, trailer);
+        if self.shared.is_some_and(|data| len > 0 && output.is_empty() && stream.try_send(data)) {
+            return Ok(());
         }
         output.send(cx, stream, self.data).map(drop)
     }
@@ -109,6 +114,21 @@ impl UpstreamConnection {
     /// Whether this is a stream of an HTTP/2 connection.
     pub fn is_http2(&self) -> bool {
         matches!(self.stream, Either::Right(_))
+    }
+
+    /// Returns the stream if this is one of an HTTP/2 connection.
+    #[inline]
+    pub fn http2(&mut self) -> Option<&mut h2c::Stream> {
+        match &mut self.stream {
+            Either::Left(_) => None,
+            Either::Right(stream) => Some(stream),
+        }
+    }
+
+    /// Whether an HTTP/2 response has ended with trailers that have not been taken.
+    #[inline]
+    pub fn has_trailers(&self) -> bool {
+        matches!(&self.stream, Either::Right(stream) if stream.has_trailers())
     }
 
     /// Returns the exact cause of a failure, which only an HTTP/2 stream may know.
@@ -173,7 +193,10 @@ impl UpstreamConnection {
     pub fn has_buffered_body(&self, framing: Framing) -> bool {
         match framing {
             Framing::Empty => true,
-            Framing::Length(n) => n <= self.input.bytes().len() as u64,
+            Framing::Length(n) => {
+                n <= self.input.bytes().len() as u64
+                    || matches!(&self.stream, Either::Right(stream) if n <= stream.unread_bytes() as u64)
+            }
             Framing::Chunked | Framing::UntilClose => false,
         }
     }
@@ -191,9 +214,21 @@ impl UpstreamConnection {
     pub fn apply_stream_end(&mut self, body: &mut BodyDecoder) {
         if let Either::Right(stream) = &mut self.stream
             && body.ends_with_connection()
-            && let Some(trailer) = stream.take_trailer()
+            && stream.has_ended()
         {
-            body.end_after(self.input.bytes().len() as u64, trailer);
+            body.end_after(self.input.bytes().len() as u64);
+        }
+    }
+
+    /// Takes the HTTP/2 data that came with the final head `response`, so that both reach the client together. The data
+    /// stays in its frame if `keeps_frames` is set. An error recurs later.
+    #[inline]
+    pub fn prefetch_body(&mut self, cx: &mut Context<'_>, response: &Response, keeps_frames: bool) {
+        match &mut self.stream {
+            Either::Right(_) if response.framing == Some(Framing::Empty) => {}
+            Either::Right(stream) if keeps_frames => stream.fetch(cx, false),
+            Either::Right(stream) => drop(self.input.poll_fill(cx, stream)),
+            Either::Left(_) => {}
         }
     }
 
@@ -208,10 +243,6 @@ impl UpstreamConnection {
         if let Either::Right(stream) = &mut self.stream {
             let result = ready!(stream.poll_head(cx, response, method));
             self.received_bytes |= result != Err(HeadError::Closed);
-            if result.is_ok() && response.framing != Some(Framing::Empty) {
-                // Take the data that came with the head, so that both reach the client together. An error recurs later.
-                let _ = self.input.poll_fill(cx, stream);
-            }
             return Poll::Ready(result);
         }
         loop {

@@ -27,7 +27,6 @@ use foldhash::fast::RandomState;
 use h2::client::{self, ResponseFuture, SendRequest};
 use h2::{Ping, PingPong, SendStream};
 use http::Request;
-use http::uri::Scheme;
 use tokio::task::AbortHandle;
 use tokio_util::either::Either;
 use tracing::debug;
@@ -109,7 +108,6 @@ type SharedDriver = Rc<RefCell<Option<Driver>>>;
 
 struct Connection {
     sender: RefCell<SendRequest<Bytes>>,
-    scheme: Scheme,
     /// Also provides the endpoint's limit on concurrent streams.
     driver: SharedDriver,
     /// Number of requests in flight.
@@ -170,7 +168,6 @@ impl Connections {
 
     /// Performs the HTTP/2 handshake.
     async fn handshake(&self, stream: dial::Stream) -> Result<Connection, h2::Error> {
-        let scheme = if matches!(stream, Either::Left(_)) { Scheme::HTTP } else { Scheme::HTTPS };
         let socket = socket2::SockRef::from(match &stream {
             Either::Left(tcp) => tcp,
             Either::Right(tls) => tls.get_ref().0,
@@ -217,7 +214,6 @@ impl Connections {
         });
         Ok(Connection {
             sender: RefCell::new(sender),
-            scheme,
             driver,
             open: Cell::new(0),
             since: Cell::new(clock::now()),

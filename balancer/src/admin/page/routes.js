@@ -44,6 +44,11 @@ function targetLines(route) {
 }
 
 /** @param {Route} route */
+function optionLines(route) {
+  return route.options.map((option) => span(option, "dim"));
+}
+
+/** @param {Route} route */
 function matchLines(route) {
   if (route.conditions.length) return route.conditions.map((condition) => span(condition));
   return [span(route.name === NO_ROUTE ? "any other request" : "every request", "dim")];
@@ -63,7 +68,7 @@ export function showRoutes(overview) {
       [span(route.name)],
       [route.name === NO_ROUTE ? span("built in", "dim") : span(sourceOf(route))],
       [element("span", "lines", ...matchLines(route))],
-      [element("span", "lines", ...targetLines(route))],
+      [element("span", "lines", ...targetLines(route), ...optionLines(route))],
       [span(decimal(perSecond((sample) => sample.traffic.by_route[route.name]?.requests)))],
       [span(decimal(failed), failed > 0 ? "is-bad" : "")],
       [span(integer(overview.traffic.by_route[route.name].requests))],

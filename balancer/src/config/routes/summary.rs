@@ -46,7 +46,13 @@ pub fn line(rules: &Rules, route: &Route, selectors: &[Selector]) -> String {
     let mirror = route.mirror.map_or(String::new(), |Mirror { selector, percent }| {
         format!(", {percent} % copied to {}", instances(&selectors[selector]))
     });
-    format!("{}: {} -> {does}{mirror}{rate}", route.name, conditions.join(" "))
+    format!("{}: {} -> {does}{mirror}{rate}{}", route.name, conditions.join(" "), features(route))
+}
+
+/// Lists the route's policies and options, each after a comma.
+fn features(route: &Route) -> String {
+    let policies = route.policies.iter().map(|policy| format!("policy {}", policy.name));
+    policies.chain(route.options()).flat_map(|text| [", ".to_owned(), text]).collect()
 }
 
 fn share(target: &Target, of: usize, selector: &Selector) -> String {

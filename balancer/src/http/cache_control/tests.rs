@@ -34,7 +34,7 @@ fn no_header_lets_a_shared_cache_store_the_response() {
             &["cache-control: private", "surrogate-control: no-store, content=\"ESI/1.0\""],
         ),
     ];
-    let head = |lines: &[&str]| [&["HTTP/1.1 200 OK"], lines, &["", ""]].concat().join("\r\n");
+    let head = |lines: &[&str]| [&["HTTP/1.1 200 OK"], lines, &[""]].concat().join("\r\n");
     for (before, after) in cases {
         let mut bytes = head(before).into_bytes();
         make_private(&mut bytes);

@@ -11,7 +11,7 @@ use super::Exchange;
 use crate::grpc;
 use crate::http::downstream::{Abort, Downstream, Outcome};
 use crate::http::failure::{self, AttemptError};
-use crate::http::relay::UploadError;
+use crate::http::relay::{ClientError, UploadError};
 use crate::pool::Endpoint;
 use crate::telemetry::access::reason::Reason;
 use crate::upstream::connection::UpstreamConnection;
@@ -90,8 +90,9 @@ impl<D: Downstream> Exchange<'_, D> {
         let sent = self.downstream.poll_upload(cx, &mut self.upload, upstream, &[]);
         match sent {
             Poll::Ready(Ok(())) if self.upload.poll_flush(cx, upstream).is_ready() => return Poll::Ready(()),
-            Poll::Ready(Err(UploadError::Client(_))) => {
-                self.context.set_reason(Reason::ClientLeft);
+            Poll::Ready(Err(UploadError::Client(error))) => {
+                let is_too_large = error == ClientError::TooLarge;
+                self.context.set_reason(if is_too_large { Reason::TooLarge } else { Reason::ClientLeft });
                 return Poll::Ready(());
             }
             Poll::Ready(Err(_)) => return Poll::Ready(()),

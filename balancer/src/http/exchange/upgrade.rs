@@ -21,7 +21,7 @@ impl<D: Downstream> Exchange<'_, D> {
     ) -> Result<Option<UpstreamConnection>, AttemptError> {
         let mut upstream = self.connect(endpoint).await?;
         if upstream.use_for_websocket(self.downstream.request()) {
-            self.begin_request(endpoint);
+            self.begin_request(endpoint, &mut upstream);
             poll_fn(|cx| self.poll_response_head(cx, endpoint, &mut upstream)).await?;
             // Some servers offer RFC 8441 although the application accepts only GET.
             if self.response.status != StatusCode::METHOD_NOT_ALLOWED {
@@ -32,7 +32,7 @@ impl<D: Downstream> Exchange<'_, D> {
         let Ok(mut upstream) = self.pool().connect_http1(endpoint, self.context.deadline).await else {
             return Ok(None);
         };
-        self.begin_request(endpoint);
+        self.begin_request(endpoint, &mut upstream);
         match poll_fn(|cx| self.poll_response_head(cx, endpoint, &mut upstream)).await {
             Ok(()) => {
                 // The endpoint's other requests must not find an HTTP/1 connection in the pool.

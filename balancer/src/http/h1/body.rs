@@ -3,13 +3,14 @@
 
 use std::task::{Context, Poll, ready};
 
-use balancer_http1::{BodyDecoder, BodyRanges, Framing, PIECES_MAX, Request, chunk_header};
+use balancer_http1::{BodyDecoder, BodyRanges, Framing, PIECES_MAX, Request, RequestDecoder, chunk_header};
 use tokio::io::AsyncWrite;
 
 use super::client::{Client, Input};
 use super::splice::Splicer;
 use crate::clock;
 use crate::http::relay::{self, ClientError, Download, DownloadError, Upload, UploadError};
+use crate::message::{BodyPart, Data, Trailers};
 use crate::net::buffer::WriteBuffer;
 use crate::net::stream::MaybePlain;
 use crate::upstream::connection::{RequestPart, UpstreamConnection};
@@ -28,7 +29,8 @@ pub fn poll_upload(
     head: &[u8],
 ) -> Poll<Result<(), UploadError>> {
     if !request.has_body() && !upload.head_sent {
-        let part = RequestPart { head, data: &[], is_chunked: false, end: Some(&[]) };
+        let part =
+            RequestPart { head, data: &[], shared: None, is_chunked: false, end: Some(Trailers::NONE) };
         upstream.send(cx, &part).map_err(|_| UploadError::NothingSent)?;
         (upload.head_sent, upload.complete) = (true, true);
         if upstream.output.is_empty() {
@@ -44,12 +46,13 @@ pub fn poll_upload(
         }
         // A retry starts with the part of the body that the previous attempt sent, which may be only its end.
         if let Some(replay) = upload.replay.bytes().filter(|_| !upload.head_sent)
-            && let end = body_end(client)
+            && let end = body_end(&client.decoder)
             && (!replay.is_empty() || end.is_some())
         {
-            let part = RequestPart { head, data: &[replay], is_chunked, end };
+            let part = RequestPart { head, data: &[replay], shared: None, is_chunked, end };
+            let is_end = part.end.is_some();
             upstream.send(cx, &part).map_err(|_| UploadError::NothingSent)?;
-            upload.record_write(0, end.is_some());
+            upload.record_write(0, is_end);
             continue;
         }
         ranges.clear();
@@ -71,31 +74,36 @@ pub fn poll_upload(
             upload.last_progress = clock::now();
             continue;
         }
+        upload.check_length(ranges.len())?;
         let (mut slices, mut count) = ([&[][..]; PIECES_MAX], 0);
         for range in ranges.iter() {
             slices[count] = &client.input.bytes()[range];
             count += 1;
         }
         let head = if upload.head_sent { &[] } else { head };
-        let part = RequestPart { head, data: &slices[..count], is_chunked, end: body_end(client) };
+        let end = body_end(&client.decoder);
+        let part = RequestPart { head, data: &slices[..count], shared: None, is_chunked, end };
         let is_end = part.end.is_some();
-        if upstream.send(cx, &part).is_err() {
+        let is_sent = upstream.send(cx, &part).is_ok();
+        drop(part);
+        if !is_sent {
             // The unsent data is still in the read buffer, and a retry decodes it again.
             if let Some(checkpoint) = checkpoint {
                 client.decoder = checkpoint;
             }
             return Poll::Ready(Err(upload.write_error()));
         }
-        upload.replay.append(upstream.may_repeat(&request.method), part.data);
+        upload.replay.append(upstream.may_repeat(&request.method), &slices[..count]);
         client.input.consume(consumed);
         upload.record_write(ranges.len(), is_end);
     }
 }
 
-/// Returns the trailer lines of the request body, if the body has ended.
-fn body_end(client: &Client) -> Option<&[u8]> {
-    let body = client.decoder.body();
-    body.is_none_or(BodyDecoder::is_done).then(|| body.map(BodyDecoder::trailer).unwrap_or_default())
+/// Returns the trailers of the request body, if the body has ended.
+fn body_end(decoder: &RequestDecoder) -> Option<Trailers<'_>> {
+    let body = decoder.body();
+    let trailers = || Trailers::of_lines(body.map(BodyDecoder::trailer).unwrap_or_default());
+    body.is_none_or(BodyDecoder::is_done).then(trailers)
 }
 
 /// Writes one response to the client.
@@ -122,9 +130,10 @@ impl ResponseWriter {
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), DownloadError>> {
-        let mut ranges = BodyRanges::default();
-        // If an interim response is still buffered, queue only the head behind it, so that no body data is copied.
-        if !self.head_sent && !output.is_empty() {
+        // The head does not wait for the body. If an interim response is still buffered, only the head is queued behind it,
+        // so that no body data is copied.
+        let has_body_part = download.decoder.is_done() || !upstream.input.is_empty();
+        if !self.head_sent && (!has_body_part || !output.is_empty()) {
             output.send(cx, stream, &[head]).map_err(|_| DownloadError::Client)?;
             self.head_sent = true;
         }
@@ -145,32 +154,27 @@ impl ResponseWriter {
             {
                 continue;
             }
-            ranges.clear();
-            let (mut consumed, mut is_end) = (0, false);
-            if !download.decoder.is_done() && !upstream.input.is_empty() {
-                let decoded = download.decoder.decode(upstream.input.bytes(), &mut ranges);
-                consumed = decoded.map_err(|_| DownloadError::Upstream)?;
-            } else if !download.decoder.is_done() && self.head_sent {
-                if ready!(download.poll_read(cx, upstream))? {
-                    download.last_progress = clock::now();
-                    continue;
+            ready!(download.poll_next(cx, upstream, |cx, part| {
+                let mut scratch = [0; 18];
+                let lines;
+                let mut slices = Slices::new(if self.head_sent { &[] } else { head });
+                match &part {
+                    BodyPart::Data { data, is_last } => {
+                        slices
+                            .push_data(data, self.is_chunked.then(|| chunk_header(data.len(), &mut scratch)));
+                        if self.is_chunked && *is_last {
+                            slices.push_last_chunk(&[]);
+                        }
+                    }
+                    BodyPart::Trailers(trailers) if self.is_chunked => {
+                        lines = trailers.lines();
+                        slices.push_last_chunk(&lines);
+                    }
+                    BodyPart::Trailers(_) => {}
                 }
-                is_end = true;
-            }
-            is_end |= download.decoder.is_done();
-            let mut scratch = [0; 18];
-            let chunk = self.is_chunked.then(|| chunk_header(ranges.len(), &mut scratch));
-            let mut slices = Slices::new(if self.head_sent { &[] } else { head });
-            slices.push_data(&ranges, upstream.input.bytes(), chunk);
-            if self.is_chunked && is_end {
-                slices.push_last_chunk(download.trailer());
-            }
-            output.send(cx, stream, slices.all()).map_err(|_| DownloadError::Client)?;
-            upstream.input.consume(consumed);
-            self.head_sent = true;
-            download.body_bytes += ranges.len() as u64;
-            download.complete = is_end;
-            download.last_progress = clock::now();
+                self.head_sent = true;
+                output.send(cx, stream, slices.all()).map(drop).map_err(|_| DownloadError::Client)
+            }))?;
         }
     }
 }
@@ -195,11 +199,11 @@ impl<'a> Slices<'a> {
         }
     }
 
-    /// Adds the `ranges` of `input`, as one chunk if `chunk_header` is given.
-    fn push_data(&mut self, ranges: &BodyRanges, input: &'a [u8], chunk_header: Option<&'a [u8]>) {
-        if !ranges.is_empty() {
+    /// Adds `data`, as one chunk if `chunk_header` is given.
+    fn push_data(&mut self, data: &'a Data<'_>, chunk_header: Option<&'a [u8]>) {
+        if data.len() > 0 {
             self.push(chunk_header.unwrap_or_default());
-            ranges.iter().for_each(|range| self.push(&input[range]));
+            data.for_each_slice(|slice| self.push(slice));
             self.push(if chunk_header.is_some() { b"\r\n" } else { b"" });
         }
     }

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 
-use balancer_http1::{BodyDecoder, Framing, Request, Response};
+use balancer_http1::{BodyDecoder, Framing, Request, Response, write_status_line};
 use http::{Method, StatusCode};
 
 use super::body::{self, ResponseWriter};
@@ -20,6 +20,7 @@ use crate::http::relay::{ClientError, Download, DownloadError, Upload, UploadErr
 use crate::http::stream_drain::{Phase, StreamDrain};
 use crate::http::tunnel::Closer;
 use crate::http::{response_head, tunnel};
+use crate::message::Trailers;
 use crate::net::deadline::Deadline;
 use crate::net::stream;
 use crate::telemetry::access::reason::Reason;
@@ -127,8 +128,10 @@ impl H1Downstream<'_> {
             date: &context.worker.date.now(),
         };
         head.clear();
+        write_status_line(head, parts.is_http11, response.status, response.reason());
         headers::to_downstream(response, &parts, head);
         response_head::finish(context, self.request, &self.client(), response, head);
+        head.extend_from_slice(b"\r\n");
         if self.client.head_bytes_sent > 0 {
             head.drain(..std::mem::take(&mut self.client.head_bytes_sent));
         }
@@ -207,8 +210,8 @@ impl Downstream for H1Downstream<'_> {
         }
     }
 
-    fn request_trailer(&self) -> &[u8] {
-        self.client.decoder.body().map(BodyDecoder::trailer).unwrap_or_default()
+    fn request_trailers(&self) -> Trailers<'_> {
+        Trailers::of_lines(self.client.decoder.body().map(BodyDecoder::trailer).unwrap_or_default())
     }
 
     fn send_continue(&mut self, cx: &mut Context<'_>) {
@@ -218,7 +221,9 @@ impl Downstream for H1Downstream<'_> {
     fn send_interim(&mut self, cx: &mut Context<'_>, response: &Response) {
         if self.request.is_http11 {
             let mut head = Vec::new();
+            write_status_line(&mut head, true, response.status, response.reason());
             headers::interim(response, &mut head);
+            head.extend_from_slice(b"\r\n");
             self.client.send_interim(cx, &head);
         }
     }

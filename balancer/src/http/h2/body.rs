@@ -2,20 +2,22 @@
 //!
 //! Request data that has not been read still occupies the stream's flow-control window, which makes the client wait.
 
+use std::borrow::Cow;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
-use balancer_http1::{BodyRanges, Framing, Malformed, Request};
-use bytes::{Bytes, BytesMut};
+use balancer_http1::{Framing, Malformed, Request};
+use bytes::Bytes;
 use h2::RecvStream;
+use http::HeaderMap;
 
 use super::heads;
 use super::writer::Writer;
 use crate::http::relay::{ClientError, Download, DownloadError, Upload, UploadError};
+use crate::message::{BodyPart, Trailers};
 use crate::net::window::WindowMeter;
 use crate::upstream::connection::{RequestPart, UpstreamConnection};
-use crate::{clock, header_map};
 
 /// Reads a request body from the client's stream.
 pub struct RequestReader {
@@ -25,8 +27,7 @@ pub struct RequestReader {
     received_bytes: u64,
     /// Data that has been received but not written to the endpoint.
     unsent: Option<Bytes>,
-    /// The trailers as HTTP/1 header lines.
-    trailer: Vec<u8>,
+    trailers: Option<Box<HeaderMap>>,
     is_chunked: bool,
     ended: bool,
     meter: WindowMeter,
@@ -45,7 +46,7 @@ impl RequestReader {
             expected_bytes,
             received_bytes: 0,
             unsent: None,
-            trailer: Vec::new(),
+            trailers: None,
             is_chunked: request.framing == Framing::Chunked,
             ended: !request.has_body(),
             meter: WindowMeter::default(),
@@ -96,18 +97,20 @@ impl RequestReader {
             }
             let head = if upload.head_sent { &[] } else { head };
             let data = self.unsent.as_deref().unwrap_or_default();
-            let end = self.ended.then_some(&self.trailer[..]);
-            let part = RequestPart { head, data: &[data], is_chunked: self.is_chunked, end };
+            upload.check_length(data.len())?;
+            let (shared, end) = (self.unsent.as_ref(), self.ended.then(|| self.trailers()));
+            let part = RequestPart { head, data: &[data], shared, is_chunked: self.is_chunked, end };
             upstream.send(cx, &part).map_err(|_| upload.write_error())?;
+            drop(part);
             upload.replay.append(upstream.may_repeat(&request.method), &[data]);
             upload.record_write(data.len(), self.ended);
             self.unsent = None;
         }
     }
 
-    /// Returns the trailers as header lines, once the body has ended.
-    pub fn trailer(&self) -> &[u8] {
-        &self.trailer
+    /// Returns the trailers, once the body has ended.
+    pub fn trailers(&self) -> Trailers<'_> {
+        self.trailers.as_deref().map_or(Trailers::NONE, |map| Trailers::Map(Cow::Borrowed(map)))
     }
 
     /// Whether the stream's window holds the body back.
@@ -125,7 +128,8 @@ impl RequestReader {
             let Some(data) = next else {
                 let trailers = ready!(pin!(self.stream.trailers()).poll(cx));
                 if let Some(trailers) = trailers.map_err(|_| ClientError::Closed)? {
-                    self.trailer = heads::trailer(&trailers).map_err(ClientError::Malformed)?;
+                    heads::check_trailers(&trailers).map_err(ClientError::Malformed)?;
+                    self.trailers = Some(Box::new(trailers));
                 }
                 self.end()?;
                 break;
@@ -167,62 +171,23 @@ pub fn poll_download(
     writer: &Writer,
     upstream: &mut UpstreamConnection,
 ) -> Poll<Result<(), DownloadError>> {
-    let mut ranges = BodyRanges::default();
     loop {
         download.awaiting_upstream = false;
         ready!(writer.poll_taken(cx)).map_err(|_| DownloadError::Client)?;
         if download.complete {
             return Poll::Ready(Ok(()));
         }
-        ranges.clear();
-        let mut is_end = download.decoder.is_done() || download.is_cut();
-        if !is_end && upstream.input.is_empty() {
-            is_end = !ready!(download.poll_read(cx, upstream))?;
-        }
-        download.last_progress = clock::now();
-        let mut data = Bytes::new();
-        if !is_end {
-            let decoded = download.decoder.decode(upstream.input.bytes(), &mut ranges);
-            let consumed = decoded.map_err(|_| DownloadError::Upstream)?;
-            data = concat(&ranges, upstream.input.bytes());
-            upstream.input.consume(consumed);
-            is_end = download.decoder.is_done();
-            if let Some(closer) = &mut download.closer {
-                let stop = closer.is_closing && !is_end;
-                data.truncate(closer.boundary.advance(&data, stop));
+        ready!(download.poll_next(cx, upstream, |_, part| {
+            match part {
+                BodyPart::Data { data, is_last } if is_last || data.len() > 0 => {
+                    writer.send(data.into_bytes(), is_last);
+                }
+                BodyPart::Data { .. } => {}
+                BodyPart::Trailers(trailers) => {
+                    writer.trailers(trailers.into_map().ok_or(DownloadError::Upstream)?);
+                }
             }
-        }
-        send_data(download, writer, data, is_end)?;
+            Ok(())
+        }))?;
     }
-}
-
-/// Sends `data`. The last data ends the stream unless there are trailers, which a later call sends once `h2` has accepted
-/// the data.
-fn send_data(
-    download: &mut Download,
-    writer: &Writer,
-    data: Bytes,
-    is_end: bool,
-) -> Result<(), DownloadError> {
-    download.body_bytes += data.len() as u64;
-    let trailer: &[u8] = if is_end { download.trailer() } else { b"" };
-    if trailer.is_empty() {
-        download.complete = is_end;
-        if is_end || !data.is_empty() {
-            writer.send(data, is_end);
-        }
-    } else if data.is_empty() {
-        writer.trailers(header_map::parse(trailer).ok_or(DownloadError::Upstream)?);
-        download.complete = true;
-    } else {
-        writer.send(data, false);
-    }
-    Ok(())
-}
-
-/// Copies the `ranges` of `input` into one buffer.
-fn concat(ranges: &BodyRanges, input: &[u8]) -> Bytes {
-    let mut data = BytesMut::with_capacity(ranges.len());
-    ranges.iter().for_each(|range| data.extend_from_slice(&input[range]));
-    data.freeze()
 }

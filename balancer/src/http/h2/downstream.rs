@@ -22,12 +22,13 @@ use crate::http::headers::{self, DownstreamResponseParts, LocalReplyParts};
 use crate::http::relay::{Download, DownloadError, Upload, UploadError};
 use crate::http::worker::Worker;
 use crate::http::{local_reply, response_head};
+use crate::message::{Http2Fields, Trailers};
 use crate::net::deadline::Deadline;
 use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::binding::Bindings;
 use crate::upstream::connection::UpstreamConnection;
-use crate::{clock, grpc, header_map};
+use crate::{clock, grpc};
 
 /// Serves `request` and writes the response to `writer`.
 pub async fn serve(client: Rc<Client>, stream: Stream, request: http::Request<RecvStream>, writer: Writer) {
@@ -87,9 +88,9 @@ fn record_reset(exchange: &mut Exchange<'_, H2Downstream<'_>>) {
 }
 
 fn local_reply_head(worker: &Worker, reply: &LocalReplyParts<'_>) -> http::Response<()> {
-    let mut bytes = Vec::new();
-    headers::local_reply(reply, true, true, &worker.date.now(), &mut bytes);
-    heads::from_http1(reply.status, &bytes).expect("the headers of a local reply are valid")
+    let mut fields = Http2Fields::with_capacity(8, 256);
+    headers::local_reply_fields(reply, &worker.date.now(), &mut fields);
+    fields.into_response(reply.status).expect("the headers of a local reply are valid")
 }
 
 /// Sends a local reply, and waits up to the body idle timeout for `h2` to accept it.
@@ -167,8 +168,8 @@ impl Downstream for H2Downstream<'_> {
         polled
     }
 
-    fn request_trailer(&self) -> &[u8] {
-        self.reader.trailer()
+    fn request_trailers(&self) -> Trailers<'_> {
+        self.reader.trailers()
     }
 
     fn send_continue(&mut self, _: &mut Context<'_>) {
@@ -178,9 +179,9 @@ impl Downstream for H2Downstream<'_> {
     }
 
     fn send_interim(&mut self, _: &mut Context<'_>, response: &Response) {
-        let mut head = Vec::new();
-        headers::interim(response, &mut head);
-        if let Some(head) = heads::from_http1(response.status, &head) {
+        let mut fields = Http2Fields::for_forwarding(&response.fields, 0);
+        headers::interim(response, &mut fields);
+        if let Some(head) = fields.into_response(response.status) {
             self.writer.interim(head);
         }
     }
@@ -190,9 +191,8 @@ impl Downstream for H2Downstream<'_> {
         context: &RequestContext,
         response: UpstreamResponse<'_>,
         download: &mut Download,
-        head: &mut Vec<u8>,
+        _: &mut Vec<u8>,
     ) -> Result<(), InvalidField> {
-        // These values produce a head without connection-specific fields, which HTTP/2 forbids.
         let parts = DownstreamResponseParts {
             is_http11: true,
             framing: Framing::Empty,
@@ -201,11 +201,11 @@ impl Downstream for H2Downstream<'_> {
             edits: &context.route().response,
             date: &context.worker.date.now(),
         };
-        head.clear();
-        headers::to_downstream(response.head, &parts, head);
-        response_head::finish(context, self.request, &self.client(), response.head, head);
-        let mut converted = heads::from_http1(response.head.status, head).ok_or(InvalidField)?;
-        download.complete = download.decoder.is_done() && download.trailer().is_empty();
+        let mut fields = Http2Fields::for_forwarding(&response.head.fields, parts.edits.added_lines().len());
+        headers::to_downstream(response.head, &parts, &mut fields);
+        response_head::finish(context, self.request, &self.client(), response.head, &mut fields);
+        let mut converted = fields.into_response(response.head.status).ok_or(InvalidField)?;
+        download.complete = response.is_over;
         if download.complete && self.is_grpc() {
             // The client would take the length for metadata of the call.
             converted.headers_mut().remove(header::CONTENT_LENGTH);
@@ -228,8 +228,8 @@ impl Downstream for H2Downstream<'_> {
         match how {
             Abort::Reset(code) => self.writer.set_reset_code(code),
             Abort::Trailers(lines) if self.writer.can_end() => {
-                self.writer
-                    .trailers(header_map::parse(lines).expect("the balancer's own trailers are valid"));
+                let trailers = Trailers::of_lines(lines).into_map();
+                self.writer.trailers(trailers.expect("the balancer's own trailers are valid"));
             }
             Abort::Trailers(_) => {}
         }

@@ -1,13 +1,13 @@
-//! Converts heads and trailers between HTTP/2 and HTTP/1 (RFC 9113 §8).
+//! Validates the heads and trailers of HTTP/2 requests (RFC 9113 §8).
 //!
-//! A request head is converted to HTTP/1 and validated by the strict codec. This module checks what the conversion
-//! would hide: conflicting hosts, and connection-specific fields, which HTTP/2 forbids.
+//! The fields go through the validator of the strict HTTP/1 codec. This module checks what that would not see:
+//! conflicting hosts, and connection-specific fields, which HTTP/2 forbids.
 
 use http::header::{self, HeaderValue};
-use http::{HeaderMap, Method, Response, StatusCode, request};
+use http::{HeaderMap, Method, StatusCode, request};
 
-use crate::header_map;
-use balancer_http1::{Malformed, Name, Request, check_request_trailer};
+use crate::message::fields_of;
+use balancer_http1::{Malformed, Name, Request, check_parsed_trailer, is_request_trailer};
 
 /// The reason why an HTTP/2 request head was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -91,19 +91,7 @@ fn cookies(headers: &HeaderMap) -> Option<Vec<u8>> {
     (!cookies.is_empty()).then(|| cookies.join(&b"; "[..]))
 }
 
-/// Converts an HTTP/1 response head written by the balancer. Returns `None` if HTTP/2 cannot represent it.
-pub fn from_http1(status: StatusCode, head: &[u8]) -> Option<Response<()>> {
-    let mut response = Response::new(());
-    *response.status_mut() = status;
-    let first = memchr::memchr(b'\n', head).map_or(head.len(), |at| at + 1);
-    *response.headers_mut() = header_map::parse(&head[first..])?;
-    Some(response)
-}
-
-/// Validates request trailers and returns them as CRLF-terminated HTTP/1 lines.
-pub fn trailer(map: &HeaderMap) -> Result<Vec<u8>, Malformed> {
-    let mut lines = Vec::new();
-    header_map::write(map, &mut lines);
-    check_request_trailer(&lines)?;
-    Ok(lines)
+/// Validates request trailers.
+pub fn check_trailers(map: &HeaderMap) -> Result<(), Malformed> {
+    check_parsed_trailer(fields_of(map), is_request_trailer)
 }

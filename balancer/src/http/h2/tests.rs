@@ -18,13 +18,14 @@ use super::{Peer, heads, serve};
 use crate::config::{DebugHeaders, Limits};
 use crate::http::worker::{Shared, Worker};
 use crate::picker::{Queue, Settings, Strategy};
+use crate::policy::PasswordChecker;
 use crate::pool::{Address, Endpoint, Entry, HealthStatus, Pool};
 use crate::report;
 use crate::route::{self, Routes};
 use crate::table::Table;
 use crate::telemetry::exposition::Exposition;
 use crate::telemetry::metrics::Metrics;
-use crate::{clock, grpc, header_map};
+use crate::{clock, grpc};
 
 fn check(request: http::request::Builder, is_over: bool, expected: Expect) {
     let (parts, ()) = request.body(()).unwrap().into_parts();
@@ -109,20 +110,12 @@ fn ambiguous_heads_are_rejected() {
 }
 
 #[test]
-fn http1_heads_and_trailers_convert_to_http2() {
-    let head = b"HTTP/1.1 200 OK\r\nX-A: 1\r\nset-cookie: a=1\r\nset-cookie: b=2\r\nempty: \r\n\r\n";
-    let response = heads::from_http1(StatusCode::OK, head).unwrap();
-    let fields: Vec<String> =
-        response.headers().iter().map(|(n, v)| format!("{n}={}", v.to_str().unwrap())).collect();
-    assert_eq!(fields, ["x-a=1", "set-cookie=a=1", "set-cookie=b=2", "empty="]);
-    let mut trailers = HeaderMap::new();
-    trailers.insert("x-sum", "7".parse().unwrap());
-    let lines = heads::trailer(&trailers).unwrap();
-    assert_eq!(lines, b"x-sum: 7\r\n");
-    assert_eq!(header_map::parse(&lines).unwrap(), trailers);
+fn request_trailers_are_validated() {
+    let trailers = HeaderMap::from_iter([("x-sum".parse().unwrap(), "7".parse().unwrap())]);
+    assert_eq!(heads::check_trailers(&trailers), Ok(()));
     for name in ["content-length", "x_forwarded_for"] {
         let trailers = HeaderMap::from_iter([(name.parse().unwrap(), "7".parse().unwrap())]);
-        assert!(heads::trailer(&trailers).is_err(), "{name} must be rejected in trailers");
+        assert!(heads::check_trailers(&trailers).is_err(), "{name} must be rejected in trailers");
     }
 }
 
@@ -248,6 +241,7 @@ fn worker(table: Table) -> Rc<Worker> {
         open: CancellationToken::new(),
         table: Arc::new(ArcSwap::from_pointee(table)),
         pending_queue: Arc::default(),
+        passwords: Arc::new(PasswordChecker::new(1)),
         limits: Limits::default(),
         reporter,
         metrics,

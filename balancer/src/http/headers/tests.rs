@@ -43,8 +43,21 @@ fn edited(start: &str, lines: &str, edits: &HeaderEdits) -> String {
         id: &id,
         span: None,
     };
+    text(request_head(&request, &parts))
+}
+
+fn request_head(request: &Request, parts: &UpstreamRequestParts<'_>) -> Vec<u8> {
     let mut out = Vec::new();
-    to_upstream(&request, &parts, &mut out);
+    start_request(&request.method, parts.full_target(), parts.sent_host(request), &mut out);
+    to_upstream(request, parts, &mut out);
+    out.extend_from_slice(b"\r\n");
+    out
+}
+
+fn response_head(response: &Response, to: &DownstreamResponseParts<'_>) -> String {
+    let mut out = Vec::new();
+    write_status_line(&mut out, to.is_http11, response.status, response.reason());
+    to_downstream(response, to, &mut out);
     text(out)
 }
 
@@ -63,9 +76,7 @@ fn downstream(lines: &str, want: Expect) {
         edits: &HeaderEdits::NONE,
         date: "now",
     };
-    let mut out = Vec::new();
-    to_downstream(&response, &to, &mut out);
-    want.assert_eq(&text(out));
+    want.assert_eq(&response_head(&response, &to));
 }
 
 #[test]
@@ -288,9 +299,7 @@ fn connection_header_matches_version_and_keep_alive() {
             edits: &HeaderEdits::NONE,
             date: "now",
         };
-        let mut out = Vec::new();
-        to_downstream(&response, &to, &mut out);
-        let text = text(out);
+        let text = response_head(&response, &to);
         (text[..8].to_owned(), text.lines().find_map(|l| l.strip_prefix("connection: ")).map(str::to_owned))
     };
     assert_eq!(written(true, true), ("HTTP/1.1".into(), None));
@@ -387,8 +396,7 @@ proptest! {
                 id: "id",
                 span: None,
             };
-            let mut out = Vec::new();
-            to_upstream(&request, &parts, &mut out);
+            let out = request_head(&request, &parts);
             let mut again = Request::default();
             prop_assert_eq!(again.parse(&out), Ok(()));
             prop_assert_eq!(

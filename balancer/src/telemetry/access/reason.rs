@@ -11,8 +11,16 @@ pub enum Reason {
     NoRoute,
     /// The path is [unsafe or ambiguous](routes.md#path-normalisation). Status: 400.
     Path,
-    /// The route's rate limit was exceeded. Status: 429.
+    /// The route's rate limit was exceeded, or too many passwords are waiting to be checked. Status: 429.
     RateLimit,
+    /// A [policy](policies.md) does not admit the client's address. Status: 403.
+    Denied,
+    /// The password is missing or wrong, or the authentication service refused. Status: 401, or the service's.
+    Unauthenticated,
+    /// The authentication service failed, or the users' file cannot be read. Status: 503.
+    AuthFailed,
+    /// The request body exceeds `maxBodyBytes`. Status: 413, or as sent.
+    TooLarge,
     /// The route has no usable instance. Status: 503.
     NoEndpoint,
     /// All endpoints are at their request limit, and the queue is full or absent. Status: 503.
@@ -50,12 +58,16 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Reason; 21] = [
+    pub const ALL: [Reason; 25] = [
         Reason::Malformed,
         Reason::Method,
         Reason::NoRoute,
         Reason::Path,
         Reason::RateLimit,
+        Reason::Denied,
+        Reason::Unauthenticated,
+        Reason::AuthFailed,
+        Reason::TooLarge,
         Reason::NoEndpoint,
         Reason::Full,
         Reason::Waited,
@@ -82,6 +94,10 @@ impl Reason {
             Reason::NoRoute => "no_route",
             Reason::Path => "path",
             Reason::RateLimit => "rate_limit",
+            Reason::Denied => "denied",
+            Reason::Unauthenticated => "unauthenticated",
+            Reason::AuthFailed => "auth_failed",
+            Reason::TooLarge => "too_large",
             Reason::NoEndpoint => "no_endpoint",
             Reason::Full => "full",
             Reason::Waited => "waited",

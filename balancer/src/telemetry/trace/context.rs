@@ -1,8 +1,7 @@
 //! Parses and writes the headers of W3C Trace Context, levels 1 and 2 (<https://www.w3.org/TR/trace-context-2/>).
 
 use std::fmt;
-
-use crate::telemetry::access::line::write;
+use std::io::Write;
 
 /// Maximum length of a forwarded `tracestate`. Vendors must support at least this much (§3.3.1.5).
 const STATE_BYTES_MAX: usize = 512;
@@ -83,10 +82,11 @@ impl TraceParent {
         })
     }
 
-    /// Appends the header value to `out`.
-    pub fn write(&self, out: &mut Vec<u8>) {
+    /// Appends the header value, which has 55 bytes, to `out`.
+    pub fn write(&self, out: &mut impl Write) {
         let flags = u8::from(self.is_sampled) | u8::from(self.is_random) << 1;
-        write(out, format_args!("00-{}-{}-{flags:02x}", self.trace, self.span));
+        write!(out, "00-{}-{}-{flags:02x}", self.trace, self.span)
+            .expect("the buffer has room for the value");
     }
 }
 

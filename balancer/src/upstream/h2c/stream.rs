@@ -8,17 +8,17 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use balancer_http1::{Name, Response, TRAILER_BYTES_MAX, check_trailer, write_field};
+use balancer_http1::{Name, Response, check_parsed_trailer, is_response_trailer};
 use bytes::{Buf, Bytes};
 use h2::client::ResponseFuture;
 use h2::{Reason, RecvStream, SendStream};
-use http::{HeaderMap, Method};
+use http::{HeaderMap, Method, Request};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tracing::debug;
 
 use super::websocket::Handshake;
 use super::{StreamPermit, convert};
-use crate::header_map;
+use crate::message::{Trailers, fields_of};
 use crate::net::window::WindowMeter;
 use crate::upstream::error::HeadError;
 use crate::upstream::retry::Fault;
@@ -27,12 +27,17 @@ use crate::upstream::retry::Fault;
 /// head, so waiting for one would split a short request into two writes.
 const FIRST_WRITE_BYTES_MAX: usize = 16 * 1024;
 
+/// Shorter DATA frames are combined up to this length, because each frame would keep a whole read buffer of h2 in memory.
+const SHARED_BYTES_MIN: usize = 8 * 1024;
+
 /// How long an endpoint may take to end its stream after a complete response, before the stream is reset.
 const END_STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A request and its response. Dropping it before both have ended resets the stream.
 pub struct Stream {
     permit: StreamPermit,
+    /// The request's head, until it is sent.
+    head: Option<Request<()>>,
     /// Present from the request's head to its end.
     request: Option<RequestBody>,
     response: ResponseState,
@@ -60,8 +65,8 @@ enum ResponseState {
         stream: RecvStream,
         unread: Bytes,
     },
-    /// All data has been read. Holds the trailers as header lines.
-    Ended(Vec<u8>),
+    /// All data has been read. Holds the trailers.
+    Ended(Option<HeaderMap>),
 }
 
 impl ResponseState {
@@ -82,6 +87,7 @@ impl Stream {
     pub fn new(permit: StreamPermit) -> Stream {
         Stream {
             permit,
+            head: None,
             request: None,
             response: ResponseState::Closed,
             fault: None,
@@ -112,13 +118,18 @@ impl Stream {
         self.fault
     }
 
-    /// Queues the request with the serialised `head`. If this fails, the endpoint receives nothing.
-    pub fn open(&mut self, head: &[u8], mut has_body: bool) -> io::Result<()> {
-        let connection = &self.permit.0;
-        let Some(mut request) = convert::request(head, connection.scheme.clone()) else {
-            self.fault = Some(Fault::InvalidForHttp2);
+    /// Sets the head that [`Stream::open`] sends. `None` means that HTTP/2 cannot represent it.
+    pub fn set_head(&mut self, head: Option<Request<()>>) {
+        self.fault = head.is_none().then_some(Fault::InvalidForHttp2);
+        self.head = head;
+    }
+
+    /// Queues the head, unless it has been sent. If this fails, the endpoint receives nothing.
+    pub fn open(&mut self, mut has_body: bool) -> io::Result<()> {
+        if self.fault == Some(Fault::InvalidForHttp2) {
             return Err(ErrorKind::InvalidInput.into());
-        };
+        }
+        let (Some(mut request), connection) = (self.head.take(), &self.permit.0) else { return Ok(()) };
         if self.websocket.is_some() {
             Handshake::convert_request(&mut request);
             has_body = true;
@@ -133,14 +144,28 @@ impl Stream {
         Ok(())
     }
 
-    /// Ends the request, with the header lines in `trailer`, once `left` more bytes have been written.
-    pub fn end_request_after(&mut self, left: usize, trailer: &[u8]) {
+    /// Ends the request, with `trailers`, once `left` more bytes have been written.
+    pub fn end_request_after(&mut self, left: usize, trailers: &Trailers<'_>) {
         let (Some(request), None) = (&mut self.request, &self.websocket) else { return };
-        let trailers = if trailer.is_empty() { None } else { header_map::parse(trailer).map(Box::new) };
+        let trailers = if trailers.is_empty() { None } else { trailers.clone().into_map().map(Box::new) };
         request.end = Some((left, trailers));
         if left == 0 {
             self.send(Bytes::new());
         }
+    }
+
+    /// Queues `data` without a copy if the flow-control window has room for all of it. Returns whether it did.
+    pub fn try_send(&mut self, data: &Bytes) -> bool {
+        let Some(RequestBody { stream, is_started, .. }) = &mut self.request else { return false };
+        let mut window = FIRST_WRITE_BYTES_MAX;
+        if *is_started {
+            stream.reserve_capacity(data.len());
+            window = stream.capacity();
+        }
+        if data.len() <= window {
+            self.send(data.clone());
+        }
+        data.len() <= window
     }
 
     /// Queues `data`, and the end of the request if that follows it.
@@ -209,11 +234,89 @@ impl Stream {
         }
     }
 
-    /// Takes the response's trailers as header lines. Returns `None` until all of its data has been read.
-    pub fn take_trailer(&mut self) -> Option<Vec<u8>> {
+    /// Whether all of the response's data has been read.
+    pub fn has_ended(&self) -> bool {
+        matches!(self.response, ResponseState::Ended(_))
+    }
+
+    /// Whether [`Stream::take_trailers`] would return any.
+    pub fn has_trailers(&self) -> bool {
+        matches!(self.response, ResponseState::Ended(Some(_)))
+    }
+
+    /// Takes the response's trailers. Returns `None` until all of its data has been read.
+    pub fn take_trailers(&mut self) -> Option<HeaderMap> {
+        if let ResponseState::Ended(trailers) = &mut self.response { trailers.take() } else { None }
+    }
+
+    /// Returns the length of the data that [`Stream::fetch`] has taken from h2.
+    pub fn unread_bytes(&self) -> usize {
+        if let ResponseState::Body { unread, .. } = &self.response { unread.len() } else { 0 }
+    }
+
+    /// Takes the next DATA frame or the end of the response from h2, if it has arrived. `has_data` means that the caller
+    /// is not going to wait for it.
+    pub fn fetch(&mut self, cx: &mut Context<'_>, has_data: bool) {
+        self.read_into(cx, &mut ReadBuf::new(&mut []), has_data);
+    }
+
+    /// Returns the next response data, which is empty at the end. A failure is reported only after the data that preceded it.
+    pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
+        self.fetch(cx, false);
+        let frame = self.take_unread();
+        if frame.is_empty() {
+            return self.end_state().map_ok(|()| frame);
+        }
+        // Look ahead, so that the last data and the end of the body reach the client together.
+        self.fetch(cx, true);
+        if frame.len() >= SHARED_BYTES_MIN || self.has_ended() {
+            return Poll::Ready(Ok(frame));
+        }
+        let mut data = frame.to_vec();
+        while data.len() < SHARED_BYTES_MIN && self.unread_bytes() > 0 {
+            data.extend_from_slice(&self.take_unread());
+            self.fetch(cx, true);
+        }
+        Poll::Ready(Ok(data.into()))
+    }
+
+    fn take_unread(&mut self) -> Bytes {
         match &mut self.response {
-            ResponseState::Ended(trailer) => Some(std::mem::take(trailer)),
-            _ => None,
+            ResponseState::Body { stream, unread } if !unread.is_empty() => {
+                // This fails only when releasing more than was received.
+                let _ = stream.flow_control().release_capacity(unread.len());
+                std::mem::take(unread)
+            }
+            _ => Bytes::new(),
+        }
+    }
+
+    /// Copies the data that has arrived into `buf`.
+    fn read_into(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>, has_data: bool) {
+        let before = buf.filled().len();
+        let Stream { response, meter, permit, .. } = self;
+        let ResponseState::Body { stream, unread } = response else { return };
+        let next = read_body(cx, stream, unread, buf, |frame| match frame {
+            Some(len) if meter.record_frame(len, Instant::now) => permit.0.widen_windows(),
+            None if !has_data => meter.record_wait(Instant::now),
+            Some(_) | None => {}
+        });
+        if buf.filled().len() > before {
+            let _ = stream.flow_control().release_capacity(buf.filled().len() - before);
+        }
+        if let Some(next) = next {
+            self.response = next;
+        }
+    }
+
+    /// Returns the result of a read that found no data.
+    fn end_state(&self) -> Poll<io::Result<()>> {
+        match self.response {
+            ResponseState::Ended(_) => Poll::Ready(Ok(())),
+            ResponseState::Body { .. } => Poll::Pending,
+            ResponseState::Head(_) | ResponseState::Closed | ResponseState::Reset(_) => {
+                Poll::Ready(Err(ErrorKind::ConnectionReset.into()))
+            }
         }
     }
 
@@ -269,29 +372,19 @@ fn read_body(
     match stream.poll_trailers(cx) {
         Poll::Pending => None,
         Poll::Ready(Err(error)) => Some(ResponseState::failed(&error)),
-        Poll::Ready(Ok(None)) => Some(ResponseState::Ended(Vec::new())),
-        Poll::Ready(Ok(Some(trailers))) => Some(
-            trailer_lines(&trailers)
-                .map_or(ResponseState::Reset(Reason::INTERNAL_ERROR), ResponseState::Ended),
-        ),
+        Poll::Ready(Ok(Some(trailers))) if !are_valid(&trailers) => {
+            Some(ResponseState::Reset(Reason::INTERNAL_ERROR))
+        }
+        Poll::Ready(Ok(trailers)) => Some(ResponseState::Ended(trailers.filter(|map| !map.is_empty()))),
     }
 }
 
-/// Returns valid `trailers` as header lines. gRPC allows any metadata in them, so only the fields that describe the
-/// framing or the connection are invalid.
-fn trailer_lines(trailers: &HeaderMap) -> Option<Vec<u8>> {
-    let (mut lines, mut metadata) = (Vec::new(), Vec::new());
-    for (name, value) in trailers {
-        let name = name.as_str().as_bytes();
-        let is_metadata = matches!(
-            Name::of(name),
-            Name::ContentType | Name::SetCookie | Name::Cookie | Name::Authorization
-        );
-        write_field(if is_metadata { &mut metadata } else { &mut lines }, name, value.as_bytes());
-    }
-    check_trailer(&lines).ok()?;
-    lines.append(&mut metadata);
-    (lines.len() <= TRAILER_BYTES_MAX).then_some(lines)
+/// gRPC allows any metadata in trailers, so only the fields that describe the framing or the connection are invalid.
+fn are_valid(trailers: &HeaderMap) -> bool {
+    let is_metadata = |name: &[u8]| {
+        matches!(Name::of(name), Name::ContentType | Name::SetCookie | Name::Cookie | Name::Authorization)
+    };
+    check_parsed_trailer(fields_of(trailers), |name| is_response_trailer(name) || is_metadata(name)).is_ok()
 }
 
 impl AsyncRead for Stream {
@@ -302,29 +395,8 @@ impl AsyncRead for Stream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
-        let Stream { response, meter, permit, .. } = &mut *self;
-        if let ResponseState::Body { stream, unread } = response {
-            let next = read_body(cx, stream, unread, buf, |frame| match frame {
-                Some(len) if meter.record_frame(len, Instant::now) => permit.0.widen_windows(),
-                Some(_) => {}
-                None => meter.record_wait(Instant::now),
-            });
-            if buf.filled().len() > before {
-                // This fails only when releasing more than was received.
-                let _ = stream.flow_control().release_capacity(buf.filled().len() - before);
-            }
-            if let Some(next) = next {
-                self.response = next;
-            }
-        }
-        match self.response {
-            _ if buf.filled().len() > before => Poll::Ready(Ok(())),
-            ResponseState::Ended(_) => Poll::Ready(Ok(())),
-            ResponseState::Body { .. } => Poll::Pending,
-            ResponseState::Head(_) | ResponseState::Closed | ResponseState::Reset(_) => {
-                Poll::Ready(Err(ErrorKind::ConnectionReset.into()))
-            }
-        }
+        self.read_into(cx, buf, false);
+        if buf.filled().len() > before { Poll::Ready(Ok(())) } else { self.end_state() }
     }
 }
 
@@ -373,7 +445,7 @@ impl AsyncWrite for Stream {
     /// complete.
     fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.websocket.take().is_some() {
-            self.end_request_after(0, b"");
+            self.end_request_after(0, &Trailers::NONE);
         }
         Poll::Ready(Ok(()))
     }

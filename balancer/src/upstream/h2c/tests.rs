@@ -38,7 +38,8 @@ async fn streams_end_only_if_their_endpoint_is_both_down_and_silent() {
             let connections = Connections::new(Duration::from_secs(30), 1024);
             let mut stream =
                 Stream::new(connections.permit(KEY, async { Ok(Either::Left(tcp)) }).await.unwrap());
-            stream.open(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n", false).unwrap();
+            stream.set_head(Request::get("http://a/").body(()).ok());
+            stream.open(false).unwrap();
             let set = |has_key: bool| has_key.then_some(KEY).into_iter().collect();
             connections.sweep(&set(is_listed), &set(is_down), clock::refresh());
             // A paused clock would skip ahead of the acknowledgement. Each sleep gives the sockets a turn.

@@ -1,0 +1,101 @@
+//! Follows the services that are paused or stopped, and tells the registry when their last request has ended.
+//!
+//! # Why a pause is exact
+//! The control task [marks](crate::pool::Endpoint::set_paused) a service's endpoints and then reads their in-flight counts.
+//! A worker increments a count and then reads the mark. So either the request is counted, or it gives its slot back
+//! before it sends anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use flux::tables::{Problem, ProblemKind, Table, TableUpdate};
+use tracing::{info, warn};
+
+use super::state::State;
+use super::tables::Tables;
+use crate::pause::Mode;
+
+/// How often the requests of a service are counted until none is left.
+const RECOUNT_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The rows of the table as JSON text, by service.
+pub type Rows = BTreeMap<String, String>;
+
+/// The balancer's copy of the table.
+#[derive(Default)]
+pub struct PauseTracker {
+    rows: Rows,
+    /// The services that may still have requests from before their last change.
+    busy: BTreeSet<String>,
+}
+
+impl PauseTracker {
+    /// Returns the rows, for the cache on disk.
+    pub fn rows(&self) -> &Rows {
+        &self.rows
+    }
+
+    /// Applies the rows from the cache on disk.
+    pub fn restore(&mut self, rows: Rows, state: &mut State) {
+        for (service, row) in &rows {
+            state.set_pause(service, Some(mode(service, row)));
+        }
+        self.rows = rows;
+    }
+
+    /// Applies an update from the registry. Returns whether a row has changed.
+    pub fn apply(&mut self, update: TableUpdate, state: &mut State, tables: &mut Tables) -> bool {
+        let mut changes = update.rows;
+        if update.reset {
+            self.rows.keys().for_each(|service| drop(changes.entry(service.clone()).or_default()));
+        }
+        let mut has_changed = false;
+        for (service, row) in changes {
+            let row = row.map(|row| String::from_utf8_lossy(&row.value).into_owned());
+            if row.as_ref() == self.rows.get(&service) {
+                continue;
+            }
+            has_changed = true;
+            let mode = row.as_deref().map(|row| mode(&service, row));
+            info!(service, "{}", mode.as_ref().map_or("resumed".to_owned(), Mode::to_string));
+            state.set_pause(&service, mode);
+            if let Some(row) = row {
+                self.busy.insert(service.clone());
+                self.rows.insert(service, row);
+            } else {
+                tables.set_problem(Table::Pauses, &service, None);
+                self.busy.remove(&service);
+                self.rows.remove(&service);
+            }
+        }
+        has_changed
+    }
+
+    /// Reports the requests that are still in flight. The workers must have the table of `state`.
+    pub fn count(&mut self, state: &State, tables: &mut Tables) {
+        self.busy.retain(|service| {
+            let reason = match state.in_flight_at(service) {
+                0 => None,
+                1 => Some("1 request in flight".to_owned()),
+                count => Some(format!("{count} requests in flight")),
+            };
+            let is_busy = reason.is_some();
+            let problem = reason.map(|reason| Problem { kind: ProblemKind::Pending, reason });
+            tables.set_problem(Table::Pauses, service, problem);
+            is_busy
+        });
+    }
+
+    /// When [`PauseTracker::count`] is due again.
+    pub fn next_recount(&self) -> Option<Instant> {
+        (!self.busy.is_empty()).then(|| Instant::now() + RECOUNT_INTERVAL)
+    }
+}
+
+/// Reads a row. One that this version does not understand stops the service, which is what any row is meant to do.
+fn mode(service: &str, row: &str) -> Mode {
+    serde_json::from_str(row).unwrap_or_else(|error| {
+        warn!(service, %error, "cannot read the service's pause; treating it as stopped");
+        Mode::Stopped { message: String::new(), allow: Vec::new() }
+    })
+}

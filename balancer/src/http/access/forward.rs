@@ -1,0 +1,172 @@
+//! Forward authentication: asks another service whether a request may pass.
+
+use std::time::Instant;
+
+use balancer_http1::{Field, Fields, Name, Request, Response};
+use http::Method;
+
+use super::{Refusal, unavailable};
+use crate::http::context::RequestContext;
+use crate::http::forwarded::{is_forwarding_header, is_spelling_of};
+use crate::http::headers;
+use crate::http::local_reply::{LocalReply, ReplyKind};
+use crate::http::subrequest::{Subrequest, SubrequestError};
+use crate::http::worker::Worker;
+use crate::message::{FieldSink, Http2Fields, Trailers};
+use crate::picker::{self, PickRequest, Strategy};
+use crate::policy::ForwardAuth;
+use crate::pool::{Endpoint, InFlight};
+use crate::report::{Failure, Report};
+use crate::route::path;
+use crate::telemetry::access::reason::Reason;
+use crate::telemetry::request_info::ClientInfo;
+use crate::upstream::error::ConnectError;
+use crate::upstream::reuse::SentRequest;
+
+/// The maximum size of a refusal's body, which is held in memory. It fits a login page.
+const BODY_BYTES_MAX: usize = 256 * 1024;
+
+/// The maximum number of attempts for one request.
+const ATTEMPTS_MAX: usize = 3;
+
+/// Asks the service of `auth` about `request`, and records what it adds to an admitted request.
+pub async fn ask(
+    context: &mut RequestContext,
+    auth: &ForwardAuth,
+    request: &Request,
+    client: &ClientInfo<'_>,
+) -> Result<(), Refusal> {
+    let fields = question(auth, request, client, context.request_id(request));
+    let until = context.clamp_to_deadline(Instant::now() + auth.timeout);
+    let answer = tokio::time::timeout_at(until.into(), send(&context.worker, auth, request, &fields)).await;
+    let why = match answer {
+        Ok(Ok((response, _))) if response.status.is_success() => {
+            context.identity.get_or_insert_default().record(&auth.copy_headers, &response);
+            return Ok(());
+        }
+        Ok(Ok((response, Some(body)))) => return Err((Reason::Unauthenticated, pass_on(&response, body))),
+        Ok(Ok((_, None))) => format!("sent a body of more than {BODY_BYTES_MAX} bytes"),
+        Ok(Err(why)) => why,
+        Err(_) => "did not respond in time".to_owned(),
+    };
+    context.log_field("why", &format!("{} {why}", auth.service));
+    Err(unavailable())
+}
+
+/// Returns the fields that describe `request` to the service, apart from the host. Only the balancer names the client and
+/// the target, whether or not `trustedProxies` is set.
+fn question(auth: &ForwardAuth, request: &Request, client: &ClientInfo<'_>, id: &str) -> Fields {
+    let starts_with = |text: &[u8], prefix: &str| {
+        text.get(..prefix.len()).is_some_and(|start| is_spelling_of(start, prefix))
+    };
+    let is_sent = |field: &Field<'_>| match field.name {
+        Name::Authorization | Name::Cookie | Name::ContentType => true,
+        // Conditions and ranges concern the client's resource. Some services take the target from `X-Original-*`.
+        Name::Other => {
+            !is_forwarding_header(field.text)
+                && !["if-", "range", "x-original-"].iter().any(|prefix| starts_with(field.text, prefix))
+                && !auth.copy_headers.iter().any(|name| is_spelling_of(field.text, name))
+        }
+        _ => false,
+    };
+    let mut fields = Fields::default();
+    request.fields.iter().filter(is_sent).for_each(|field| fields.push(field.text, field.value));
+    let normal = path::read(request.path()).map(|path| path.normal).unwrap_or_default();
+    let uri = format!("{normal}{}", &request.target()[request.path().len()..]);
+    fields.push(b"x-forwarded-method", request.method.as_str().as_bytes());
+    fields.push(b"x-forwarded-proto", client.scheme.as_bytes());
+    fields.push(b"x-forwarded-host", request.host().unwrap_or_default());
+    fields.push(b"x-forwarded-uri", uri.as_bytes());
+    fields.push(b"x-forwarded-for", client.address.as_bytes());
+    fields.push(b"x-real-ip", client.address.as_bytes());
+    fields.push(b"x-request-id", id.as_bytes());
+    fields
+}
+
+/// Returns the service's response, or the end of a sentence that starts with the service's name.
+async fn send(
+    worker: &Worker,
+    auth: &ForwardAuth,
+    request: &Request,
+    fields: &Fields,
+) -> Result<(Response, Option<Vec<u8>>), String> {
+    let (mut tried, mut why) = (Vec::new(), "has no usable instance".to_owned());
+    for attempt in 0..ATTEMPTS_MAX {
+        let Some(slot) = pick(worker, &auth.service, &mut tried) else { break };
+        let (endpoint, began) = (slot.endpoint(), Instant::now());
+        let subrequest = subrequest(auth, request, fields, endpoint);
+        let error = match subrequest.send(worker, endpoint, attempt == 0, BODY_BYTES_MAX).await {
+            Ok(answer) => {
+                endpoint.record_response();
+                endpoint.record_response_time(began.elapsed());
+                return Ok(answer);
+            }
+            Err(error) => error,
+        };
+        why = format!("instance {} {error}", endpoint.id);
+        let failure = match error {
+            SubrequestError::Stale | SubrequestError::Connect(ConnectError::Local(_)) => continue,
+            SubrequestError::Connect(ConnectError::Refused) => Failure::Refused,
+            SubrequestError::Connect(_) => Failure::Unreachable,
+            SubrequestError::Broke => Failure::Aborted,
+        };
+        endpoint.record_error();
+        worker.local_metrics.reporter.report(Report::new(endpoint, failure, began));
+        tried.push(endpoint.key);
+    }
+    Err(why)
+}
+
+/// Takes an in-flight slot at an instance of `service`, so that a drain of that instance waits for the response.
+fn pick(worker: &Worker, service: &str, tried: &mut Vec<u64>) -> Option<InFlight> {
+    loop {
+        let (latest, draw) = (worker.table.latest(), fastrand::u64(..));
+        let request = PickRequest { turn: draw as usize, draw, now: Instant::now(), key: None, tried };
+        let pool = latest.table.services.get(service)?;
+        let entry = picker::pick_with_splits(&Strategy::LeastRequest.into(), pool, &request, &|_| 0).ok()?;
+        match entry.endpoint.try_begin(u32::MAX) {
+            None => tried.push(entry.endpoint.key),
+            slot => return slot,
+        }
+    }
+}
+
+fn subrequest(auth: &ForwardAuth, request: &Request, fields: &Fields, endpoint: &Endpoint) -> Subrequest {
+    let host = request.host().unwrap_or(endpoint.authority.as_bytes());
+    let target = [endpoint.address.base_path.as_str(), auth.path.as_str()];
+    let (mut head, mut http2_head) = (Vec::new(), None);
+    if endpoint.protocol.is_http2() {
+        let mut sink = Http2Fields::for_forwarding(fields, 0);
+        fields.iter().for_each(|field| sink.add(field.text, field.value));
+        http2_head = sink.into_request(&Method::GET, endpoint.address.is_tls, host, target);
+    } else {
+        headers::start_request(&Method::GET, target, host, &mut head);
+        fields.iter().for_each(|field| head.add(field.text, field.value));
+        head.extend_from_slice(b"\r\n");
+    }
+    Subrequest {
+        method: Method::GET,
+        head,
+        http2_head,
+        data: Vec::new(),
+        trailers: Trailers::NONE,
+        is_chunked: false,
+        summary: SentRequest::of(&Request::default()),
+        authenticates_connection: request.authenticates_connection,
+    }
+}
+
+/// Converts the service's refusal, such as a redirect to a login page, into the reply to the client.
+fn pass_on(response: &Response, body: Vec<u8>) -> LocalReply {
+    let mut reply = LocalReply { kind: ReplyKind::Verbatim, ..LocalReply::plain(response.status, body) };
+    for field in response.fields.iter().filter(|field| !field.name.is_hop_by_hop()) {
+        match field.name {
+            Name::ContentType => {
+                reply.content_type = String::from_utf8_lossy(field.value).into_owned().into()
+            }
+            Name::ContentLength | Name::Date | Name::Trailer | Name::XRequestId => {}
+            _ => reply.headers.add(field.text, field.value),
+        }
+    }
+    reply
+}

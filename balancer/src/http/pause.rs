@@ -1,0 +1,112 @@
+//! Holds or refuses a request for a service that is paused or stopped. A held request has no endpoint, and its body
+//! stays unread.
+
+use std::future::poll_fn;
+use std::net::IpAddr;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use http::StatusCode;
+use prometheus::IntGauge;
+
+use super::context::RequestContext;
+use super::local_reply::{LocalReply, ReplyKind};
+use super::worker::Worker;
+use crate::clock;
+use crate::pause::Mode;
+use crate::telemetry::access::reason::Reason;
+
+/// How often a held request looks at its service and its client.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The time between two of a worker's releases, so that a service that has just resumed does not get all held requests at
+/// once.
+const RELEASE_GAP: Duration = Duration::from_millis(1);
+
+/// The text for a stopped service without a message.
+const MAINTENANCE: &str = "This service is down for maintenance.";
+
+/// How a wait ends.
+pub enum Verdict {
+    /// The service takes requests again.
+    Resumed,
+    /// The service is stopped, but not for this client.
+    Exempt,
+    /// The request ends with this reply, and is counted as refused if there is a reason.
+    Reply(Option<Reason>, LocalReply),
+    /// The client has gone.
+    ClientLeft,
+}
+
+/// Waits until `service` resumes. `probed_path` is the path of a request that may be a health check.
+pub async fn wait(
+    context: &mut RequestContext,
+    service: &str,
+    (client, probed_path): (Option<IpAddr>, Option<&str>),
+    mut poll_client_left: impl FnMut(&mut Context<'_>) -> Poll<()>,
+) -> Verdict {
+    let (worker, since) = (context.worker.clone(), Instant::now());
+    let (timer, mut place) = (worker.deadlines.add(), None);
+    let verdict = poll_fn(|cx| {
+        loop {
+            if poll_client_left(cx).is_ready() {
+                return Poll::Ready(Verdict::ClientLeft);
+            }
+            let latest = worker.table.latest();
+            let Some(pause) = latest.table.pauses.get(service) else { return Poll::Ready(Verdict::Resumed) };
+            let max_hold = match &pause.mode {
+                mode if mode.exempts(client) => return Poll::Ready(Verdict::Exempt),
+                _ if probed_path.is_some_and(|path| pause.health_paths.contains(path)) => {
+                    return Poll::Ready(Verdict::Reply(None, LocalReply::plain(StatusCode::OK, "OK")));
+                }
+                Mode::Stopped { message, .. } => return Poll::Ready(stopped(message)),
+                Mode::Paused { max_hold_ms } => Duration::from_millis(*max_hold_ms),
+            };
+            place = place.take().or_else(|| Place::take(&worker));
+            if place.is_none() || since.elapsed() >= max_hold {
+                let reply = LocalReply::plain(StatusCode::SERVICE_UNAVAILABLE, "The service is paused");
+                return Poll::Ready(Verdict::Reply(Some(Reason::Paused), reply));
+            }
+            ready!(timer.poll(cx, clock::now() + CHECK_INTERVAL));
+        }
+    })
+    .await;
+    if matches!(verdict, Verdict::Resumed) {
+        let release_at = worker.next_release.get().max(Instant::now()) + RELEASE_GAP;
+        worker.next_release.set(release_at);
+        tokio::time::sleep_until(release_at.into()).await;
+    }
+    if place.is_some() {
+        context.was_held(since.elapsed());
+    }
+    verdict
+}
+
+fn stopped(message: &str) -> Verdict {
+    let text = if message.is_empty() { MAINTENANCE } else { message };
+    let reply = LocalReply {
+        kind: ReplyKind::Maintenance,
+        headers: b"retry-after: 60\r\n".to_vec(),
+        ..LocalReply::plain(StatusCode::SERVICE_UNAVAILABLE, text.to_owned())
+    };
+    Verdict::Reply(Some(Reason::Stopped), reply)
+}
+
+/// Counts a request as held until it is dropped.
+struct Place(IntGauge);
+
+impl Place {
+    /// Returns `None` if half as many requests are held as there may be connections. Other services need the rest.
+    fn take(worker: &Worker) -> Option<Place> {
+        let held = &worker.metrics.held;
+        held.inc();
+        let place = Place(held.clone());
+        (held.get() <= worker.limits.connections_max.div_ceil(2) as i64).then_some(place)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}

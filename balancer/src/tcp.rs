@@ -1,0 +1,171 @@
+//! The TCP proxy: connects a client to an endpoint and relays bytes, for a `tcp` listener or a passed-through TLS name.
+//!
+//! A connection takes the place of a request. It has a route and a [`RequestContext`], so picking, the queue, connect
+//! retries, pauses, barriers, metrics and the access log work as they do for HTTP.
+
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use balancer_http1::Request;
+use http::{Method, StatusCode};
+use ppp::v2::{Builder, Command, Protocol, Version};
+use tokio::time::Instant;
+
+use self::relay::Relay;
+use crate::config::tcp::{OnRemoval, TcpTarget};
+use crate::http::context::RequestContext;
+use crate::http::failure::{self, AttemptError};
+use crate::http::select::{Selection, UpstreamSelector};
+use crate::http::stream_drain::{Phase, StreamDrain};
+use crate::http::worker::Worker;
+use crate::http::{local_reply, pause};
+use crate::net::acceptor::TcpClient;
+use crate::net::socket::Socket;
+use crate::pool::Endpoint;
+use crate::telemetry::access::reason::Reason;
+use crate::telemetry::request_info::ClientInfo;
+use crate::upstream::retry::RequestBody;
+
+mod relay;
+
+/// How long a connection waits for its route. A reload changes the listeners a moment before it publishes the routes.
+const ROUTE_TIMEOUT: Duration = Duration::from_secs(2);
+const ROUTE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Serves one connection until it ends.
+pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
+    let TcpClient { mut socket, target, source, destination, server_name, already_read } = client;
+    let address = source.ip().to_canonical().to_string();
+    let protocol = if server_name.is_some() { "TLS" } else { "TCP" };
+    let info = ClientInfo { address: &address, peer: &address, protocol, scheme: "tcp" };
+    let Some(mut context) = open_context(&worker, &target, &info, destination, server_name.as_deref()).await else {
+        return worker.count_rejection(Reason::NoRoute);
+    };
+    if !local_reply::admits_address(&mut context, &info) {
+        return context.response_started(StatusCode::FORBIDDEN);
+    }
+    let Some((mut upstream, endpoint)) = connect(&mut context, &socket, source).await else { return };
+    context.response_started(StatusCode::OK);
+    context.release_pools();
+    let header = if target.sends_proxy_protocol { proxy_header(source, destination) } else { Vec::new() };
+    let mut relay = Relay::new(&worker, [header, already_read].concat(), target.idle_timeout, context.limits().body_idle);
+    let reason = {
+        let mut drain = StreamDrain::new(&context);
+        let mut removal = pin!(removal(&worker, &target, &endpoint));
+        poll_fn(|cx| {
+            if removal.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Some(Reason::Removed));
+            }
+            // A byte stream has no boundary to wait for.
+            if drain.as_mut().is_some_and(|drain| drain.phase(cx, &context) != Phase::Open) {
+                return Poll::Ready(Some(Reason::Drained));
+            }
+            relay.poll(cx, &mut socket, &mut upstream)
+        })
+        .await
+    };
+    reason.into_iter().for_each(|reason| context.set_reason(reason));
+    let (from_client, to_client) = relay.bytes();
+    context.set_body_bytes(from_client, to_client);
+}
+
+/// Starts the telemetry of a connection, which describes it as a CONNECT request for `destination`.
+async fn open_context(
+    worker: &Rc<Worker>,
+    target: &TcpTarget,
+    client: &ClientInfo<'_>,
+    destination: SocketAddr,
+    server_name: Option<&str>,
+) -> Option<RequestContext> {
+    let (mut request, host) = (Request::default(), server_name.map(|name| (&b"host"[..], name.as_bytes())));
+    request.set_parts(Method::CONNECT, destination.to_string().as_bytes(), false, host.into_iter()).ok()?;
+    let until = Instant::now() + ROUTE_TIMEOUT;
+    while Instant::now() < until {
+        let local = worker.table.latest();
+        if let Some(index) = local.table.routes.tcp_route(&target.route) {
+            return Some(RequestContext::on_route(worker, local, Ok(index), &request, client));
+        }
+        tokio::time::sleep(ROUTE_CHECK_INTERVAL).await;
+    }
+    None
+}
+
+/// Connects to an endpoint without reading from the `client`, because in many protocols the server speaks first. Only a
+/// failed connect is retried.
+async fn connect(context: &mut RequestContext, client: &Socket, source: SocketAddr) -> Option<(Socket, Arc<Endpoint>)> {
+    let mut selector = UpstreamSelector::new(context, &Method::CONNECT);
+    let mut selection = selector.first(context);
+    loop {
+        selection = match selection {
+            Selection::Endpoint(endpoint) => {
+                let connected = context.worker.upstreams.connect_tcp(&endpoint).await;
+                match connected.map_err(|error| failure::connect_failed(context, error)) {
+                    Ok(upstream) => {
+                        context.connected();
+                        context.metrics.connection_accepted();
+                        return Some((upstream, endpoint));
+                    }
+                    Err(AttemptError::Upstream(fault, detail)) => {
+                        selector.after_failure(context, &endpoint, fault, &detail, RequestBody::None)
+                    }
+                    Err(_) => return None,
+                }
+            }
+            Selection::Queued => poll_fn(|cx| selector.poll_queue(cx, context)).await,
+            Selection::Paused(service) => {
+                // A client that has sent data before its FIN may still be waiting for the response.
+                let has_left = |_: &mut Context<'_>| match client.has_received_end() && !client.has_unread_data() {
+                    true => Poll::Ready(()),
+                    false => Poll::Pending,
+                };
+                let verdict = pause::wait(context, &service, (Some(source.ip()), None), has_left).await;
+                let next = selector.after_pause(context, service, verdict);
+                next.or_else(|| {
+                    context.set_reason(Reason::ClientLeft);
+                    None
+                })?
+            }
+            Selection::LocalReply(reply) => {
+                context.response_started(reply.status);
+                return None;
+            }
+        };
+    }
+}
+
+/// With `onRemoval: close`, returns once the route no longer selects the instance of `endpoint`. Otherwise never returns.
+async fn removal(worker: &Worker, target: &TcpTarget, endpoint: &Endpoint) {
+    if target.on_removal == OnRemoval::Drain {
+        return std::future::pending().await;
+    }
+    let mut changes = worker.table_changes.subscribe();
+    let is_selected = || {
+        let table = &worker.table.latest().table;
+        // A reload that removes the listener leaves its connections alone.
+        let Some(route) = table.routes.tcp_route(&target.route) else { return true };
+        table.routes.get(route).targets(0).any(|target| {
+            let pool = table.pool(target.selector, table);
+            pool.index_of(endpoint.id_hash).is_some_and(|n| pool.entries()[n].endpoint.address == endpoint.address)
+        })
+    };
+    while is_selected() && changes.changed().await.is_ok() {}
+}
+
+/// Returns a version 2 PROXY protocol header.
+fn proxy_header(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
+    use std::net::IpAddr::{V4, V6};
+    // Both addresses must be of one family.
+    let (from, to) = match (source.ip().to_canonical(), destination.ip().to_canonical()) {
+        (V4(from), V6(to)) => (V6(from.to_ipv6_mapped()), V6(to)),
+        (V6(from), V4(to)) => (V6(from), V6(to.to_ipv6_mapped())),
+        same => same,
+    };
+    let addresses = (SocketAddr::new(from, source.port()), SocketAddr::new(to, destination.port()));
+    let builder = Builder::with_addresses(Version::Two | Command::Proxy, Protocol::Stream, addresses);
+    builder.build().expect("two addresses fit in a header")
+}

@@ -1,0 +1,45 @@
+//! `registryctl service pause`, `stop` and `resume`. The test plays the balancers.
+
+use flux::Client;
+use flux::tables::{Problem, ProblemKind, Table};
+
+use super::ctl::ctl;
+use super::node::{Cluster, until};
+
+#[tokio::test]
+async fn pause_is_confirmed_only_by_idle_balancers_that_understand_it() {
+    let cluster = Cluster::start(1, &[]).await;
+    let endpoint = &cluster.nodes[0].rest;
+    let run = async |line: &str| ctl(endpoint, &line.split(' ').collect::<Vec<_>>()).await;
+    let client = Client::connect([endpoint]).expect("a client");
+    run("register web --id web-1 --url http://127.0.0.1:1 --ttl 5m").await.expect(0, "");
+    let misspelt = run("service pause wbe").await;
+    assert!(misspelt.code != 0 && misspelt.err.contains("has no instances"), "{misspelt:?}");
+
+    run("service pause web --max-hold 5s").await.expect(0, "");
+    assert!(run("service get web").await.out.contains("paused"));
+    let balancer = client.participate("new", None);
+    let position = client.read_table(Table::Pauses, "").await.expect("a read").position;
+    let busy = Problem { kind: ProblemKind::Pending, reason: "1 request in flight".to_owned() };
+    balancer.report(|report| {
+        report.support("pauses");
+        report.follow_table(Table::Pauses);
+        report.set_table_position(&position);
+        report.set_problem(Table::Pauses, "web", Some(busy));
+    });
+    let wait = async || run("service pause web --max-hold 5s --wait --deadline 200ms").await;
+    until("the request holds up the pause", async || wait().await.err.contains("1 request in flight")).await;
+    assert_eq!(wait().await.code, 4);
+    balancer.report(|report| report.set_problem(Table::Pauses, "web", None));
+    until("the pause is confirmed", async || wait().await.out.contains("confirmed by 1 balancer")).await;
+
+    let _old = client.participate("old", None);
+    until("the old balancer fails it", async || wait().await.err.contains("may still send requests")).await;
+    assert_ne!(wait().await.code, 0);
+
+    run("service stop web --message soon --allow 10.0.0.0/8").await.expect(0, "");
+    let shown = run("--json service get web").await.json();
+    assert_eq!([&shown["pause"]["state"], &shown["pause"]["message"]], ["stopped", "soon"]);
+    run("service resume web").await.expect(0, "");
+    assert!(run("--json service get web").await.json()["pause"].is_null());
+}
