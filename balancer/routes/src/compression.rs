@@ -111,7 +111,9 @@ impl CompressKeys {
         let encodings = self.encodings.unwrap_or(defaults.encodings);
         let types = self.types.unwrap_or(defaults.types);
         if encodings.is_empty() || types.is_empty() {
-            return Err("encodings and types cannot be empty; to compress nothing, write compress: false".into());
+            return Err(
+                "encodings and types cannot be empty; to compress nothing, write compress: false".into()
+            );
         }
         Ok(Compression {
             encodings,
@@ -125,9 +127,14 @@ fn media_type(text: &str) -> Result<String, String> {
     let is_name = |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&b));
     let lower = text.trim().to_ascii_lowercase();
     match lower.split_once('/') {
-        Some(("text", "event-stream")) => Err("text/event-stream is never compressed; remove it from types".into()),
+        Some(("text", "event-stream")) => {
+            Err("text/event-stream is never compressed; remove it from types".into())
+        }
         Some((kind, sub))
-            if !kind.is_empty() && !sub.is_empty() && is_name(kind) && is_name(sub.strip_prefix('*').unwrap_or(sub)) =>
+            if !kind.is_empty()
+                && !sub.is_empty()
+                && is_name(kind)
+                && is_name(sub.strip_prefix('*').unwrap_or(sub)) =>
         {
             Ok(lower)
         }
@@ -150,12 +157,16 @@ impl<'de> Deserialize<'de> for Compression {
                 match yaml::boolean(text) {
                     Ok(true) => Ok(Compression::default()),
                     Ok(false) => Ok(Compression { encodings: Vec::new(), ..Compression::default() }),
-                    Err(why) => Err(E::custom(format!("{why}; to choose codings, write {{ encodings: [gzip] }}"))),
+                    Err(why) => {
+                        Err(E::custom(format!("{why}; to choose codings, write {{ encodings: [gzip] }}")))
+                    }
                 }
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Compression, A::Error> {
-                CompressKeys::deserialize(MapAccessDeserializer::new(map))?.validate().map_err(A::Error::custom)
+                CompressKeys::deserialize(MapAccessDeserializer::new(map))?
+                    .validate()
+                    .map_err(A::Error::custom)
             }
         }
 

@@ -64,7 +64,8 @@ pub(super) fn resolve(
 ) -> Result<BTreeMap<String, Arc<Policy>>, Error> {
     let mut policies = BTreeMap::new();
     for (name, file) in files {
-        let fail = |why| Error::in_file(origin, Problem::new(file.referenced, format!("policies.{name}: {why}")));
+        let fail =
+            |why| Error::in_file(origin, Problem::new(file.referenced, format!("policies.{name}: {why}")));
         let policy = policy(&name, &file.value, origin).map_err(fail)?;
         let ranges = policy.allow.iter().flatten().chain(&policy.deny);
         warnings.extend(ranges.filter_map(|range| range.host_bits_warning(&format!("policies.{name}"))));
@@ -126,6 +127,8 @@ fn copied_header(text: &str) -> Result<String, String> {
         .map_err(|_| format!("copyHeaders: {text:?} is not a header name; write a list as [a, b]"))?;
     match Name::of(name.as_str().replace('_', "-").as_bytes()) {
         Name::Other | Name::Authorization | Name::Cookie => Ok(name.as_str().to_owned()),
-        _ => Err(format!("copyHeaders: {text:?} cannot be copied, because the balancer controls that header")),
+        _ => {
+            Err(format!("copyHeaders: {text:?} cannot be copied, because the balancer controls that header"))
+        }
     }
 }

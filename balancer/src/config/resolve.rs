@@ -51,7 +51,11 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     let forwarding = forwarding::resolve(&file, &name)?;
     warnings.extend(forwarding::warnings(&forwarding));
     let protocols = file.protocols.into_iter().flatten().map(|(service, protocol)| (service, protocol.0));
-    let routes = compiled.routes.with_protocols(protocols.collect()).with_forwarding(forwarding).with_features(&features);
+    let routes = compiled
+        .routes
+        .with_protocols(protocols.collect())
+        .with_forwarding(forwarding)
+        .with_features(&features);
     let (host, port) = (flags.host.or(file.host), flags.port.or(file.port));
     let listeners = match file.listeners {
         Some(_) if host.is_some() || port.is_some() => {
@@ -192,8 +196,9 @@ fn compile(
     features: &route::Features,
 ) -> Result<routes::Compiled, Error> {
     let (load_balancing, limits) = (load_balancing.clone(), limits.clone());
-    let (defaults, in_file) =
-        (route::Defaults { load_balancing, limits, features: features.clone() }, |e| Error::in_file(&file.origin, e));
+    let (defaults, in_file) = (route::Defaults { load_balancing, limits, features: features.clone() }, |e| {
+        Error::in_file(&file.origin, e)
+    });
     let stored = file.registry_routes.unwrap_or_default();
     let sources = route_sources::resolve(stored, file.tag_routes.as_ref(), &defaults).map_err(in_file)?;
     match (&file.routes, sources) {

@@ -42,12 +42,15 @@ pub fn choose(
     let values = |name: &'static str| {
         let own = response.fields.get_all(name.as_bytes()).filter(move |_| !edits.drops(name.as_bytes()));
         let added = split_lines(edits.added_lines());
-        own.chain(added.filter(move |(text, _)| text.eq_ignore_ascii_case(name.as_bytes())).map(|(_, value)| value))
+        own.chain(
+            added.filter(move |(text, _)| text.eq_ignore_ascii_case(name.as_bytes())).map(|(_, value)| value),
+        )
     };
     if response.status == StatusCode::NOT_MODIFIED {
         // A 304 has no media type. Its headers replace those of the cached copy.
         let mut tags = request.fields.get_all(b"if-none-match").flat_map(list_items);
-        let is_weakened = values("etag").next().is_some_and(|own| tags.any(|tag| tag.strip_prefix(b"W/") == Some(own)));
+        let is_weakened =
+            values("etag").next().is_some_and(|own| tags.any(|tag| tag.strip_prefix(b"W/") == Some(own)));
         return if is_weakened { Coding::Revalidated } else { Coding::Identity };
     }
     let is_eligible = values("content-type").last().is_some_and(|kind| settings.has_type(kind))
@@ -56,7 +59,9 @@ pub fn choose(
         && !grpc::is_call(&response.fields)
         && !grpc::is_web_call(&response.fields)
         && values("content-encoding").next().is_none()
-        && !values("cache-control").flat_map(list_items).any(|item| item.eq_ignore_ascii_case(b"no-transform"))
+        && !values("cache-control")
+            .flat_map(list_items)
+            .any(|item| item.eq_ignore_ascii_case(b"no-transform"))
         && length.is_none_or(|length| length >= settings.min_bytes.max(1));
     if !is_eligible {
         return Coding::Unaffected;
@@ -73,9 +78,11 @@ pub fn choose(
 fn preferred(settings: &Compression, request: &Request) -> Option<Encoding> {
     let weight_of = |name: &str| headers::weight(request.fields.get_all(b"accept-encoding"), name);
     // The reversal makes the first of several equal codings win.
-    let weights = settings.encodings.iter().rev().map(|&encoding| {
-        (encoding, weight_of(encoding.name()).or_else(|| weight_of("*")).unwrap_or(0))
-    });
+    let weights = settings
+        .encodings
+        .iter()
+        .rev()
+        .map(|&encoding| (encoding, weight_of(encoding.name()).or_else(|| weight_of("*")).unwrap_or(0)));
     let (encoding, weight) = weights.max_by_key(|(_, weight)| *weight)?;
     (weight > 0 && weight >= weight_of("identity").unwrap_or(0)).then_some(encoding)
 }

@@ -9,8 +9,8 @@ use balancer_http1::Request;
 use http::StatusCode;
 
 use super::affinity::Affinity;
-use super::deploy::{self, DeployState};
 use super::compression::Coding;
+use super::deploy::{self, DeployState};
 use super::headers::{self, UpstreamRequestParts};
 use super::identity::Identity;
 use super::worker::Worker;

@@ -49,7 +49,12 @@ impl Features {
         if !(spec.allow.is_empty() && spec.deny.is_empty()) {
             let ranges = |list: &[_]| list.iter().copied().map(AddressRange::from).collect::<Vec<_>>();
             let (allow, deny) = ((!spec.allow.is_empty()).then(|| ranges(&spec.allow)), ranges(&spec.deny));
-            route.policies.push(Arc::new(Policy { name: OWN_LISTS.into(), allow, deny, ..Policy::default() }));
+            route.policies.push(Arc::new(Policy {
+                name: OWN_LISTS.into(),
+                allow,
+                deny,
+                ..Policy::default()
+            }));
         }
         for name in &spec.policies {
             let policy = self.policy(&name.value).map_err(|message| Error::new(name.referenced, message))?;
@@ -68,14 +73,21 @@ impl Features {
             let names: Vec<&str> = self.policies.keys().map(String::as_str).collect();
             match suggest::closest(name, &names) {
                 Some(closest) => format!("unknown policy {name:?}; did you mean {closest:?}?"),
-                None => format!("unknown policy {name:?}; add it to policies in the balancer's configuration"),
+                None => {
+                    format!("unknown policy {name:?}; add it to policies in the balancer's configuration")
+                }
             }
         })
     }
 
     /// Describes the top-level values.
     pub fn describe(&self) -> Vec<String> {
-        let mut route = Route::new("", crate::picker::Strategy::RoundRobin, Action::Forward(Vec::new()), Default::default());
+        let mut route = Route::new(
+            "",
+            crate::picker::Strategy::RoundRobin,
+            Action::Forward(Vec::new()),
+            Default::default(),
+        );
         self.inherit(&mut route);
         route.options()
     }
@@ -93,7 +105,8 @@ impl Route {
 
     /// Describes the route's policies and then its other features.
     pub fn policies_and_options(&self) -> Vec<String> {
-        let policies = self.policies.iter().map(|policy| format!("policy {}: {}", policy.name, policy.describe()));
+        let policies =
+            self.policies.iter().map(|policy| format!("policy {}: {}", policy.name, policy.describe()));
         policies.chain(self.options()).collect()
     }
 }

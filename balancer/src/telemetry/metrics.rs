@@ -212,9 +212,22 @@ impl Metrics {
                 &["result"],
             ),
             compression: CompressionMetrics {
-                responses: counters(r, "balancer_compressed_responses_total", "Responses chosen for compression, by coding, or `busy` if no encoder was free", &["result"]),
-                input_bytes: counter(r, "balancer_compression_input_bytes_total", "Body bytes before compression"),
-                output_bytes: counter(r, "balancer_compression_output_bytes_total", "Body bytes after compression"),
+                responses: counters(
+                    r,
+                    "balancer_compressed_responses_total",
+                    "Responses chosen for compression, by coding, or `busy` if no encoder was free",
+                    &["result"],
+                ),
+                input_bytes: counter(
+                    r,
+                    "balancer_compression_input_bytes_total",
+                    "Body bytes before compression",
+                ),
+                output_bytes: counter(
+                    r,
+                    "balancer_compression_output_bytes_total",
+                    "Body bytes after compression",
+                ),
             },
             tls_reloads: counters(
                 r,

@@ -36,16 +36,23 @@ async fn system() -> (Registry, ScriptedBackend, Balancer) {
 routes: [{ match: { path: /off }, service: web, compress: false }, { service: web }]";
     scripted::system(settings, async |mut connection| {
         while let Some(head) = connection.request().await {
-            let chunked = |kind: &str| format!("HTTP/1.1 200 OK\r\ncontent-type: {kind}\r\ntransfer-encoding: chunked\r\n\r\n");
+            let chunked = |kind: &str| {
+                format!("HTTP/1.1 200 OK\r\ncontent-type: {kind}\r\ntransfer-encoding: chunked\r\n\r\n")
+            };
             let chunk = format!("{:x}\r\n{}\r\n", text(200).len(), text(200));
-            let page = "200 OK\r\ncontent-type: text/html\r\netag: \"v1\"\r\nvary: Origin\r\naccept-ranges: bytes";
+            let page =
+                "200 OK\r\ncontent-type: text/html\r\netag: \"v1\"\r\nvary: Origin\r\naccept-ranges: bytes";
             match head.split(' ').nth(1).unwrap() {
-                _ if head.contains("if-none-match: W/\"v1\"") => connection.send("HTTP/1.1 304 No\r\netag: \"v1\"\r\n\r\n").await,
+                _ if head.contains("if-none-match: W/\"v1\"") => {
+                    connection.send("HTTP/1.1 304 No\r\netag: \"v1\"\r\n\r\n").await
+                }
                 "/short" => connection.respond(page, "short").await,
                 "/short-chunks" => connection.send(chunked("text/html") + "1\r\nx\r\n0\r\n\r\n").await,
                 "/part" => connection.respond("206 Partial\r\ncontent-type: text/html", &text(200)).await,
                 "/large" => connection.respond(page, &text(30_000)).await,
-                "/trailers" => connection.send(chunked("text/plain") + &chunk + "0\r\nx-sum: 7\r\n\r\n").await,
+                "/trailers" => {
+                    connection.send(chunked("text/plain") + &chunk + "0\r\nx-sum: 7\r\n\r\n").await
+                }
                 "/stream" => connection.send(chunked("application/x-ndjson") + &chunk).await,
                 "/events" => connection.send(chunked("text/event-stream") + &chunk).await,
                 "/broken" => return connection.send(chunked("text/html") + &chunk).await,
@@ -63,7 +70,13 @@ async fn open(lb: &Balancer, is_http2: bool, path: &str, encoding: &str) -> Opti
         let request = testkit::http::request("GET", &format!("http://a{path}"), &headers, "");
         return http2::connect(lb.http).await.send_request(request).await.ok();
     }
-    Client::connect(lb.http).await.unwrap().sender().send_request(request(Method::GET, path, &headers, "")).await.ok()
+    Client::connect(lb.http)
+        .await
+        .unwrap()
+        .sender()
+        .send_request(request(Method::GET, path, &headers, ""))
+        .await
+        .ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +89,10 @@ async fn both_codings_reach_both_protocols_with_their_trailers() {
             let body = body.collect().await.unwrap();
             assert_eq!(body.trailers().is_some_and(|trailers| trailers["x-sum"] == "7"), path == "/trailers");
             let body = body.to_bytes();
-            assert!(decode(encoding, &body) == text(lines) && body.len() < text(lines).len() / 2, "{path} {encoding}");
+            assert!(
+                decode(encoding, &body) == text(lines) && body.len() < text(lines).len() / 2,
+                "{path} {encoding}"
+            );
         }
     }
     let line = site::logged(&lb, "path", "/large").await;
@@ -97,7 +113,10 @@ async fn headers_keep_caches_and_revalidation_correct() {
     let (gzip, len) = (("accept-encoding", "gzip"), text(200).len());
     assert_eq!(shown("/", &[gzip]).await, "200 gzip; Origin, Accept-Encoding; W/\"v1\"; ; ");
     assert_eq!(shown("/", &[]).await, format!("200 ; Origin, Accept-Encoding; \"v1\"; bytes; {len}"));
-    assert_eq!(shown("/", &[gzip, ("if-none-match", "W/\"v1\"")]).await, "304 ; Accept-Encoding; W/\"v1\"; ; ");
+    assert_eq!(
+        shown("/", &[gzip, ("if-none-match", "W/\"v1\"")]).await,
+        "304 ; Accept-Encoding; W/\"v1\"; ; "
+    );
     assert_eq!(shown("/off", &[gzip]).await, format!("200 ; Origin; \"v1\"; bytes; {len}"));
     assert_eq!(shown("/short", &[gzip]).await, "200 ; Origin; \"v1\"; bytes; 5");
     assert_eq!(shown("/short-chunks", &[gzip]).await, "200 ; ; ; ; ");
@@ -131,7 +150,10 @@ async fn truncated_response_does_not_look_complete() {
         while let Ok(frame) = body.frame().await.expect("the body must end with an error") {
             received.extend(frame.into_data().unwrap());
         }
-        assert!(received.is_empty() || flate2::read::GzDecoder::new(&received[..]).read_to_end(&mut Vec::new()).is_err());
+        assert!(
+            received.is_empty()
+                || flate2::read::GzDecoder::new(&received[..]).read_to_end(&mut Vec::new()).is_err()
+        );
     }
     assert_eq!(site::logged(&lb, "path", "/broken").await["reason"], "upstream_broke");
 }

@@ -46,7 +46,8 @@ async fn system() -> System {
                     "ann" => connection.respond("200 OK\r\nx-user: ann\r\nx-other: 1", "ignored").await,
                     "refresh" => connection.respond("202 OK\r\nset-cookie: a=1\r\nset-cookie: b=2", "").await,
                     "login" => {
-                        let start = "302 Found\r\nlocation: /login\r\nset-cookie: csrf=1\r\ncontent-type: text/html";
+                        let start =
+                            "302 Found\r\nlocation: /login\r\nset-cookie: csrf=1\r\ncontent-type: text/html";
                         connection.respond(start, "<a>").await;
                     }
                     "huge" => connection.respond("401 No", &"x".repeat(300_000)).await,
@@ -111,13 +112,19 @@ async fn refusals_and_cookies_reach_the_client() {
     let System { lb, backend, asked, .. } = &system().await;
     let login = site::get(lb, "/", &[("x-case", "login")]).await;
     assert_eq!((login.status, &*login.text()), (302, "<a>"));
-    assert_eq!(["location", "set-cookie", "content-type"].map(|name| login.header(name)), ["/login", "csrf=1", "text/html"]);
+    assert_eq!(
+        ["location", "set-cookie", "content-type"].map(|name| login.header(name)),
+        ["/login", "csrf=1", "text/html"]
+    );
     assert_eq!((backend.requests(), asked.lock().unwrap().len()), (0, 1));
     assert_eq!(site::logged(lb, "reason", "unauthenticated").await["policy"], "sso");
 
     let own = [("x-case", "refresh"), ("x-reply-set-cookie", "own=1"), ("x-reply-cache-control", "public")];
     let refreshed = site::get(lb, "/reply", &own).await;
-    assert_eq!([refreshed.header("set-cookie"), refreshed.header("cache-control")], ["own=1|a=1|b=2", "private"]);
+    assert_eq!(
+        [refreshed.header("set-cookie"), refreshed.header("cache-control")],
+        ["own=1|a=1|b=2", "private"]
+    );
     assert_eq!(site::get(lb, "/fixed", &own).await.header("set-cookie"), "a=1|b=2");
 }
 
@@ -150,11 +157,17 @@ async fn dead_instance_is_skipped_and_http2_instances_work() {
 async fn drain_of_the_service_waits_for_its_calls() {
     let System { registry, lb, auth, asked, .. } = &system().await;
     registry.deploys().enable();
-    let _waiting = tokio::spawn(client::send(lb.http, request(Method::GET, "/", &[("x-case", "silent")], "")));
+    let _waiting =
+        tokio::spawn(client::send(lb.http, request(Method::GET, "/", &[("x-case", "silent")], "")));
     eventually("the service is asked", async || asked.lock().unwrap().len() == 1).await;
     registry.register_as("auth", &auth.url, &json!({"service": "auth", "status": "DRAINING"}));
     eventually("the call is an obstacle", async || {
-        registry.deploys().roster().obstacles.get("auth").is_some_and(|why| why == "IN_USE: 1 request in flight")
+        registry
+            .deploys()
+            .roster()
+            .obstacles
+            .get("auth")
+            .is_some_and(|why| why == "IN_USE: 1 request in flight")
     })
     .await;
 }

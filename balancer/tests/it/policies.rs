@@ -39,7 +39,11 @@ routes:
         (proxy, "10.9.0.1", 403),
         (proxy, "10.0.0.1, 192.0.2.1", 403),
     ] {
-        assert_eq!(status(from, "/", &[("x-forwarded-for", forwarded)]).await, expected, "{from:?} {forwarded}");
+        assert_eq!(
+            status(from, "/", &[("x-forwarded-for", forwarded)]).await,
+            expected,
+            "{from:?} {forwarded}"
+        );
     }
     let upgrade = [("connection", "upgrade"), ("upgrade", "websocket")];
     for (path, headers) in [("/moved", &[][..]), ("/fixed", &[]), ("/ws", &upgrade)] {
@@ -54,7 +58,10 @@ routes:
     assert_eq!(explained["outcome"], "refused", "{explained}");
     assert!(explained["why"].as_str().unwrap().contains("policy office"), "{explained}");
     let routes = site::admin(&lb, "/v1/routes").await;
-    assert_eq!(routes["routes"][0]["options"][0], "policy office: deny 10.9.0.0/16, allow 127.0.1.0/24 10.0.0.0/8");
+    assert_eq!(
+        routes["routes"][0]["options"][0],
+        "policy office: deny 10.9.0.0/16, allow 127.0.1.0/24 10.0.0.0/8"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,14 +69,20 @@ async fn passwords_follow_their_file_and_fail_closed() {
     let dir = tempfile::tempdir().unwrap();
     let (file, bob) = (dir.path().join("users"), user("bob", "b"));
     replace(&file, user("ann", "pä:ss") + &bob);
-    let settings = "policies: { staff: { basicAuth: { usersFile: users } } }\nroutes: [{ service: web, policy: staff }]";
+    let settings =
+        "policies: { staff: { basicAuth: { usersFile: users } } }\nroutes: [{ service: web, policy: staff }]";
     let (_registry, _backend, lb) = site::start_in(dir, settings).await;
     let status = async |pair: &str| site::get(&lb, "/", &[("authorization", &basic(pair))]).await.status;
 
     let challenge = site::get(&lb, "/", &[]).await;
-    assert_eq!((challenge.status, &*challenge.header("www-authenticate")), (401, "Basic realm=\"staff\", charset=\"UTF-8\""));
+    assert_eq!(
+        (challenge.status, &*challenge.header("www-authenticate")),
+        (401, "Basic realm=\"staff\", charset=\"UTF-8\"")
+    );
     assert_eq!(http2::get(&mut http2::connect(lb.http).await, "/").await.status, 401);
-    for (pair, expected) in [("ann:pä:ss", 200), ("ann:pä:ss", 200), ("ann:b", 401), ("eve:b", 401), ("ann", 401)] {
+    for (pair, expected) in
+        [("ann:pä:ss", 200), ("ann:pä:ss", 200), ("ann:b", 401), ("eve:b", 401), ("ann", 401)]
+    {
         assert_eq!(status(pair).await, expected, "{pair}");
     }
     let two = [("authorization", &*basic("bob:b")), ("authorization", &*basic("root:x"))];
@@ -113,7 +126,8 @@ policies: { staff: { basicAuth: { usersFile: users } } }
 routes: [{ match: { path: /staff }, service: web, policy: staff }, { service: web }]";
     let (_registry, _backend, lb) = site::start_in(dir, settings).await;
     let guess = |n: usize| {
-        let request = request(Method::GET, "/staff", &[("authorization", &basic(&format!("nobody:{n}")))], "");
+        let request =
+            request(Method::GET, "/staff", &[("authorization", &basic(&format!("nobody:{n}")))], "");
         tokio::spawn(client::send(lb.http, request))
     };
     // The ninth guess from one address finds the queue full. The others are waiting or being checked.
@@ -127,7 +141,8 @@ routes: [{ match: { path: /staff }, service: web, policy: staff }, { service: we
 async fn body_limit_counts_while_streaming_and_leaves_responses_alone() {
     let settings = "maxBodyBytes: 10\nroutes: [{ match: { path: /up }, service: web, maxBodyBytes: 1KiB }, { service: web }]";
     let (_registry, backend, lb) = site::start(settings).await;
-    let post = async |path: &str, len: usize| client::post(lb.http, path, &"x".repeat(len)).await.unwrap().status;
+    let post =
+        async |path: &str, len: usize| client::post(lb.http, path, &"x".repeat(len)).await.unwrap().status;
     assert_eq!((post("/", 11).await, post("/up", 1025).await, backend.requests()), (413, 413, 0));
     assert_eq!((post("/", 10).await, post("/up", 1024).await), (200, 200));
     let chunked = async |body: &str| {
@@ -139,7 +154,12 @@ async fn body_limit_counts_while_streaming_and_leaves_responses_alone() {
     assert!(chunked("5\r\n12345\r\n6\r\n123456\r\n").await.starts_with("HTTP/1.1 413"));
     assert_eq!(http2::post_streamed(lb.http, &["12345", "12345"]).await.status, 200);
     assert_eq!(http2::post_streamed(lb.http, &["12345", "123456"]).await.status, 413);
-    let endless = Client::connect(lb.http).await.unwrap().sender().send_request(request(Method::GET, "/sse", &[], "")).await;
+    let endless = Client::connect(lb.http)
+        .await
+        .unwrap()
+        .sender()
+        .send_request(request(Method::GET, "/sse", &[], ""))
+        .await;
     assert_eq!(endless.unwrap().status(), 200);
     assert_eq!(site::logged(&lb, "reason", "too_large").await["status"], 413);
 }
@@ -159,14 +179,23 @@ routes: [{ service: web, policy: office, maxBodyBytes: 10MiB }]";
     site::assert_refused(
         dir.path(),
         &[
-            ("policies: { office: { deny: ::1 } }\nroutes: [{ service: a, policy: ofice }]", "did you mean \"office\""),
+            (
+                "policies: { office: { deny: ::1 } }\nroutes: [{ service: a, policy: ofice }]",
+                "did you mean \"office\"",
+            ),
             ("routes:\n- service: a\n  policy:\n", "has no value"),
             ("policies: { a: {} }", "would admit everyone"),
             ("policies:\n  a:\n    allow:\n", "has no value"),
             ("policies: { a: { basicAuth: { usersFile: absent } } }", "cannot read absent"),
-            ("policies: { a: { basicAuth: { usersFile: md5 } } }", "md5: line 1: the password of \"ann\" is not hashed"),
+            (
+                "policies: { a: { basicAuth: { usersFile: md5 } } }",
+                "md5: line 1: the password of \"ann\" is not hashed",
+            ),
             ("policies: { a: { forwardAuth: { service: s, path: auth } } }", "is not a path"),
-            ("policies: { a: { forwardAuth: { service: s, path: /, copyHeaders: host } } }", "cannot be copied"),
+            (
+                "policies: { a: { forwardAuth: { service: s, path: /, copyHeaders: host } } }",
+                "cannot be copied",
+            ),
             ("maxBodyBytes: 0", "must be at least 1"),
         ],
     );

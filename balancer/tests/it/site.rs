@@ -28,7 +28,8 @@ pub async fn start(settings: &str) -> (Registry, Backend, Balancer) {
 /// Starts only the balancer of [`start_in`].
 pub async fn balancer_in(dir: tempfile::TempDir, registry: &Registry, settings: &str) -> Balancer {
     let listen = if settings.contains("listeners:") { "" } else { "port: 0\nhost: 127.0.0.1\n" };
-    let config = format!("{listen}workers: 1\naccessLog: stdout\nserviceRegistryURL: {}\n{settings}", registry.url());
+    let config =
+        format!("{listen}workers: 1\naccessLog: stdout\nserviceRegistryURL: {}\n{settings}", registry.url());
     Balancer::spawn_in(dir, &[], &config).await
 }
 

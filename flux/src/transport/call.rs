@@ -2,12 +2,12 @@
 
 pub(crate) mod auth;
 mod deploys;
-mod routes;
-mod rollouts;
-mod tables;
-mod traffic;
 #[cfg(feature = "cli")]
 mod hosts;
+mod rollouts;
+mod routes;
+mod tables;
+mod traffic;
 
 use std::future::Future;
 use std::time::Duration;

@@ -6617,179 +6617,268 @@ pub mod overview_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A machine that has run `registryctl init` or `registryctl join`.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetRoutesRequest {
+pub struct Host {
     #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// Each is a host with an optional path, such as `shop.example.com/api`, or the text of a JSON object with the keys of
-    /// the route reference.
-    #[prost(string, repeated, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// An IP address.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    /// Each is `node`, `balancer` or `services`.
+    #[prost(string, repeated, tag = "3")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// 0 without the role `node`.
+    #[prost(uint64, tag = "4")]
+    pub node_id: u64,
+    /// The services that it may install, as names or prefixes such as `shop-*`. Empty means all.
+    #[prost(string, repeated, tag = "5")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The hosts that its services may route, as names or wildcards such as `*.example.com`. Empty means all.
+    #[prost(string, repeated, tag = "6")]
     pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Removes all routes of the service. `routes` must then be empty.
-    #[prost(bool, tag = "3")]
-    pub clear_routes: bool,
-    /// Keeps the service's routes, and adds those whose match it lacks.
-    #[prost(bool, tag = "4")]
-    pub add: bool,
-    /// Allows routes on the hosts of other services. It needs the grant `operate` for them and for this service.
-    #[prost(bool, tag = "5")]
-    pub share_host: bool,
-    /// Checks the request and reports what it would change.
-    #[prost(bool, tag = "6")]
-    pub dry_run: bool,
-    #[prost(string, tag = "7")]
-    pub by: ::prost::alloc::string::String,
+    /// Unix time in milliseconds.
+    #[prost(uint64, tag = "7")]
+    pub joined_at_ms: u64,
+    /// The id of the invitation that it used. Empty for the first host.
     #[prost(string, tag = "8")]
+    pub invitation: ::prost::alloc::string::String,
+    /// The services for which it has a token.
+    #[prost(string, repeated, tag = "9")]
+    pub installed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// An invitation without its secret.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Invitation {
+    /// The first 12 digits of the secret's hash.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The roles that a host takes. Empty means all, but `node` only until the cluster has three.
+    #[prost(string, repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The limits of the role `services`, as in `Host`.
+    #[prost(string, repeated, tag = "3")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many hosts may join, and how many have.
+    #[prost(uint32, tag = "5")]
+    pub uses: u32,
+    #[prost(uint32, tag = "6")]
+    pub used: u32,
+    /// Unix time in milliseconds.
+    #[prost(uint64, tag = "7")]
+    pub expires_at_ms: u64,
+    /// The identity that created it.
+    #[prost(string, tag = "8")]
+    pub created_by: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateInvitationRequest {
+    /// The SHA-256 hash of the secret, as 64 hexadecimal digits.
+    #[prost(string, tag = "1")]
+    pub secret_sha256: ::prost::alloc::string::String,
+    /// As in `Invitation`. `services` and `routes` have at most 32 entries each, and 2,048 bytes together.
+    #[prost(string, repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// 1..1000.
+    #[prost(uint32, tag = "5")]
+    pub uses: u32,
+    /// The lifetime in milliseconds, at most one day.
+    #[prost(uint64, tag = "6")]
+    pub ttl_ms: u64,
+    /// The balancers' shared settings, encrypted with a key that the registry never sees. At most 24 KiB.
+    #[prost(bytes = "vec", tag = "7")]
+    pub sealed: ::prost::alloc::vec::Vec<u8>,
+    /// Whether those settings turn automatic certificates on. While they do, an invitation for a balancer needs `sealed`.
+    #[prost(bool, tag = "8")]
+    pub automatic_certificates: bool,
+    #[prost(string, tag = "9")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
     pub why: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetRoutesResponse {
+pub struct CreateInvitationResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// The revision of the table `routes` that has the result.
-    #[prost(uint64, tag = "2")]
-    pub routes_revision: u64,
-    /// The names of the routes that the call added, changed and removed.
+    #[prost(message, optional, tag = "2")]
+    pub invitation: ::core::option::Option<Invitation>,
+    /// The REST URLs of the nodes.
     #[prost(string, repeated, tag = "3")]
-    pub added: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(string, repeated, tag = "4")]
-    pub changed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(string, repeated, tag = "5")]
-    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For example, that no balancer takes stored routes.
-    #[prost(string, repeated, tag = "6")]
-    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The SHA-256 hash of the CA's certificate, as 64 hexadecimal digits.
+    #[prost(string, tag = "4")]
+    pub ca_sha256: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListRoutesRequest {
-    /// Selects the routes of one service.
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// Selects the routes whose service or definition contains each word of this text, in any case.
-    #[prost(string, tag = "2")]
-    pub search: ::prost::alloc::string::String,
-    /// The number of stored routes in a response. The default and the maximum is 500.
-    #[prost(uint32, tag = "3")]
-    pub page_size: u32,
-    /// The `next_page_token` of the previous response.
-    #[prost(string, tag = "4")]
-    pub page_token: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListRoutesResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The first page also has the routes from other sources.
-    #[prost(message, repeated, tag = "2")]
-    pub routes: ::prost::alloc::vec::Vec<RouteEntry>,
-    /// Empty on the last page.
-    #[prost(string, tag = "3")]
-    pub next_page_token: ::prost::alloc::string::String,
-    #[prost(string, repeated, tag = "4")]
-    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RouteEntry {
-    /// The service that owns the route. It may be empty for a route from a file.
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// `registry`, `file`, `traefik` or `fabio`.
-    #[prost(string, tag = "2")]
-    pub source: ::prost::alloc::string::String,
-    /// The route's name, or the text of a rejected tag.
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    /// What a stored route does, such as `web, strip prefix` or `redirect 301`.
-    #[prost(string, tag = "4")]
-    pub action: ::prost::alloc::string::String,
-    /// A stored route as a JSON object with the keys of the route reference.
-    #[prost(string, tag = "5")]
-    pub definition: ::prost::alloc::string::String,
-    /// The URLs of a stored route's exact hosts and plain paths, with the scheme and port of a balancer's listener.
-    #[prost(string, repeated, tag = "6")]
-    pub urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For a stored route, every balancer. For another, those that have it.
-    #[prost(message, repeated, tag = "7")]
-    pub balancers: ::prost::alloc::vec::Vec<RouteState>,
-}
-/// The state of a route at one balancer.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RouteState {
-    /// The balancer's id and name.
+pub struct RevokeInvitationRequest {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(enumeration = "route_state::State", tag = "3")]
-    pub state: i32,
-    /// Why it is not served.
-    #[prost(string, tag = "4")]
-    pub reason: ::prost::alloc::string::String,
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub why: ::prost::alloc::string::String,
 }
-/// Nested message and enum types in `RouteState`.
-pub mod route_state {
-    #[non_exhaustive]
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum State {
-        Unspecified = 0,
-        Served = 1,
-        /// The balancer has not applied the route yet.
-        Pending = 2,
-        /// The balancer has rejected the route, or responds to it with 503.
-        Failed = 3,
-        /// The balancer does not take stored routes.
-        Off = 4,
-        /// The leader does not hear from the balancer.
-        Unreachable = 5,
-    }
-    impl State {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "STATE_UNSPECIFIED",
-                Self::Served => "SERVED",
-                Self::Pending => "PENDING",
-                Self::Failed => "FAILED",
-                Self::Off => "OFF",
-                Self::Unreachable => "UNREACHABLE",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
-                "SERVED" => Some(Self::Served),
-                "PENDING" => Some(Self::Pending),
-                "FAILED" => Some(Self::Failed),
-                "OFF" => Some(Self::Off),
-                "UNREACHABLE" => Some(Self::Unreachable),
-                _ => None,
-            }
-        }
-    }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeInvitationResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether the cluster knows the invitation.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListHostsRequest {}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListHostsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub hosts: ::prost::alloc::vec::Vec<Host>,
+    #[prost(message, repeated, tag = "3")]
+    pub invitations: ::prost::alloc::vec::Vec<Invitation>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveHostRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub why: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveHostResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether a host was removed.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+    /// The names of the tokens that this call revoked.
+    #[prost(string, repeated, tag = "3")]
+    pub revoked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddServiceTokenRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The hosts that the token may route, at most 31. `*` stands for any host, and for routes without one.
+    #[prost(string, repeated, tag = "2")]
+    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The SHA-256 hash of the token's secret, as 64 hexadecimal digits.
+    #[prost(string, tag = "3")]
+    pub token_sha256: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddServiceTokenResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The token's name.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeServiceTokensRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The hash of a token to keep. May be empty.
+    #[prost(string, tag = "2")]
+    pub keep_sha256: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeServiceTokensResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The names of the tokens that this call revoked.
+    #[prost(string, repeated, tag = "2")]
+    pub revoked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinHostRequest {
+    /// The part of the invitation that is meant for the registry.
+    #[prost(string, tag = "1")]
+    pub secret: ::prost::alloc::string::String,
+    /// Only check the request and return the host's roles.
+    #[prost(bool, tag = "2")]
+    pub check_only: bool,
+    /// 1..48 letters, digits, `.`, `_` and `-`, starting with a letter or digit.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The IP address at which the other hosts reach this one.
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    /// The secret of the host's new token.
+    #[prost(string, tag = "5")]
+    pub host_token: ::prost::alloc::string::String,
+    /// The hash of the new token of its balancer.
+    #[prost(string, tag = "6")]
+    pub balancer_token_sha256: ::prost::alloc::string::String,
+    /// The host's clock, as Unix time in milliseconds. It must be within 5 minutes of the node's.
+    #[prost(uint64, tag = "7")]
+    pub now_ms: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinHostResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub host: ::core::option::Option<Host>,
+    /// The REST URLs of the nodes.
+    #[prost(string, repeated, tag = "3")]
+    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The peer URL of the responding node.
+    #[prost(string, tag = "4")]
+    pub peer: ::prost::alloc::string::String,
+    /// The cluster's CA file.
+    #[prost(string, tag = "5")]
+    pub ca_pem: ::prost::alloc::string::String,
+    /// Only for the role `node`: the CA's key and the root token file.
+    #[prost(string, tag = "6")]
+    pub ca_key_pem: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub root_token: ::prost::alloc::string::String,
+    /// Only for the role `balancer`: the invitation's `sealed`.
+    #[prost(bytes = "vec", tag = "8")]
+    pub sealed: ::prost::alloc::vec::Vec<u8>,
+    /// Whether the cluster's balancers serve HTTPS with automatic certificates.
+    #[prost(bool, tag = "9")]
+    pub automatic_certificates: bool,
+}
+/// The contents of a node's `seedFile`: the records that a new cluster starts with.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HostSeed {
+    /// The first host. Its `now_ms` is the time of `registryctl init`.
+    #[prost(message, optional, tag = "1")]
+    pub host: ::core::option::Option<JoinHostRequest>,
+    #[prost(message, optional, tag = "2")]
+    pub invitation: ::core::option::Option<CreateInvitationRequest>,
+    #[prost(message, repeated, tag = "3")]
+    pub services: ::prost::alloc::vec::Vec<AddServiceTokenRequest>,
 }
 /// Generated client implementations.
-pub mod routes_client {
+pub mod hosts_client {
     #![allow(
         unused_variables,
         dead_code,
@@ -6800,13 +6889,15 @@ pub mod routes_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Stores the routes of services. Balancers with `registryRoutes` serve them, and `Tables.WaitTable` waits until they do.
-    /// Below feature level 4, calls fail with FAILED_PRECONDITION, reason UNSUPPORTED.
+    /// Manages hosts, their invitations and the tokens of their services.
+    ///
+    /// Every node accepts every call, and each is safe to repeat. In a cluster that was set up by hand, the list is empty and
+    /// the other calls fail with FAILED_PRECONDITION, reason REFUSED.
     #[derive(Debug, Clone)]
-    pub struct RoutesClient<T> {
+    pub struct HostsClient<T> {
         inner: tonic::client::Grpc<T>,
     }
-    impl RoutesClient<tonic::transport::Channel> {
+    impl HostsClient<tonic::transport::Channel> {
         /// Attempt to create a new client by connecting to a given endpoint.
         pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
         where
@@ -6817,7 +6908,7 @@ pub mod routes_client {
             Ok(Self::new(conn))
         }
     }
-    impl<T> RoutesClient<T>
+    impl<T> HostsClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
@@ -6835,7 +6926,7 @@ pub mod routes_client {
         pub fn with_interceptor<F>(
             inner: T,
             interceptor: F,
-        ) -> RoutesClient<InterceptedService<T, F>>
+        ) -> HostsClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
@@ -6849,7 +6940,7 @@ pub mod routes_client {
                 http::Request<tonic::body::Body>,
             >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
-            RoutesClient::new(InterceptedService::new(inner, interceptor))
+            HostsClient::new(InterceptedService::new(inner, interceptor))
         }
         /// Compress requests with the given encoding.
         ///
@@ -6882,13 +6973,12 @@ pub mod routes_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Replaces or adds routes of a service, which need not have instances. Safe to retry. Fails with FAILED_PRECONDITION,
-        /// reason REFUSED, if another service owns a host or has an identical match.
-        pub async fn set_routes(
+        /// Stores an invitation. The caller makes the secret, and sends only its hash.
+        pub async fn create_invitation(
             &mut self,
-            request: impl tonic::IntoRequest<super::SetRoutesRequest>,
+            request: impl tonic::IntoRequest<super::CreateInvitationRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::SetRoutesResponse>,
+            tonic::Response<super::CreateInvitationResponse>,
             tonic::Status,
         > {
             self.inner
@@ -6901,20 +6991,19 @@ pub mod routes_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/registry.v1.Routes/SetRoutes",
+                "/registry.v1.Hosts/CreateInvitation",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("registry.v1.Routes", "SetRoutes"));
+                .insert(GrpcMethod::new("registry.v1.Hosts", "CreateInvitation"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the stored routes with their state at each balancer, and the routes that balancers have from other sources.
-        /// The read is linearizable.
-        pub async fn list_routes(
+        /// Revokes an invitation. The hosts that have used it stay.
+        pub async fn revoke_invitation(
             &mut self,
-            request: impl tonic::IntoRequest<super::ListRoutesRequest>,
+            request: impl tonic::IntoRequest<super::RevokeInvitationRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::ListRoutesResponse>,
+            tonic::Response<super::RevokeInvitationResponse>,
             tonic::Status,
         > {
             self.inner
@@ -6927,17 +7016,118 @@ pub mod routes_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/registry.v1.Routes/ListRoutes",
+                "/registry.v1.Hosts/RevokeInvitation",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("registry.v1.Routes", "ListRoutes"));
+                .insert(GrpcMethod::new("registry.v1.Hosts", "RevokeInvitation"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the hosts in name order, and the invitations that can still be used.
+        pub async fn list_hosts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListHostsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListHostsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Hosts/ListHosts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Hosts", "ListHosts"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Revokes a host's tokens, and removes its instances, its balancer and its record. Its node must be removed first.
+        /// Needs `admin`, or that host's token.
+        pub async fn remove_host(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveHostRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveHostResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Hosts/RemoveHost",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Hosts", "RemoveHost"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds a token for one service of the calling host, within the limits of its invitation. Needs that host's token.
+        pub async fn add_service_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddServiceTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddServiceTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Hosts/AddServiceToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Hosts", "AddServiceToken"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Revokes the calling host's tokens for one service.
+        pub async fn revoke_service_tokens(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokeServiceTokensRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeServiceTokensResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Hosts/RevokeServiceTokens",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Hosts", "RevokeServiceTokens"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
-pub mod routes_server {
+pub mod hosts_server {
     #![allow(
         unused_variables,
         dead_code,
@@ -6947,39 +7137,72 @@ pub mod routes_server {
         clippy::double_must_use,
     )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with RoutesServer.
+    /// Generated trait containing gRPC methods that should be implemented for use with HostsServer.
     #[async_trait]
-    pub trait Routes: std::marker::Send + std::marker::Sync + 'static {
-        /// Replaces or adds routes of a service, which need not have instances. Safe to retry. Fails with FAILED_PRECONDITION,
-        /// reason REFUSED, if another service owns a host or has an identical match.
-        async fn set_routes(
+    pub trait Hosts: std::marker::Send + std::marker::Sync + 'static {
+        /// Stores an invitation. The caller makes the secret, and sends only its hash.
+        async fn create_invitation(
             &self,
-            request: tonic::Request<super::SetRoutesRequest>,
+            request: tonic::Request<super::CreateInvitationRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::SetRoutesResponse>,
+            tonic::Response<super::CreateInvitationResponse>,
             tonic::Status,
         >;
-        /// Lists the stored routes with their state at each balancer, and the routes that balancers have from other sources.
-        /// The read is linearizable.
-        async fn list_routes(
+        /// Revokes an invitation. The hosts that have used it stay.
+        async fn revoke_invitation(
             &self,
-            request: tonic::Request<super::ListRoutesRequest>,
+            request: tonic::Request<super::RevokeInvitationRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::ListRoutesResponse>,
+            tonic::Response<super::RevokeInvitationResponse>,
+            tonic::Status,
+        >;
+        /// Lists the hosts in name order, and the invitations that can still be used.
+        async fn list_hosts(
+            &self,
+            request: tonic::Request<super::ListHostsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListHostsResponse>,
+            tonic::Status,
+        >;
+        /// Revokes a host's tokens, and removes its instances, its balancer and its record. Its node must be removed first.
+        /// Needs `admin`, or that host's token.
+        async fn remove_host(
+            &self,
+            request: tonic::Request<super::RemoveHostRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveHostResponse>,
+            tonic::Status,
+        >;
+        /// Adds a token for one service of the calling host, within the limits of its invitation. Needs that host's token.
+        async fn add_service_token(
+            &self,
+            request: tonic::Request<super::AddServiceTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddServiceTokenResponse>,
+            tonic::Status,
+        >;
+        /// Revokes the calling host's tokens for one service.
+        async fn revoke_service_tokens(
+            &self,
+            request: tonic::Request<super::RevokeServiceTokensRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeServiceTokensResponse>,
             tonic::Status,
         >;
     }
-    /// Stores the routes of services. Balancers with `registryRoutes` serve them, and `Tables.WaitTable` waits until they do.
-    /// Below feature level 4, calls fail with FAILED_PRECONDITION, reason UNSUPPORTED.
+    /// Manages hosts, their invitations and the tokens of their services.
+    ///
+    /// Every node accepts every call, and each is safe to repeat. In a cluster that was set up by hand, the list is empty and
+    /// the other calls fail with FAILED_PRECONDITION, reason REFUSED.
     #[derive(Debug)]
-    pub struct RoutesServer<T> {
+    pub struct HostsServer<T> {
         inner: Arc<T>,
         accept_compression_encodings: EnabledCompressionEncodings,
         send_compression_encodings: EnabledCompressionEncodings,
         max_decoding_message_size: Option<usize>,
         max_encoding_message_size: Option<usize>,
     }
-    impl<T> RoutesServer<T> {
+    impl<T> HostsServer<T> {
         pub fn new(inner: T) -> Self {
             Self::from_arc(Arc::new(inner))
         }
@@ -7030,9 +7253,9 @@ pub mod routes_server {
             self
         }
     }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for RoutesServer<T>
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for HostsServer<T>
     where
-        T: Routes,
+        T: Hosts,
         B: Body + std::marker::Send + 'static,
         B::Error: Into<StdError> + std::marker::Send + 'static,
     {
@@ -7047,23 +7270,25 @@ pub mod routes_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
-                "/registry.v1.Routes/SetRoutes" => {
+                "/registry.v1.Hosts/CreateInvitation" => {
                     #[allow(non_camel_case_types)]
-                    struct SetRoutesSvc<T: Routes>(pub Arc<T>);
-                    impl<T: Routes> tonic::server::UnaryService<super::SetRoutesRequest>
-                    for SetRoutesSvc<T> {
-                        type Response = super::SetRoutesResponse;
+                    struct CreateInvitationSvc<T: Hosts>(pub Arc<T>);
+                    impl<
+                        T: Hosts,
+                    > tonic::server::UnaryService<super::CreateInvitationRequest>
+                    for CreateInvitationSvc<T> {
+                        type Response = super::CreateInvitationResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::SetRoutesRequest>,
+                            request: tonic::Request<super::CreateInvitationRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Routes>::set_routes(&inner, request).await
+                                <T as Hosts>::create_invitation(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -7074,7 +7299,7 @@ pub mod routes_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = SetRoutesSvc(inner);
+                        let method = CreateInvitationSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7090,23 +7315,25 @@ pub mod routes_server {
                     };
                     Box::pin(fut)
                 }
-                "/registry.v1.Routes/ListRoutes" => {
+                "/registry.v1.Hosts/RevokeInvitation" => {
                     #[allow(non_camel_case_types)]
-                    struct ListRoutesSvc<T: Routes>(pub Arc<T>);
-                    impl<T: Routes> tonic::server::UnaryService<super::ListRoutesRequest>
-                    for ListRoutesSvc<T> {
-                        type Response = super::ListRoutesResponse;
+                    struct RevokeInvitationSvc<T: Hosts>(pub Arc<T>);
+                    impl<
+                        T: Hosts,
+                    > tonic::server::UnaryService<super::RevokeInvitationRequest>
+                    for RevokeInvitationSvc<T> {
+                        type Response = super::RevokeInvitationResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::ListRoutesRequest>,
+                            request: tonic::Request<super::RevokeInvitationRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Routes>::list_routes(&inner, request).await
+                                <T as Hosts>::revoke_invitation(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -7117,7 +7344,183 @@ pub mod routes_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = ListRoutesSvc(inner);
+                        let method = RevokeInvitationSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Hosts/ListHosts" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListHostsSvc<T: Hosts>(pub Arc<T>);
+                    impl<T: Hosts> tonic::server::UnaryService<super::ListHostsRequest>
+                    for ListHostsSvc<T> {
+                        type Response = super::ListHostsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListHostsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Hosts>::list_hosts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListHostsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Hosts/RemoveHost" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveHostSvc<T: Hosts>(pub Arc<T>);
+                    impl<T: Hosts> tonic::server::UnaryService<super::RemoveHostRequest>
+                    for RemoveHostSvc<T> {
+                        type Response = super::RemoveHostResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveHostRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Hosts>::remove_host(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveHostSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Hosts/AddServiceToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct AddServiceTokenSvc<T: Hosts>(pub Arc<T>);
+                    impl<
+                        T: Hosts,
+                    > tonic::server::UnaryService<super::AddServiceTokenRequest>
+                    for AddServiceTokenSvc<T> {
+                        type Response = super::AddServiceTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddServiceTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Hosts>::add_service_token(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddServiceTokenSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Hosts/RevokeServiceTokens" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevokeServiceTokensSvc<T: Hosts>(pub Arc<T>);
+                    impl<
+                        T: Hosts,
+                    > tonic::server::UnaryService<super::RevokeServiceTokensRequest>
+                    for RevokeServiceTokensSvc<T> {
+                        type Response = super::RevokeServiceTokensResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevokeServiceTokensRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Hosts>::revoke_service_tokens(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevokeServiceTokensSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7155,7 +7558,7 @@ pub mod routes_server {
             }
         }
     }
-    impl<T> Clone for RoutesServer<T> {
+    impl<T> Clone for HostsServer<T> {
         fn clone(&self) -> Self {
             let inner = self.inner.clone();
             Self {
@@ -7168,8 +7571,657 @@ pub mod routes_server {
         }
     }
     /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "registry.v1.Routes";
-    impl<T> tonic::server::NamedService for RoutesServer<T> {
+    pub const SERVICE_NAME: &str = "registry.v1.Hosts";
+    impl<T> tonic::server::NamedService for HostsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod admission_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Admits hosts. It needs no token.
+    #[derive(Debug, Clone)]
+    pub struct AdmissionClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl AdmissionClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> AdmissionClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AdmissionClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            AdmissionClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Uses an invitation to add a host. A repetition with the same host token returns the same result. An invitation that is
+        /// unknown, expired, used or revoked gives FAILED_PRECONDITION, reason REFUSED.
+        pub async fn join_host(
+            &mut self,
+            request: impl tonic::IntoRequest<super::JoinHostRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::JoinHostResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Admission/JoinHost",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Admission", "JoinHost"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod admission_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with AdmissionServer.
+    #[async_trait]
+    pub trait Admission: std::marker::Send + std::marker::Sync + 'static {
+        /// Uses an invitation to add a host. A repetition with the same host token returns the same result. An invitation that is
+        /// unknown, expired, used or revoked gives FAILED_PRECONDITION, reason REFUSED.
+        async fn join_host(
+            &self,
+            request: tonic::Request<super::JoinHostRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::JoinHostResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Admits hosts. It needs no token.
+    #[derive(Debug)]
+    pub struct AdmissionServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> AdmissionServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for AdmissionServer<T>
+    where
+        T: Admission,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/registry.v1.Admission/JoinHost" => {
+                    #[allow(non_camel_case_types)]
+                    struct JoinHostSvc<T: Admission>(pub Arc<T>);
+                    impl<
+                        T: Admission,
+                    > tonic::server::UnaryService<super::JoinHostRequest>
+                    for JoinHostSvc<T> {
+                        type Response = super::JoinHostResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JoinHostRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admission>::join_host(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = JoinHostSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for AdmissionServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "registry.v1.Admission";
+    impl<T> tonic::server::NamedService for AdmissionServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetPauseRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// `paused`: requests wait. `stopped`: requests get 503. `running`: requests are forwarded.
+    #[prost(string, tag = "2")]
+    pub state: ::prost::alloc::string::String,
+    /// Only with `paused`: the longest wait of a request, at most 1 h. The default is 30 s.
+    #[prost(uint32, optional, tag = "3")]
+    pub max_hold_ms: ::core::option::Option<u32>,
+    /// Only with `stopped`: the text that clients get, of at most 1024 bytes.
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
+    /// Only with `stopped`: at most 64 addresses and CIDR ranges of clients whose requests are still forwarded.
+    #[prost(string, repeated, tag = "5")]
+    pub allow: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "6")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub why: ::prost::alloc::string::String,
+    /// With `seq`, identifies the call, so that a delayed copy cannot undo a later change.
+    #[prost(string, tag = "8")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "9")]
+    pub seq: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetPauseResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The revision of the table `pauses`. Pass it to `Tables.WaitTable`, with the service as the key and `strict` set, to
+    /// wait until no request is in flight.
+    #[prost(uint64, tag = "2")]
+    pub table_revision: u64,
+}
+/// Generated client implementations.
+pub mod pauses_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Makes the balancers hold or refuse the requests of a service. Until the cluster is at feature level 4, calls fail with
+    /// FAILED_PRECONDITION, reason UNSUPPORTED.
+    #[derive(Debug, Clone)]
+    pub struct PausesClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl PausesClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> PausesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PausesClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            PausesClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Pauses, stops or resumes a service. Repeating a call changes nothing.
+        pub async fn set_pause(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetPauseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetPauseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Pauses/SetPause",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Pauses", "SetPause"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod pauses_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with PausesServer.
+    #[async_trait]
+    pub trait Pauses: std::marker::Send + std::marker::Sync + 'static {
+        /// Pauses, stops or resumes a service. Repeating a call changes nothing.
+        async fn set_pause(
+            &self,
+            request: tonic::Request<super::SetPauseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetPauseResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Makes the balancers hold or refuse the requests of a service. Until the cluster is at feature level 4, calls fail with
+    /// FAILED_PRECONDITION, reason UNSUPPORTED.
+    #[derive(Debug)]
+    pub struct PausesServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> PausesServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for PausesServer<T>
+    where
+        T: Pauses,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/registry.v1.Pauses/SetPause" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetPauseSvc<T: Pauses>(pub Arc<T>);
+                    impl<T: Pauses> tonic::server::UnaryService<super::SetPauseRequest>
+                    for SetPauseSvc<T> {
+                        type Response = super::SetPauseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetPauseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Pauses>::set_pause(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetPauseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for PausesServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "registry.v1.Pauses";
+    impl<T> tonic::server::NamedService for PausesServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -8882,6 +9934,562 @@ pub mod rollouts_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "registry.v1.Rollouts";
     impl<T> tonic::server::NamedService for RolloutsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetRoutesRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Each is a host with an optional path, such as `shop.example.com/api`, or the text of a JSON object with the keys of
+    /// the route reference.
+    #[prost(string, repeated, tag = "2")]
+    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Removes all routes of the service. `routes` must then be empty.
+    #[prost(bool, tag = "3")]
+    pub clear_routes: bool,
+    /// Keeps the service's routes, and adds those whose match it lacks.
+    #[prost(bool, tag = "4")]
+    pub add: bool,
+    /// Allows routes on the hosts of other services. It needs the grant `operate` for them and for this service.
+    #[prost(bool, tag = "5")]
+    pub share_host: bool,
+    /// Checks the request and reports what it would change.
+    #[prost(bool, tag = "6")]
+    pub dry_run: bool,
+    #[prost(string, tag = "7")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub why: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetRoutesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The revision of the table `routes` that has the result.
+    #[prost(uint64, tag = "2")]
+    pub routes_revision: u64,
+    /// The names of the routes that the call added, changed and removed.
+    #[prost(string, repeated, tag = "3")]
+    pub added: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub changed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "5")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For example, that no balancer takes stored routes.
+    #[prost(string, repeated, tag = "6")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRoutesRequest {
+    /// Selects the routes of one service.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Selects the routes whose service or definition contains each word of this text, in any case.
+    #[prost(string, tag = "2")]
+    pub search: ::prost::alloc::string::String,
+    /// The number of stored routes in a response. The default and the maximum is 500.
+    #[prost(uint32, tag = "3")]
+    pub page_size: u32,
+    /// The `next_page_token` of the previous response.
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRoutesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The first page also has the routes from other sources.
+    #[prost(message, repeated, tag = "2")]
+    pub routes: ::prost::alloc::vec::Vec<RouteEntry>,
+    /// Empty on the last page.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RouteEntry {
+    /// The service that owns the route. It may be empty for a route from a file.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// `registry`, `file`, `traefik` or `fabio`.
+    #[prost(string, tag = "2")]
+    pub source: ::prost::alloc::string::String,
+    /// The route's name, or the text of a rejected tag.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// What a stored route does, such as `web, strip prefix` or `redirect 301`.
+    #[prost(string, tag = "4")]
+    pub action: ::prost::alloc::string::String,
+    /// A stored route as a JSON object with the keys of the route reference.
+    #[prost(string, tag = "5")]
+    pub definition: ::prost::alloc::string::String,
+    /// The URLs of a stored route's exact hosts and plain paths, with the scheme and port of a balancer's listener.
+    #[prost(string, repeated, tag = "6")]
+    pub urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For a stored route, every balancer. For another, those that have it.
+    #[prost(message, repeated, tag = "7")]
+    pub balancers: ::prost::alloc::vec::Vec<RouteState>,
+}
+/// The state of a route at one balancer.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RouteState {
+    /// The balancer's id and name.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "route_state::State", tag = "3")]
+    pub state: i32,
+    /// Why it is not served.
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `RouteState`.
+pub mod route_state {
+    #[non_exhaustive]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        Served = 1,
+        /// The balancer has not applied the route yet.
+        Pending = 2,
+        /// The balancer has rejected the route, or responds to it with 503.
+        Failed = 3,
+        /// The balancer does not take stored routes.
+        Off = 4,
+        /// The leader does not hear from the balancer.
+        Unreachable = 5,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Served => "SERVED",
+                Self::Pending => "PENDING",
+                Self::Failed => "FAILED",
+                Self::Off => "OFF",
+                Self::Unreachable => "UNREACHABLE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "SERVED" => Some(Self::Served),
+                "PENDING" => Some(Self::Pending),
+                "FAILED" => Some(Self::Failed),
+                "OFF" => Some(Self::Off),
+                "UNREACHABLE" => Some(Self::Unreachable),
+                _ => None,
+            }
+        }
+    }
+}
+/// Generated client implementations.
+pub mod routes_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Stores the routes of services. Balancers with `registryRoutes` serve them, and `Tables.WaitTable` waits until they do.
+    /// Below feature level 4, calls fail with FAILED_PRECONDITION, reason UNSUPPORTED.
+    #[derive(Debug, Clone)]
+    pub struct RoutesClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RoutesClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RoutesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RoutesClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RoutesClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Replaces or adds routes of a service, which need not have instances. Safe to retry. Fails with FAILED_PRECONDITION,
+        /// reason REFUSED, if another service owns a host or has an identical match.
+        pub async fn set_routes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetRoutesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetRoutesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Routes/SetRoutes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Routes", "SetRoutes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the stored routes with their state at each balancer, and the routes that balancers have from other sources.
+        /// The read is linearizable.
+        pub async fn list_routes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRoutesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRoutesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Routes/ListRoutes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Routes", "ListRoutes"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod routes_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RoutesServer.
+    #[async_trait]
+    pub trait Routes: std::marker::Send + std::marker::Sync + 'static {
+        /// Replaces or adds routes of a service, which need not have instances. Safe to retry. Fails with FAILED_PRECONDITION,
+        /// reason REFUSED, if another service owns a host or has an identical match.
+        async fn set_routes(
+            &self,
+            request: tonic::Request<super::SetRoutesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetRoutesResponse>,
+            tonic::Status,
+        >;
+        /// Lists the stored routes with their state at each balancer, and the routes that balancers have from other sources.
+        /// The read is linearizable.
+        async fn list_routes(
+            &self,
+            request: tonic::Request<super::ListRoutesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRoutesResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Stores the routes of services. Balancers with `registryRoutes` serve them, and `Tables.WaitTable` waits until they do.
+    /// Below feature level 4, calls fail with FAILED_PRECONDITION, reason UNSUPPORTED.
+    #[derive(Debug)]
+    pub struct RoutesServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RoutesServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RoutesServer<T>
+    where
+        T: Routes,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/registry.v1.Routes/SetRoutes" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetRoutesSvc<T: Routes>(pub Arc<T>);
+                    impl<T: Routes> tonic::server::UnaryService<super::SetRoutesRequest>
+                    for SetRoutesSvc<T> {
+                        type Response = super::SetRoutesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetRoutesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Routes>::set_routes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetRoutesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Routes/ListRoutes" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListRoutesSvc<T: Routes>(pub Arc<T>);
+                    impl<T: Routes> tonic::server::UnaryService<super::ListRoutesRequest>
+                    for ListRoutesSvc<T> {
+                        type Response = super::ListRoutesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRoutesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Routes>::list_routes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListRoutesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RoutesServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "registry.v1.Routes";
+    impl<T> tonic::server::NamedService for RoutesServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

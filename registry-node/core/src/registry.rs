@@ -24,8 +24,8 @@ mod pipeline;
 mod proposals;
 mod quota;
 mod reads;
-mod routes;
 mod rollouts;
+mod routes;
 mod tables;
 mod tokens;
 mod traffic;
@@ -48,8 +48,8 @@ pub use self::{
     lookups::{Lookup, RecentChanges, Visibility},
     pages::PageRequest,
     pipeline::{CallResponse, Done, Pipeline},
-    routes::{RoutesChanged, RoutesQuery, RoutesRequest, SavedRoute},
     rollouts::{DeployChange, DeployList},
+    routes::{RoutesChanged, RoutesQuery, RoutesRequest, SavedRoute},
     tables::{RestoredRows, RowsPage, RowsRequest},
     tokens::{NewToken, RestoredTokens},
     watches::Watcher,

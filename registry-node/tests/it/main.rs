@@ -73,8 +73,8 @@ mod startup;
 #[cfg(feature = "system-tests")]
 mod systemd;
 #[cfg(feature = "system-tests")]
-mod watches;
-#[cfg(feature = "system-tests")]
 mod tables;
+#[cfg(feature = "system-tests")]
+mod watches;
 
 use testkit::pki;

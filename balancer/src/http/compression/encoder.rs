@@ -50,7 +50,9 @@ pub enum Then {
 impl Codec {
     fn new(encoding: Encoding) -> io::Result<Codec> {
         match encoding {
-            Encoding::Gzip => Ok(Codec::Gzip(Compress::new(flate2::Compression::new(GZIP_LEVEL), false), Crc::new())),
+            Encoding::Gzip => {
+                Ok(Codec::Gzip(Compress::new(flate2::Compression::new(GZIP_LEVEL), false), Crc::new()))
+            }
             Encoding::Zstd => {
                 let mut encoder = raw::Encoder::new(ZSTD_LEVEL)?;
                 encoder.set_parameter(CParameter::WindowLog(ZSTD_WINDOW_LOG))?;
@@ -112,7 +114,9 @@ impl Codec {
                 Ok(match then {
                     Then::Continue => is_through,
                     // A call that had to catch up on earlier output may return without the flush.
-                    Then::Flush => is_through && (output.ends_with(&SYNC_MARKER) || status == Status::BufError),
+                    Then::Flush => {
+                        is_through && (output.ends_with(&SYNC_MARKER) || status == Status::BufError)
+                    }
                     Then::Finish => false,
                 })
             }

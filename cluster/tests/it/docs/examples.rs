@@ -56,7 +56,8 @@ fn check(role: Option<&str>, example: &str, dir: &Path) -> Result<(), String> {
     let Some(role) = role else { return Ok(()) };
     write_certificate(dir, parsed["id"].as_u64().unwrap_or(1));
     fs::write(dir.join("token"), "0123456789abcdef".repeat(4)).expect("the directory is writable");
-    fs::write(dir.join("users"), format!("alice:$2y$05${}\n", ".".repeat(53))).expect("the directory is writable");
+    fs::write(dir.join("users"), format!("alice:$2y$05${}\n", ".".repeat(53)))
+        .expect("the directory is writable");
     let mut config = example.replace("/etc/balancer/", "");
     for (pattern, replacement) in [
         (r"[\w/.-]*key[\w.-]*\.pem", "key.PEM"),
