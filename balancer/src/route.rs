@@ -333,7 +333,7 @@ impl Routes {
     /// Gives the top-level `features` to the route that is not configured: the catch-all, or the one for unmatched requests.
     pub fn with_features(mut self, features: &Features) -> Routes {
         let index = self.no_route_index();
-        features.inherit(&mut self.routes[index]);
+        features.inherit(&mut Arc::make_mut(&mut self.routes)[index]);
         self
     }
 

@@ -32,7 +32,7 @@ pub fn finish(
         && let Some(cookie) =
             deploy.set_cookie(&context.worker.table.latest().table, endpoint, client.scheme == "https")
     {
-        head_lines::append(head, "set-cookie", cookie.as_bytes());
+        head.add(b"set-cookie", cookie.as_bytes());
         cache_control::make_private(head);
     }
     if let Some(identity) = context.identity.as_ref().filter(|identity| !identity.cookies().is_empty()) {

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::endpoint::Endpoint;
-use super::hashing::hash;
+use flux_routes::hashing::hash;
 
 #[cfg(test)]
 mod tests;

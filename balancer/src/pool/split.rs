@@ -87,7 +87,11 @@ impl Split {
             let active_percent = if is_healthy { of.active_percent } else { 0 };
             Version { name: of.name.clone(), active_percent, pool, ..*of }
         };
-        Split { versions: self.versions.iter().map(version).collect(), endpoints: self.endpoints }
+        Split {
+            versions: self.versions.iter().map(version).collect(),
+            endpoints: self.endpoints,
+            deploy: self.deploy.clone(),
+        }
     }
 
     /// Whether the previous shares decide.

@@ -30,13 +30,13 @@ pub struct TablesReport {
     pub problems: BTreeMap<(String, String), String>,
     /// The sums of its attempts and failures, by version and kind, such as `v1 safe`.
     pub attempts: BTreeMap<String, (u64, u64)>,
-    last_batch: u64,
+    pub(super) last_batch: u64,
     /// Its last call.
     pub last: wire::ReportRequest,
 }
 
 impl TablesReport {
-    fn add(&mut self, batch: &wire::TrafficBatch) {
+    pub(super) fn add(&mut self, batch: &wire::TrafficBatch) {
         self.last_batch = batch.number;
         for sample in &batch.samples {
             for (kind, tally) in [("safe", sample.safe), ("other", sample.other), ("repeats", sample.repeats)]
