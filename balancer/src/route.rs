@@ -333,7 +333,8 @@ impl Routes {
     /// Gives the top-level `features` to the route that is not configured: the catch-all, or the one for unmatched requests.
     pub fn with_features(mut self, features: &Features) -> Routes {
         let index = self.no_route_index();
-        features.inherit(&mut Arc::make_mut(&mut self.routes)[index]);
+        let routes = Arc::get_mut(&mut self.routes).expect("the routes are not shared while they are built");
+        features.inherit(&mut routes[index]);
         self
     }
 

@@ -17,7 +17,11 @@ fn file(hosts: &[&str]) -> Arc<Routes> {
         let rules = Rules { hosts: vec![Host::configured(host).unwrap()], ..Rules::default() };
         (rules, Route::new(host, RoundRobin, Action::Forward(Vec::new()), Limits::default()))
     };
-    let defaults = Defaults { load_balancing: RoundRobin.into(), limits: Limits::default() };
+    let defaults = Defaults {
+        load_balancing: RoundRobin.into(),
+        limits: Limits::default(),
+        features: Default::default(),
+    };
     let sources =
         Sources { stored: true, formats: vec![Format::Fabio], hosts: None, entry_points: None, defaults };
     Arc::new(
