@@ -5,7 +5,7 @@ use crate::checker::rollouts::check;
 use crate::deploy_log::{Ended, Event, Replacement};
 
 /// Checks a promotion of `v2` on one host. Returns the violated rules and the missed requirements.
-fn promotion(recorded: &str, stops: bool, vanished: &[&str]) -> (Vec<&'static str>, Vec<String>) {
+fn promotion(recorded: &str, stops: bool, vanished: &[&str]) -> (Vec<String>, Vec<String>) {
     let (host, [old, new]) = (|| "a".to_owned(), ["v1", "v2"].map(str::to_owned));
     let mut events: Vec<_> =
         [&old, &new].map(|it| Event::Started { host: host(), version: it.clone() }).into();
@@ -21,7 +21,7 @@ fn promotion(recorded: &str, stops: bool, vanished: &[&str]) -> (Vec<&'static st
     events.push(Event::Ended(Ended { deploy: 1, promoted: true, winner: new, vanished }));
     let mut findings = Findings::default();
     let missed = check(&events, &mut findings);
-    (findings.list.iter().map(|violation| violation.rule).collect(), missed)
+    (findings.list.iter().map(|violation| violation.rule.to_string()).collect(), missed)
 }
 
 #[test]
