@@ -114,7 +114,7 @@ fn normalise(output: &str) -> Vec<String> {
     for (pattern, replacement) in VARIABLE_PARTS {
         let pattern = Regex::new(pattern).expect("the pattern is valid");
         for line in &mut lines {
-            *line = pattern.replace(line, replacement).into_owned();
+            *line = pattern.replace_all(line, replacement).into_owned();
         }
     }
     lines
