@@ -218,6 +218,7 @@ impl Acme {
             self.next_names = now + NAMES_INTERVAL;
             self.collect_names();
         }
+        self.view.is_denied = self.feed.is_denied();
         if self.view.is_loaded {
             let View { served, statuses, .. } = &mut self.view;
             served.prune(|id| statuses.contains_key(id), now_ms);

@@ -3,6 +3,7 @@
 //! Balancers write the rows, and `registryctl certs` reads them. `docs/internals/storage.md` lists the keys.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use proto::registry::v1 as wire;
@@ -112,6 +113,14 @@ impl Status {
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("the fields are plain data")
     }
+}
+
+/// Whether `name` is an address, or a name that no authority can look up.
+pub fn is_local(name: &str) -> bool {
+    !name.contains('.')
+        || name.ends_with(".localhost")
+        || name.starts_with('[')
+        || name.parse::<IpAddr>().is_ok()
 }
 
 /// Returns the id of the key that sealed `sealed`.

@@ -1,8 +1,8 @@
 //! Decides which hosts of the routes get a certificate. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
+use flux::certificates::is_local;
 use flux_routes::Host;
 
 use crate::config::acme::Settings;
@@ -42,12 +42,4 @@ impl Names {
         }
         names
     }
-}
-
-/// Whether `name` is an address, or a name that no authority can look up.
-fn is_local(name: &str) -> bool {
-    !name.contains('.')
-        || name.ends_with(".localhost")
-        || name.starts_with('[')
-        || name.parse::<IpAddr>().is_ok()
 }

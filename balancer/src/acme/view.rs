@@ -15,6 +15,8 @@ use super::served::Served;
 pub struct View {
     /// Whether the registry has sent the table. Until then, no certificate counts as missing.
     pub is_loaded: bool,
+    /// Whether the registry refuses to send it to this balancer.
+    pub is_denied: bool,
     /// By id.
     pub statuses: BTreeMap<String, Entry>,
     /// The accounts and budgets, by key.
@@ -47,6 +49,7 @@ impl View {
     pub fn new(served: Served) -> View {
         View {
             is_loaded: false,
+            is_denied: false,
             statuses: BTreeMap::new(),
             shared: BTreeMap::new(),
             served,
@@ -105,6 +108,7 @@ impl View {
         let mut report =
             Report { problems: vec![notice(SEAL_KEYS.into(), &keys.ids().join(" "))], ..Report::default() };
         let blocked = self.missing_key(account, keys).map(|id| format!("the ACME account {}", lacks(id)));
+        let blocked = self.is_denied.then(|| DENIED.to_owned()).or(blocked);
         for id in &self.needed {
             let (name, expiry) = (name_of(id), self.served.expiry(id));
             let is_served = expiry.is_some_and(|expiry| expiry >= now_ms);
@@ -131,7 +135,9 @@ impl View {
     }
 }
 
-const NOT_LOADED: &str = "it has not read the certificates; check that its token has the grant certificates";
+const NOT_LOADED: &str = "it has not read the certificates from the registry yet";
+const DENIED: &str =
+    "it may not read the certificates; give it a token with the grants balance and certificates";
 
 fn set<T>(map: &mut BTreeMap<String, T>, key: &str, value: Option<T>) {
     match value {

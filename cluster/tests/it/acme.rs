@@ -4,6 +4,7 @@ mod kills;
 mod proxy;
 mod renewal;
 mod rig;
+mod routes;
 mod tickets;
 
 use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt as _, path::Path};

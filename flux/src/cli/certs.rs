@@ -1,6 +1,7 @@
 //! The `certs` commands, which show and renew the balancers' automatic certificates.
 
 pub(super) mod overview;
+mod wait;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,20 +9,16 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use flux_routes::Host;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
 
 use self::overview::{Entry, Overview, State};
+pub(super) use self::wait::await_hosts;
+use self::wait::{LIST_HINT, await_renewal};
 use super::output::{line, table, time};
 use super::values::duration;
-use super::{CliError, Session, barriers};
-use crate::certificates::{STATUS_PREFIX, Status};
-use crate::tables::{Row, RowWrite, Table, TableBarrier};
+use super::{CliError, Session};
+use crate::certificates::Status;
+use crate::tables::{Row, RowWrite, Table};
 use crate::{Code, Error};
-
-/// How often `renew --wait` reads the state.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-const LIST_HINT: &str = "`registryctl certs` lists each name with its next attempt and last error";
 
 #[derive(Debug, Args)]
 pub(super) struct Certs {
@@ -145,74 +142,4 @@ async fn force(session: &Session<'_>, key: &str) -> Result<(), Error> {
             result => return result.map(drop),
         }
     }
-}
-
-/// Waits until the attempts for the rows `keys` have ended, and every balancer serves their results.
-async fn await_renewal(session: &Session<'_>, keys: &[&str], deadline: Duration) -> Result<(), CliError> {
-    let (began, prefix) = (Instant::now(), if let [key] = keys { key } else { STATUS_PREFIX });
-    loop {
-        let update = session.client.read_table(Table::Certificates, prefix).await;
-        let update = update.map_err(|error| CliError::call("cannot wait for the renewal", error))?;
-        let rows = keys.iter().filter_map(|key| update.rows.get(*key)?.as_ref());
-        let statuses: Vec<Status> = rows.map(|row| Status::decode(&row.value)).collect();
-        let Some(open) = statuses.iter().find(|status| status.forced || status.holder.is_some()) else {
-            session.console.end_progress();
-            let failed =
-                statuses.iter().filter_map(|it| Some(format!("{}: {}", it.name, it.last_error.as_ref()?)));
-            if let Some(first) = failed.clone().next() {
-                return Err(CliError::Other(format!(
-                    "{} of {} renewals failed; {first}",
-                    failed.count(),
-                    keys.len()
-                )));
-            }
-            let barrier = session.client.table_barrier(Table::Certificates, update.position.revision);
-            return confirm(
-                session,
-                barrier,
-                began,
-                deadline,
-                "the new certificate is not served everywhere",
-            )
-            .await;
-        };
-        if began.elapsed() >= deadline {
-            let what = format!("{} is not renewed after {}", open.name, humantime::format_duration(deadline));
-            return Err(CliError::TimedOut { what, hint: format!("the attempt goes on; {LIST_HINT}") });
-        }
-        session.console.progress(&format!("ordering {}", open.name));
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Waits for `barrier`, and turns an unconfirmed one into an error that starts with `failure`.
-async fn confirm(
-    session: &Session<'_>,
-    barrier: TableBarrier,
-    began: Instant,
-    deadline: Duration,
-    failure: &str,
-) -> Result<(), CliError> {
-    // All balancers usually give the same reason.
-    let reason = |report: &crate::BarrierReport| {
-        report.unconfirmed.first().map_or(report.to_string(), ToString::to_string)
-    };
-    let barrier = barrier.deadline(deadline.saturating_sub(began.elapsed()));
-    let progress =
-        |report: &_| session.console.progress(&format!("certificate: waiting for {}", reason(report)));
-    let outcome = Box::pin(barrier.wait_with_progress(progress)).await;
-    session.console.end_progress();
-    let outcome = outcome.map_err(|error| CliError::call("cannot wait for the certificates", error))?;
-    if !outcome.failed.is_empty() {
-        return Err(CliError::Refused { what: format!("{failure}: {outcome}"), hint: LIST_HINT.into() });
-    }
-    if !outcome.report.is_confirmed() {
-        let what =
-            format!("{failure} after {}: {}", humantime::format_duration(deadline), reason(&outcome.report));
-        return Err(CliError::TimedOut { what, hint: LIST_HINT.into() });
-    }
-    if outcome.report.confirmed > 0 {
-        barriers::caveats(&outcome.report).for_each(|caveat| session.log(&caveat));
-    }
-    Ok(())
 }

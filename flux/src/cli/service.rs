@@ -6,12 +6,13 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::instance_flags::Reason;
 use super::output::{line, table};
 use super::routes::{self, ChangeFlags};
 use super::values::duration;
-use super::{CliError, Session, barriers};
+use super::{CliError, Session, barriers, certs};
 use crate::{BarrierReport, Code, Error, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
 
 /// The registry's limit for `--min-drain`.
@@ -51,7 +52,7 @@ pub(super) struct Set {
     traffic: Option<BTreeMap<String, u32>>,
     #[command(flatten)]
     routes: ChangeFlags,
-    /// Wait until every balancer has applied the change.
+    /// Wait until every balancer has applied the change, and serves the automatic certificates of the routes.
     #[arg(long)]
     wait: bool,
     /// With --wait, how long to wait before exiting with 4.
@@ -128,7 +129,7 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         _ => CliError::call(format!("cannot change {service:?}"), error),
     };
     let settings = answer.map_err(failed)?.value;
-    let (mut report, mut served, mut stored) = (None, None, None);
+    let (began, mut report, mut served, mut stored) = (Instant::now(), None, None, None);
     if let Some(new) = &new_routes {
         let revision = new.store(session, &client).await?;
         if *wait {
@@ -159,6 +160,7 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
     }
     if let Some((new, outcome)) = &served {
         new.require_served(session, *deadline, outcome)?;
+        Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await?;
     }
     Ok(())
 }

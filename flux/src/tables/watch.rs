@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use proto::registry::v1 as wire;
@@ -79,6 +80,7 @@ impl Reader {
 #[derive(Debug)]
 pub struct TableWatch {
     updates: mpsc::Receiver<TableUpdate>,
+    is_denied: Arc<AtomicBool>,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -93,13 +95,20 @@ impl TableWatch {
         }
     }
 
+    /// Whether the registry has refused the client's token, or its lack of a grant, since the last successful poll.
+    pub fn is_denied(&self) -> bool {
+        self.is_denied.load(Ordering::Relaxed)
+    }
+
     pub(super) fn begin(reader: Reader) -> TableWatch {
         let (sender, updates) = mpsc::channel(1);
-        TableWatch { updates, _task: AbortOnDropHandle::new(tokio::spawn(follow(reader, sender))) }
+        let is_denied = Arc::new(AtomicBool::new(false));
+        let task = tokio::spawn(follow(reader, sender, is_denied.clone()));
+        TableWatch { updates, is_denied, _task: AbortOnDropHandle::new(task) }
     }
 }
 
-async fn follow(mut reader: Reader, updates: mpsc::Sender<TableUpdate>) {
+async fn follow(mut reader: Reader, updates: mpsc::Sender<TableUpdate>, is_denied: Arc<AtomicBool>) {
     let (table, mut delivered) = (reader.table.as_str(), None);
     let mut access_failures = AccessFailures::default();
     // A slow receiver delays the next poll, which then covers all changes so far.
@@ -108,6 +117,7 @@ async fn follow(mut reader: Reader, updates: mpsc::Sender<TableUpdate>) {
         match reader.read(POLL_WAIT_MS).await {
             Ok(update) => {
                 access_failures.clear(table);
+                is_denied.store(false, Ordering::Relaxed);
                 if update.reset || delivered.as_ref() != Some(&update.position) {
                     delivered = Some(update.position.clone());
                     slot.send(update);
@@ -116,6 +126,7 @@ async fn follow(mut reader: Reader, updates: mpsc::Sender<TableUpdate>) {
             }
             Err(error) if error.is_access_error() => {
                 access_failures.log(table, &error);
+                is_denied.store(true, Ordering::Relaxed);
                 sleep(UNSUPPORTED_PAUSE).await;
             }
             Err(error) => {

@@ -47,6 +47,8 @@ pub struct Rig {
     pub acme: Value,
     /// Further top-level keys.
     pub settings: Value,
+    /// The token that `registryctl` uses in a secure cluster.
+    pub token: &'static str,
     is_secure: bool,
 }
 
@@ -88,6 +90,7 @@ impl Rig {
             balancers,
             acme: json!({}),
             settings: json!({}),
+            token: "root",
             is_secure,
         }
     }
@@ -186,14 +189,14 @@ impl Rig {
         self.cluster.client_builder().expect("a cluster").build().expect("a client")
     }
 
-    /// Runs `registryctl` as an administrator, with the words of `line`.
+    /// Runs `registryctl` with the words of `line`.
     pub async fn ctl(&self, line: &str) -> Output {
         let mut command = Command::new(EXE);
         command.arg("registryctl").args(line.split(' ')).current_dir(self.cluster.dir());
         command.env("REGISTRY_ENDPOINTS", Vec::from_iter(rest_urls(&self.cluster).into_values()).join(","));
         if self.is_secure {
             command.env("REGISTRY_CA_FILE", self.cluster.security().ca_file());
-            command.env("REGISTRY_TOKEN_FILE", self.cluster.security().token_file("root"));
+            command.env("REGISTRY_TOKEN_FILE", self.cluster.security().token_file(self.token));
         }
         command.output().await.expect("the binary runs")
     }

@@ -1,5 +1,6 @@
 //! The part of `service set` that replaces a service's routes and waits for them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -43,6 +44,8 @@ pub(in crate::cli) struct ChangeFlags {
 pub(in crate::cli) struct Change<'a> {
     service: &'a str,
     request: RoutesChange,
+    /// The hosts that they name.
+    pub(in crate::cli) hosts: BTreeSet<String>,
 }
 
 impl ChangeFlags {
@@ -70,7 +73,9 @@ impl ChangeFlags {
             });
         }
         let request = RoutesChange::replace(routes.iter().map(StoredRoute::json));
-        Ok(Some(Change { service, request: if self.share_host { request.share_host() } else { request } }))
+        let request = if self.share_host { request.share_host() } else { request };
+        let hosts = routes.iter().flat_map(StoredRoute::hosts).map(ToString::to_string).collect();
+        Ok(Some(Change { service, request, hosts }))
     }
 }
 
