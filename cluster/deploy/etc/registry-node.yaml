@@ -1,5 +1,5 @@
 # A secured cluster of one node, on loopback. The first start creates the certificate and the root token.
-# For three hosts, see /usr/share/doc/flux/docs/guides/install.md before starting the service.
+# For a cluster that can grow, run `registryctl init` instead of starting the service.
 id: 1
 dir: /var/lib/flux-registry/data
 

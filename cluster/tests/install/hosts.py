@@ -118,6 +118,14 @@ def check_services(host: Host) -> None:
     assert "unchanged" in host.run(install)
     assert "exit status: 1" in failure(host, f"registryctl install other {flags} -- false")
     assert "unchanged" in host.run(install)
+
+    # Another routed host needs a new token and no restart. Dropping --follow needs a restart.
+    process = host.unit("flux-run@other", "MainPID")
+    assert "previous token" in host.run(install.replace("--route", "--route more.example.com --route") + " 2>&1")
+    assert "more.example.com" in host.run("registryctl routes other")
+    assert host.unit("flux-run@other", "MainPID") == process
+    host.run("registryctl install other -- /srv/web/v2/server")
+    assert host.run("registryctl token list").count("other.host-") == 1
     host.run("registryctl uninstall other")
     assert "cannot start flux-run@other" in failure(host, "registryctl install other -- false")
     assert host.output("ls /etc/flux/services").split() == ["web.env", "web.token"]

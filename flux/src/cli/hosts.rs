@@ -5,6 +5,7 @@
 //! | `init`, `join`, `invite`, `install`, `list`, `remove`, `refresh` | The commands |
 //! | `layout`, `record`, `checks` | A host's paths, what it has become, and what it needs first |
 //! | `files`, `shared`, `service_files`, `run_flags` | The contents of its files |
+//! | `service_routes` | The routes of an installed service |
 //! | `changes`, `units`, `start` | Changes that can be undone, and systemd |
 //! | `invitation`, `pin`, `secret` | The invitation, the check of the cluster's CA, and random secrets |
 //!
@@ -28,6 +29,7 @@ mod remove;
 mod run_flags;
 mod secret;
 mod service_files;
+mod service_routes;
 mod shared;
 mod start;
 #[cfg(test)]

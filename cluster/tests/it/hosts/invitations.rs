@@ -123,6 +123,22 @@ fn host_gets_only_the_roles_services_and_routes_of_its_invitation() {
         worker.ctl("install shop-web --route b.example.com -- true").await.ok();
         whoami(&old).await.fails(5, "revoked");
         let new = token();
+
+        // What the unit would refuse or ignore fails here, and changes nothing.
+        let before = super::files(&worker.root);
+        first.ctl("service set pay --route pay.example.com").await.ok();
+        first.ctl("service set shop-web --route b.example.com").await.ok();
+        for (flags, code, message) in [
+            ("--route pay.example.com", 6, "belongs to the service pay"),
+            ("--route b.example.com --policy office", 6, "exists with other options"),
+            ("--route b..example.com:x", 2, "invalid --route"),
+            ("--version ../v1", 2, "invalid --version"),
+            ("--version v1 --id one", 2, "cannot be used with"),
+        ] {
+            worker.ctl(&format!("install shop-web {flags} -- true")).await.fails(code, message);
+            assert!(super::files(&worker.root) == before, "{flags}");
+        }
+        assert_eq!(first.ctl("token list").await.ok().out.matches("shop-web.worker.").count(), 1);
         assert_eq!(worker.json("uninstall shop-web").await["state"], "removed");
         assert_eq!(worker.json("uninstall shop-web").await["state"], "not installed");
         whoami(&new).await.fails(5, "revoked");

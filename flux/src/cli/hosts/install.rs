@@ -7,11 +7,12 @@ use super::changes::Changes;
 use super::layout::{self, Layout, NODE_USER, failed};
 use super::record::{Record, SERVICES, is_name};
 use super::run_flags::RunFlags;
-use super::service_files::{IMAGE_DROP_IN, env_file, user_part};
+use super::service_files::{IMAGE_DROP_IN, env_file, follows, user_part};
+use super::service_routes::{self, Routes};
 use super::{checks, secret, start, units};
-use crate::Code;
 use crate::cli::output::{line, table};
 use crate::cli::{CliError, Session};
+use crate::{Code, ErrorKind};
 
 pub(super) const HELP: &str = "Examples:
   registryctl install web --route shop.example.com --version v1 -- '/srv/web/{version}/server'
@@ -19,7 +20,7 @@ pub(super) const HELP: &str = "Examples:
 
 The flags are those of `run`. `install` adds --port auto, and --follow if there is a --version.
 The program gets its port in the variable PORT, and $PORT in an argument is replaced by it.
-Repeat the command to change the service. The old copy serves until the new one is ready, unless the routed hosts change.";
+Repeat the command to change the service. The old copy serves until the new one is ready.";
 
 /// The longest name of a service. It is part of the names of files and of a unit.
 const NAME_BYTES_MAX: usize = 200;
@@ -50,7 +51,7 @@ pub(super) async fn install(
     let result = Box::pin(service.install(session, &mut changes, &flags, &mut kept_token)).await;
     if result.is_err()
         && let Some(kept) = kept_token
-        && service.revoke_tokens(session, &mut changes, &kept).await.is_err()
+        && service.revoke_unused(session, &mut changes, &kept).await.is_err()
     {
         session.log(&format!(
             "warning: an unused token remains; `registryctl uninstall {}` revokes it",
@@ -110,34 +111,43 @@ impl<'a> Service<'a> {
         flags: &RunFlags,
         kept_token: &mut Option<String>,
     ) -> Result<&'static str, CliError> {
-        let routes = flags.route_hosts()?;
+        let wanted = flags.check()?;
         changes.lock(session).await?;
         let own_lines = self.own_lines()?.unwrap_or_default();
         let env = env_file(&flags.command, !flags.has("image"), &flags.options(), &own_lines);
+        let (old_env, hosts) = (self.layout.read(&self.env)?, service_routes::hosts(&wanted));
         let old_token = self.layout.read(&self.token)?.map(|text| text.trim().to_owned());
         let token = match &old_token {
-            Some(old) if self.add_token(session, changes, old, &routes).await?.is_ok() => old.clone(),
+            Some(old) if self.add_token(session, changes, old, &hosts).await?.is_ok() => old.clone(),
             _ => {
                 let new = secret::token()?;
-                self.add_token(session, changes, &new, &routes).await??;
+                self.add_token(session, changes, &new, &hosts).await??;
                 *kept_token = Some(old_token.as_deref().map(secret::hash).unwrap_or_default());
                 new
             }
         };
+        let routes =
+            Routes { client: self.layout.client(session, &token)?, service: self.name, wanted: &wanted };
+        if self.seed()?.is_none() {
+            routes.check(flags.has("policy") || flags.has("strip-prefix")).await?;
+        }
 
-        // The unit reads its token and its drop-in only at startup.
+        // The unit reads its token, its drop-in and --follow only at startup.
         let interrupted = self.layout.read(&self.marker)?;
-        let restarts = Some(&token) != old_token.as_ref()
-            || flags.has("image") != self.layout.has(&self.drop_in)
-            || interrupted.as_deref() == Some("restart");
-        let is_changed =
-            restarts || interrupted.is_some() || self.layout.read(&self.env)?.as_ref() != Some(&env);
         let is_running = self.layout.is_system && units::is_active(&self.unit).await;
-        let has_fixed_port = !flags
-            .options()
-            .windows(2)
-            .any(|pair| pair[0] == "--port" && pair[1].eq_ignore_ascii_case("auto"));
-        let verb = if restarts || has_fixed_port { "restart" } else { "reload" };
+        let needs_token = match self.running_token().filter(|_| is_running) {
+            Some(running) => !self.is_valid(session, &running).await?,
+            None => Some(&token) != old_token.as_ref(),
+        };
+        let restarts = needs_token
+            || flags.has("image") != self.layout.has(&self.drop_in)
+            || flags.has("follow") != old_env.as_deref().is_some_and(follows)
+            || interrupted.as_deref() == Some("restart");
+        let is_changed = restarts
+            || interrupted.is_some()
+            || Some(&token) != old_token.as_ref()
+            || old_env.as_ref() != Some(&env);
+        let verb = if restarts || !flags.has_free_port() { "restart" } else { "reload" };
         if is_changed {
             if is_running && verb == "restart" {
                 changes.systemctl_on_failure(&["restart", &self.unit]);
@@ -157,7 +167,16 @@ impl<'a> Service<'a> {
             start::enable(session, changes, &self.unit).await?;
         }
         (*kept_token, changes.are_kept) = (None, true);
-        self.revoke_tokens(session, changes, &secret::hash(&token)).await?;
+        if self.layout.is_system {
+            routes.add(session).await?;
+            self.compare_version(session, flags).await;
+        }
+        if !self.revoke_unused(session, changes, &secret::hash(&token)).await? {
+            session.log(&format!(
+                "{} uses its previous token until it restarts; the next `install` after that revokes it",
+                self.unit
+            ));
+        }
         changes.remove(&self.marker)?;
         Ok(match (self.layout.is_system, is_running && !is_changed) {
             (false, _) => "written, not started",
@@ -193,6 +212,52 @@ impl<'a> Service<'a> {
             self.name
         ));
         Ok("removed")
+    }
+
+    /// Returns the token that the unit was started with, if it runs.
+    fn running_token(&self) -> Option<String> {
+        let text = self.layout.read(&format!("run/credentials/{}/token", self.unit)).ok()??;
+        Some(text.trim().to_owned())
+    }
+
+    /// Returns whether the registry accepts `token`.
+    async fn is_valid(&self, session: &Session<'_>, token: &str) -> Result<bool, CliError> {
+        let client = self.layout.client(session, token)?;
+        match Box::pin(client.whoami()).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == ErrorKind::Unauthenticated => Ok(false),
+            Err(error) => Err(failed(&format!("cannot check the token of {}", self.name), &error)),
+        }
+    }
+
+    /// Revokes the tokens but the one with the hash `kept`, unless the unit runs with another. Returns whether it did.
+    async fn revoke_unused(
+        &self,
+        session: &Session<'_>,
+        changes: &mut Changes<'_>,
+        kept: &str,
+    ) -> Result<bool, CliError> {
+        if self.running_token().is_some_and(|token| secret::hash(&token) != kept)
+            && self.layout.is_system
+            && units::is_active(&self.unit).await
+        {
+            return Ok(false);
+        }
+        self.revoke_tokens(session, changes, kept).await.map(|_| true)
+    }
+
+    /// Says so if the service runs another version than that of `--version`.
+    async fn compare_version(&self, session: &Session<'_>, flags: &RunFlags) {
+        let Some(given) = flags.values("version").last().filter(|_| flags.has("follow")) else { return };
+        let list = Box::pin(session.client.deploys(Some(self.name))).await.map(|answer| answer.value);
+        for current in list.iter().flatten().map(|one| one.current_version.as_str()) {
+            if !["", given].contains(&current) {
+                session.log(&format!(
+                    "{0} runs {current}, the version of its last deploy; to change that, run `registryctl deploy {0} {given}`",
+                    self.name
+                ));
+            }
+        }
     }
 
     /// Returns the user's lines in the environment file, if that exists. Fails if the user has written all of it.
@@ -257,17 +322,19 @@ impl<'a> Service<'a> {
             .len())
     }
 
-    /// Changes the service's tokens in the seed, if the first node has never run. Returns the number that it removed.
+    /// Returns the seed file's text, if the first node has never run.
+    fn seed(&self) -> Result<Option<String>, CliError> {
+        Ok(self.layout.read(layout::SEED)?.filter(|_| !self.layout.has(layout::NODE_DATA)))
+    }
+
+    /// Changes the service's tokens in the seed, if there is one. Returns the number that it removed.
     fn edit_seed(
         &self,
         changes: &mut Changes<'_>,
         kept: &str,
         added: Option<&wire::AddServiceTokenRequest>,
     ) -> Result<Option<usize>, CliError> {
-        let Some(text) = self.layout.read(layout::SEED)?.filter(|_| !self.layout.has(layout::NODE_DATA))
-        else {
-            return Ok(None);
-        };
+        let Some(text) = self.seed()? else { return Ok(None) };
         let damaged = |_| CliError::Other(format!("{} is damaged", self.layout.shown(layout::SEED)));
         let mut seed: wire::HostSeed = serde_json::from_str(&text).map_err(damaged)?;
         let before = seed.services.len();

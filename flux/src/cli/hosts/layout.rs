@@ -4,6 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::Client;
 use crate::cli::{CliError, Session, client};
 use crate::credentials::{Secret, Sources, TokenSource};
 
@@ -117,6 +118,14 @@ impl Layout {
             hint: "add it. If `registryctl init` or `join` was interrupted, repeat that command".to_owned(),
         })?;
         Ok(value.trim_matches(['"', '\'']).split(',').map(|url| url.trim().to_owned()).collect())
+    }
+
+    /// Returns a client of this host's cluster that has `token`.
+    pub(super) fn client(&self, session: &Session<'_>, token: &str) -> Result<Client, CliError> {
+        let token = Some(TokenSource::Value(Secret(token.to_owned())));
+        let sources = Sources { token, ca_file: Some(self.path(CA)), certificate: None };
+        client(&self.endpoints()?, &sources, session.timeout)
+            .map_err(|error| CliError::Other(format!("cannot load this host's credentials: {error}")))
     }
 
     /// Makes the session act as this host.

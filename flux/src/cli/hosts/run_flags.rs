@@ -1,16 +1,15 @@
 //! The command line of `install`, which is that of `run`. It is kept as words, so that every flag of `run` reaches the unit.
 
-use std::path::Path;
-
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use flux_routes::StoredRoute;
 
 use crate::cli::CliError;
 use crate::cli::run::Run;
 
 /// The flags that name a path. The unit has another working directory.
-const PATHS: [&str; 4] = ["directory", "routes-file", "state-dir", "version-file"];
+const PATHS: [&str; 3] = ["directory", "state-dir", "version-file"];
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct RunFlags {
@@ -65,7 +64,7 @@ impl RunFlags {
         self.flags.iter().any(|(own, _)| own == flag)
     }
 
-    fn values<'a>(&'a self, flag: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(super) fn values<'a>(&'a self, flag: &'a str) -> impl Iterator<Item = &'a str> {
         self.flags.iter().filter(move |(own, _)| own == flag).filter_map(|(_, value)| value.as_deref())
     }
 
@@ -76,10 +75,7 @@ impl RunFlags {
             own.flags.push(("port".to_owned(), Some("auto".to_owned())));
         }
         // Only with a free port for each can two versions run side by side.
-        if own.has("version")
-            && !own.has("follow")
-            && own.values("port").any(|port| port.eq_ignore_ascii_case("auto"))
-        {
+        if own.has("version") && !own.has("follow") && own.has_free_port() {
             own.flags.push(("follow".to_owned(), None));
         }
         let has_directory = own.has("directory");
@@ -110,20 +106,30 @@ impl RunFlags {
         self.flags.iter().flat_map(words).collect()
     }
 
-    /// Returns the hosts that the service's token must be able to route. `*` stands for a route without a host.
-    pub(super) fn route_hosts(&self) -> Result<Vec<String>, CliError> {
-        let invalid = |what: String| CliError::Usage { what, hint: String::new() };
-        if self.has("share-host") {
-            return Err(CliError::Usage {
-                what: "--share-host needs grants that a service's token does not have".to_owned(),
-                hint: "install the service without --route, and add the route as an administrator".to_owned(),
-            });
-        }
-        let _ = (invalid, Path::new(""));
-        let mut hosts: Vec<String> = Vec::new();
-        hosts.sort();
-        hosts.dedup();
-        Ok(hosts)
+    /// Checks the command line as `run` will, and returns its routes.
+    pub(super) fn check(&self) -> Result<Vec<StoredRoute>, CliError> {
+        let words = [
+            &["run".to_owned(), self.service.clone()][..],
+            &self.options(),
+            &["--".to_owned()],
+            &self.command,
+        ];
+        let matches = Run::augment_args(Command::new("run")).try_get_matches_from(words.concat());
+        let run = matches.and_then(|matches| Run::from_arg_matches(&matches)).map_err(|error| {
+            let text = error.to_string();
+            let first: Vec<_> = text.split("\n\n").next().unwrap_or_default().split_whitespace().collect();
+            CliError::Usage {
+                what: first.join(" ").trim_start_matches("error: ").to_owned(),
+                hint: "`install` adds --port auto and --follow, unless there is a fixed --port".to_owned(),
+            }
+        })?;
+        run.check()?;
+        run.routes.parse(&self.service)
+    }
+
+    /// Returns whether two copies can run side by side.
+    pub(super) fn has_free_port(&self) -> bool {
+        self.values("port").any(|port| port.eq_ignore_ascii_case("auto"))
     }
 }
 

@@ -28,6 +28,12 @@ pub(super) fn user_part(text: &str) -> Option<String> {
     rest.split_once(END).map(|(_, after)| format!("{before}{after}"))
 }
 
+/// Returns whether the flags in an environment file have `--follow`.
+pub(super) fn follows(text: &str) -> bool {
+    let options = text.lines().find_map(|line| line.strip_prefix("OPTIONS="));
+    options.is_some_and(|options| options.trim_matches('"').split(' ').any(|word| word == "--follow"))
+}
+
 /// Returns the environment file. With `expands_port`, the shell replaces `$PORT` in the command.
 pub(super) fn env_file(
     command: &[String],

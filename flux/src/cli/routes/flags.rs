@@ -27,7 +27,7 @@ impl RouteFlags {
     }
 
     /// Validates the routes.
-    pub(super) fn parse(&self, service: &str) -> Result<Vec<StoredRoute>, CliError> {
+    pub(in crate::cli) fn parse(&self, service: &str) -> Result<Vec<StoredRoute>, CliError> {
         let options = Shorthand { strip_prefix: self.strip_prefix, policy: self.policy.clone() };
         let parse = |text: &String| {
             let invalid = |why: String| CliError::Usage {

@@ -37,7 +37,7 @@ pub(in crate::cli) struct Run {
     #[arg(long, value_parser = port)]
     port: Option<Port>,
     #[command(flatten)]
-    pub(super) routes: crate::cli::routes::RouteFlags,
+    pub(in crate::cli) routes: crate::cli::routes::RouteFlags,
     /// Run the version that the registry records for the service, and take part in its deploys. The version replaces
     /// `{version}` in the command, --image and --directory, and is in the variable FLUX_VERSION. --version applies only
     /// until one is recorded.
@@ -107,7 +107,7 @@ impl Run {
     }
 
     /// Fails if the flags contradict each other.
-    pub(super) fn check(&self) -> Result<(), CliError> {
+    pub(in crate::cli) fn check(&self) -> Result<(), CliError> {
         let usage = |what: &str, hint: &str| Err(CliError::Usage { what: what.into(), hint: hint.into() });
         let InstanceFlags { id, url, version, .. } = &self.instance;
         if let Some(flaw) = check_version(version).err().filter(|_| self.follow && !version.is_empty()) {
