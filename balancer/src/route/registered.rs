@@ -47,11 +47,11 @@ pub enum Source {
 }
 
 impl Source {
-    /// Returns the name in the admin API.
+    /// Returns the name in the admin API, which `registryctl routes` uses too.
     pub fn name(self) -> &'static str {
         match self {
             Source::File => "file",
-            Source::Stored => "stored",
+            Source::Stored => "registry",
             Source::Tag(format) => format.name(),
         }
     }
@@ -161,24 +161,25 @@ impl Registered {
             .or_else(|| file.without_host(path, input))
     }
 
-    /// Counts `entry` in or out. Returns whether that changes which instances are used, or used with sticky sessions.
-    fn count(&mut self, entry: &Entry, change: fn(usize) -> usize) -> bool {
+    /// Counts `entry` in or out. Notes each service in which that changes the instances that are used, or used with
+    /// sticky sessions.
+    fn count(&mut self, entry: &Entry, change: fn(usize) -> usize, changes: &mut RouteChanges) {
         let is_sticky = entry.route.load_balancing.strategy == Strategy::StickySessions;
-        let mut has_changed = false;
         for subset in entry.subsets.iter().filter(|subset| subset.declaration != NO_INSTANCE) {
             let old = self.uses.get(subset).copied().unwrap_or_default();
             let new = Uses {
                 all: change(old.all),
                 sticky: if is_sticky { change(old.sticky) } else { old.sticky },
             };
-            has_changed |= (old.all > 0, old.sticky > 0) != (new.all > 0, new.sticky > 0);
+            if (old.all > 0, old.sticky > 0) != (new.all > 0, new.sticky > 0) {
+                changes.services.extend(subset.selector.service.clone());
+            }
             if new.all > 0 {
                 self.uses.insert_mut(subset.clone(), new);
             } else {
                 self.uses.remove_mut(subset);
             }
         }
-        has_changed
     }
 }
 
@@ -225,7 +226,10 @@ impl Routes {
         let first = FIRST + position * SELECTORS_PER_ROUTE;
         let mut subsets = Vec::new();
         let mut index_of = |selector: &Selector| {
-            subsets.push(Subset { selector: selector.clone(), declaration: origin.declaration });
+            // The service that a policy asks has none of the route's tags.
+            let declaration =
+                origin.declaration.filter(|_| selector.service.as_ref() == Some(&origin.service));
+            subsets.push(Subset { selector: selector.clone(), declaration });
             first + subsets.len() - 1
         };
         let built = match origin.problem.clone() {
@@ -242,20 +246,15 @@ impl Routes {
                 Route::new(&spec.name, Strategy::RoundRobin, nowhere, defaults.limits.clone())
             }
         };
-        if subsets.is_empty() && origin.declaration.is_some() {
+        if origin.declaration.is_some() && subsets.iter().all(|subset| subset.declaration.is_none()) {
             // The instances of a redirect decide its share of a split.
-            subsets.push(Subset {
-                selector: Selector::of(origin.service.clone()),
-                declaration: origin.declaration,
-            });
+            subsets.push(own(origin.declaration));
         }
         route.session = route.session(|selector| &subsets[selector - first].selector);
         before.into_iter().for_each(|before| route.inherit(before));
         self.count_name(&route, |count| count + 1);
         let entry = Arc::new(Entry { route, spec, origin, subsets });
-        if self.registered.count(&entry, |count| count + 1) {
-            changes.services.push(entry.origin.service.clone());
-        }
+        self.registered.count(&entry, |count| count + 1, changes);
         if self.registered.free.pop_mut() {
             self.registered.entries.set_mut(position, Some(entry));
         } else {
@@ -295,9 +294,7 @@ impl Routes {
         self.registered.free.push_mut(position);
         self.count_name(&entry.route, |count| count - 1);
         changes.removed.push(entry.route.name.clone());
-        if self.registered.count(&entry, |count| count - 1) {
-            changes.services.push(entry.origin.service.clone());
-        }
+        self.registered.count(&entry, |count| count - 1, changes);
     }
 
     fn index_mut(&mut self, source: Source) -> &mut Index {
@@ -322,7 +319,7 @@ impl Routes {
 
     /// Returns the instances that declare the route at `index` in their tags.
     pub fn declared_by(&self, index: usize) -> Option<&Subset> {
-        self.registered.entry(index)?.subsets.first()
+        self.registered.entry(index)?.subsets.iter().find(|subset| subset.declaration.is_some())
     }
 
     /// Returns the instances of the selector with this index, unless it is the file's.

@@ -107,9 +107,9 @@ async fn route_is_served_once_acknowledged_and_outlives_its_instances() {
 
     let explained = s.admin("/v1/explain?host=shop.test&path=/a").await;
     let route = &explained["route"];
-    assert_eq!([&route["source"], &route["owner"], &explained["picked"]], ["stored", "web", "web-2"]);
-    assert_eq!(explained["routes_passed_over"][0]["source"], "stored");
-    assert_eq!(s.admin("/v1/routes").await["routes"][2]["source"], "stored");
+    assert_eq!([&route["source"], &route["owner"], &explained["picked"]], ["registry", "web", "web-2"]);
+    assert_eq!(explained["routes_passed_over"][0]["source"], "registry");
+    assert_eq!(s.admin("/v1/routes").await["routes"][2]["source"], "registry");
     assert_eq!(s.lb.endpoint("web-2", "in_rotation").await, true);
 
     s.registry.deregister("web-2");
@@ -231,6 +231,25 @@ async fn instance_of_a_stored_route_is_not_ready_until_it_is_healthy() {
     assert_eq!(s.obstacle("sick").await, None);
     s.store("web", json!({"match": {"host": "shop.test"}})).await;
     assert!(s.obstacle("sick").await.is_some_and(|reason| reason.starts_with("NOT_READY")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instance_that_a_policy_of_a_route_asks_is_not_ready_until_it_is_healthy() {
+    let mut s = System::start(
+        "registryRoutes: true\ntagRoutes: { formats: fabio, hosts: '*' }\n\
+         policies: { login: { forwardAuth: { service: auth, path: /check } } }",
+    )
+    .await;
+    let sick = Backend::start("sick");
+    sick.seen.sick.store(true, Ordering::SeqCst);
+    s.registry.register_as("sick", &sick.url(), &json!({"service": "auth"}));
+    assert_eq!(s.obstacle("sick").await, None);
+    let key = s.store("web", json!({"match": {"host": "shop.test"}, "policy": "login"})).await;
+    assert!(s.obstacle("sick").await.is_some());
+    s.delete(&key).await;
+    assert_eq!(s.obstacle("sick").await, None);
+    s.add("web-1", json!({"tags": ["urlprefix-tag.test/ auth=login"]})).await;
+    assert!(s.obstacle("sick").await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,7 @@ export const hasNoEndpoint = (route) =>
  */
 export function sourceOf({ source, owner }) {
   if (source === "file") return "configuration file";
-  if (source === "stored") return owner ? `stored by ${owner}` : "stored";
+  if (source === "registry") return owner ? `stored by ${owner}` : "stored";
   return `${source === "fabio" ? "Fabio" : "Traefik"} tags${owner ? ` of ${owner}` : ""}`;
 }
 

@@ -97,7 +97,7 @@ async fn changing_a_route_leaves_other_pools_and_series_alone() {
     }
 
     rows(&mut control, 2, false, [("a\ta".to_owned(), None), row("b", "b", r#", "version": "v2""#)]);
-    assert_eq!(served(&mut control, "b"), ["stored b []"]);
+    assert_eq!(served(&mut control, "b"), ["registry b []"]);
     let after = control.table.load_full();
     assert_eq!((after.changed.len(), after.subsets.size()), (0, 2));
     assert!(after.services.ptr_eq(&before.services) && after.routes.has_same_file(&before.routes));
@@ -129,7 +129,7 @@ async fn file_that_turns_on_stored_routes_takes_effect_with_them() {
     assert_eq!(served(&mut control, "a"), ["file"]);
     rows(&mut control, 1, true, [row("web", "a", "")]);
     control.check_route_timers(Instant::now());
-    assert_eq!(served(&mut control, "a"), ["stored web []"]);
+    assert_eq!(served(&mut control, "a"), ["registry web []"]);
 }
 
 #[tokio::test]
@@ -138,7 +138,7 @@ async fn routes_are_held_for_a_while_if_the_registry_loses_its_data() {
     rows(&mut control, 1, true, [row("web", "a", "")]);
     rows(&mut control, 0, true, []);
     control.check_route_timers(Instant::now());
-    assert_eq!(served(&mut control, "a"), ["stored web []"]);
+    assert_eq!(served(&mut control, "a"), ["registry web []"]);
     control.check_route_timers(Instant::now() + control.sources.hold);
     assert!(served(&mut control, "a").is_empty());
 }
