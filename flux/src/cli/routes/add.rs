@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use flux_routes::StoredRoute;
+use proto::registry::v1::RouteEntry;
 use proto::registry::v1::route_state::State;
 use tokio::time::{sleep, timeout};
 
@@ -16,7 +17,10 @@ use crate::{Error, RoutesChange};
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The longest that looking up the addresses may delay a start or a replacement.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pause between lookups while a balancer has not applied a route yet.
+const LOOKUP_PAUSE: Duration = Duration::from_millis(50);
 
 /// Adds the routes that the service lacks, and fails if the registry refuses them. A program must also start without a
 /// registry, so the returned future keeps trying if it is unavailable.
@@ -65,12 +69,23 @@ async fn add(session: &Session<'_>, service: &str, change: RoutesChange) -> Resu
     Ok(())
 }
 
-/// Lists the URLs of the stored routes of `service` that a balancer serves, if there are any.
+/// Lists the URLs of the stored routes of `service` that a balancer serves, if there are any. It waits briefly for a
+/// route that has just been added, which no barrier of an instance covers.
 pub(in crate::cli) async fn addresses(session: &Session<'_>, service: &str) -> Option<String> {
-    let page =
-        timeout(LOOKUP_TIMEOUT, session.client.routes_page(Some(service), String::new())).await.ok()?.ok()?;
-    let served =
-        page.value.routes.iter().filter(|route| route.balancers.iter().any(|at| at.state() == State::Served));
+    let is =
+        |route: &RouteEntry, state: State| route.balancers.iter().any(|balancer| balancer.state() == state);
+    let mut routes: Vec<RouteEntry> = Vec::new();
+    let look_up = async {
+        while let Ok(page) = session.client.routes_page(Some(service), String::new()).await {
+            routes = page.value.routes;
+            if !routes.iter().any(|route| is(route, State::Pending)) {
+                break;
+            }
+            sleep(LOOKUP_PAUSE).await;
+        }
+    };
+    let _ = timeout(LOOKUP_TIMEOUT, look_up).await;
+    let served = routes.iter().filter(|route| is(route, State::Served));
     let urls: Vec<&String> = served.flat_map(|route| &route.urls).collect();
     (!urls.is_empty()).then(|| some_of(urls.into_iter()))
 }
