@@ -43,6 +43,8 @@ mod promql;
 #[cfg(feature = "system-tests")]
 mod restarts;
 #[cfg(feature = "system-tests")]
+mod routes;
+#[cfg(feature = "system-tests")]
 mod scrape;
 #[cfg(feature = "system-tests")]
 mod secure;

@@ -1,0 +1,133 @@
+//! Stored routes and routes from tags, with a real node, real balancers and `registryctl`.
+
+use std::{
+    fs::{self, File},
+    process::Stdio,
+};
+
+use cluster::{Cluster, Kind, Options};
+use testkit::{
+    http::{self, Client},
+    wait::until,
+};
+use tokio::process::Command;
+
+use crate::support::{EXE, TIMEOUT, balancers, get_json, options, rest_urls, with_cluster};
+
+const CONFIG: &str = "\
+registryRoutes: true
+tagRoutes: { formats: [traefik, fabio], hosts: ['*.test'] }
+routes: [{ match: { host: file.test }, respond: { status: 410 } }]
+";
+
+/// Returns the options for a node, two balancers that take routes from it, and an instance of `hello`.
+fn with_routes(name: &str) -> Options {
+    let options = options(name);
+    let file = options.dir.as_ref().expect("a directory").with_extension("yaml");
+    fs::write(&file, CONFIG).expect("the directory is writable");
+    let balancer_args = vec!["--config".into(), file.display().to_string()];
+    Options { nodes: 1, balancers: 2, backends: 1, balancer_args, ..options }
+}
+
+/// Prepares `registryctl` with the words of `line`.
+fn registryctl(cluster: &Cluster, line: &str) -> Command {
+    let mut command = Command::new(EXE);
+    command.env("REGISTRY_ENDPOINTS", &rest_urls(cluster)["node-1"]).current_dir(cluster.dir());
+    command.arg("registryctl").args(line.split(' ')).stdin(Stdio::null()).kill_on_drop(true);
+    command
+}
+
+/// Runs `registryctl`, checks its exit code and that it prints `text`, and returns all of its output.
+async fn expect(cluster: &Cluster, line: &str, code: i32, text: &str) -> String {
+    let output = registryctl(cluster, line).output().await.expect("the binary runs");
+    let all = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.code() == Some(code) && all.contains(text), "{line}: {}\n{all}", output.status);
+    all
+}
+
+/// Returns the status of a request for `HOST/PATH` at each balancer, or 0 if it fails.
+async fn statuses(cluster: &Cluster, address: &str) -> Vec<u16> {
+    let (host, path) = address.split_once('/').expect("a path");
+    let mut statuses = Vec::new();
+    for url in balancers(cluster) {
+        let request = http::request("GET", &format!("{url}/{path}"), &[("host", host)], "");
+        statuses.push(Client::new(false).try_send(request, TIMEOUT).await.map_or(0, |reply| reply.status));
+    }
+    statuses
+}
+
+#[test]
+fn route_is_served_when_wait_returns_and_survives_a_restart_and_a_restore() {
+    with_cluster(with_routes("routes_served"), async |cluster| {
+        let set = async |flags: &str, code: i32, text: &str| {
+            expect(cluster, &format!("service set hello {flags} --wait"), code, text).await
+        };
+        assert_eq!(statuses(cluster, "shop.test/").await, [404; 2]);
+        set("--route HTTP://Shop.Test./ --route a.test/shop/ --strip-prefix", 0, "by 2 balancers").await;
+        for (address, status) in [("shop.test/", 200), ("a.test/shop/health", 200), ("a.test/", 404)] {
+            assert_eq!(statuses(cluster, address).await, [status; 2], "{address}");
+        }
+        let Kind::Balancer { admin, .. } = cluster.spec("lb-1").expect("a balancer").kind else {
+            unreachable!()
+        };
+        let explained =
+            get_json(&format!("{admin}/v1/explain?host=shop.test&path=/")).await.expect("an answer");
+        assert_eq!([&explained["route"]["source"], &explained["route"]["owner"]], ["registry", "hello"]);
+
+        set("--route shop.test --route file.test/a", 6, "the balancer's file names the host file.test").await;
+        assert_eq!(statuses(cluster, "file.test/a").await, [410; 2]);
+        set("--route shop.test --policy office", 6, "unknown policy \"office\"").await;
+        assert_eq!(statuses(cluster, "shop.test/").await, [503; 2]);
+        set("--route shop.test", 0, "by 2 balancers").await;
+
+        expect(cluster, "snapshot save backup", 0, "").await;
+        set("--route none", 0, "removed shop.test/").await;
+        assert_eq!(statuses(cluster, "shop.test/").await, [404; 2]);
+        expect(cluster, "snapshot restore --keep backup", 0, "restored 1 of 1").await;
+        until("the route is restored", async || statuses(cluster, "shop.test/").await == [200; 2]).await;
+
+        cluster.kill("node-1").await.expect("the node runs");
+        cluster.stop("lb-1").await.expect("the balancer stops");
+        cluster.start("lb-1").await.expect("the balancer starts");
+        until("the cache has the route", async || statuses(cluster, "shop.test/").await == [200; 2]).await;
+        assert_eq!(statuses(cluster, "other.test/").await, [404; 2]);
+    });
+}
+
+#[test]
+fn run_prints_its_address_and_tags_are_listed_with_their_reasons() {
+    with_cluster(with_routes("routes_run"), async |cluster| {
+        let (log, urls) = (cluster.dir().join("run.log"), balancers(cluster));
+        let (host, _) = urls[0].trim_start_matches("http://").split_once(':').expect("a port");
+        let flags = format!("--host {host} --port auto --route shop.test --tag urlprefix-tag.test/");
+        let mut run = registryctl(cluster, &format!("run web {flags} -- python3"));
+        run.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/server.py")).env("HOST", host);
+        let _run = run.stderr(File::create(&log).expect("a log")).spawn().expect("the binary runs");
+        let port = urls.iter().filter_map(|url| url.rsplit(':').next()?.parse::<u16>().ok()).min();
+        let printed = format!("serving at http://shop.test:{}\n", port.expect("a port"));
+        until("run prints the address", async || {
+            let text = fs::read_to_string(&log).expect("a log");
+            if text.contains(&printed) { Ok(()) } else { Err(text) }
+        })
+        .await;
+        for address in ["shop.test/", "tag.test/"] {
+            assert_eq!(statuses(cluster, address).await, [200; 2], "{address}");
+        }
+
+        let tag = "urlprefix-SHOP.test/checkout";
+        expect(cluster, &format!("register thief --id thief --url http://{host}:1 --tag {tag}"), 0, "").await;
+        let rows = [
+            ["file.test/", "file", "served at lb-1, lb-2"],
+            ["shop.test/", "registry", "served at lb-1, lb-2"],
+            ["tag.test/", "fabio", "served at lb-1, lb-2"],
+            [tag, "thief", "failed at lb-1, lb-2: a stored route has the host shop.test"],
+        ];
+        until("all routes are listed", async || {
+            let text = expect(cluster, "routes", 0, "").await;
+            let has = |row: &[&str; 3]| text.lines().any(|line| row.iter().all(|cell| line.contains(cell)));
+            if rows.iter().all(has) { Ok(()) } else { Err(text) }
+        })
+        .await;
+        assert_eq!(statuses(cluster, "shop.test/checkout").await, [200; 2]);
+    });
+}
