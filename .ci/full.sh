@@ -51,6 +51,7 @@ benchmark_smoke_tests() {
     PATH=$(.ci/need --conda consul=1.7.3):$PATH
     "$bin/cluster" bench registry --quick --require-etcd --require-consul
     "$bin/cluster" bench balancer --rounds 1 --window-ms 100 --resting 1000 --require-peers
+    "$bin/cluster" bench routes --changes 10 --rounds 1
 }
 
 step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests -p registry-node -p balancer \

@@ -11,6 +11,7 @@ mod churn;
 mod figures;
 mod load;
 mod rounds;
+pub(crate) mod routes;
 mod slow;
 
 use std::{net::SocketAddr, path::Path, time::Duration};

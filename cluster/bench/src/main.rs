@@ -6,7 +6,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | `registry` | Measures the registry, using `load` as the load generator and `etcd` and `consul` as the baselines |
-//! | `balancer` | Measures the balancer against HAProxy and nginx |
+//! | `balancer` | Measures the balancer against HAProxy and nginx, and the cost of stored routes |
 //! | `deploys` | Counts failed requests while a whole cluster is restarted and reconfigured |
 //! | `certificates` | Measures a balancer with many automatic certificates, against HAProxy |
 //! | `drains` | Times drain barriers, for `registry` and `deploys` |
@@ -62,6 +62,8 @@ enum Bench {
     Deploys(deploys::Args),
     /// Measure the start and the handshakes of a balancer with many automatic certificates, against HAProxy if it is installed.
     Certificates(certificates::Args),
+    /// Measure changes, memory and startup with many stored routes, against nginx if it is installed.
+    Routes(balancer::routes::Args),
 }
 
 impl Bench {
@@ -72,6 +74,7 @@ impl Bench {
             Self::Balancer(args) => balancer::run(args, note).await,
             Self::Deploys(args) => deploys::run(args, note).await,
             Self::Certificates(args) => Box::pin(certificates::run(args, note)).await,
+            Self::Routes(args) => Box::pin(balancer::routes::run(args, note)).await,
         }
     }
 
@@ -82,6 +85,7 @@ impl Bench {
             Self::Balancer(args) => args.check,
             Self::Deploys(args) => args.check,
             Self::Certificates(args) => args.check,
+            Self::Routes(args) => args.check,
         }
     }
 }

@@ -216,7 +216,7 @@ enum Process {
 
 /// A child process from [`spawn`], which is killed on drop together with its process group.
 #[derive(Debug)]
-struct KillOnDrop(Child);
+pub(super) struct KillOnDrop(pub Child);
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
