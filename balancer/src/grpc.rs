@@ -3,10 +3,14 @@
 //!
 //! The format is `Trailers-Only` in "gRPC over HTTP2": a head with status 200 that ends the stream.
 
+use std::time::Duration;
+
 use http::header::{self, HeaderName, HeaderValue};
 use http::{Response, StatusCode};
 
 use balancer_http1::{Fields, Name};
+
+use crate::message::Trailers;
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
@@ -40,6 +44,22 @@ pub fn has_deadline(fields: &Fields) -> bool {
     fields.get_all(b"grpc-timeout").next().is_some()
 }
 
+/// Returns the `grpc-timeout` of a call, if it is valid.
+pub fn timeout(fields: &Fields) -> Option<Duration> {
+    let (unit, digits) = fields.get_all(b"grpc-timeout").next()?.split_last()?;
+    let count: u32 = str::from_utf8(digits).ok()?.parse().ok()?;
+    let unit = match unit {
+        b'H' => Duration::from_secs(3600),
+        b'M' => Duration::from_secs(60),
+        b'S' => Duration::from_secs(1),
+        b'm' => Duration::from_millis(1),
+        b'u' => Duration::from_micros(1),
+        b'n' => Duration::from_nanos(1),
+        _ => return None,
+    };
+    Some(unit * count)
+}
+
 /// Returns the HTTP equivalent of UNAVAILABLE or RESOURCE_EXHAUSTED in a response head. Servers also send the latter to
 /// clients that exceed a quota.
 pub fn overload_status(fields: &Fields) -> Option<StatusCode> {
@@ -58,10 +78,16 @@ pub fn head_has_server_error(fields: &Fields) -> bool {
     is_call(fields) && fields.get_all(b"grpc-status").next().is_some_and(is_server_error)
 }
 
-/// Whether the trailer `lines` of a response end its call with an error of the server.
-pub fn trailer_has_server_error(lines: &[u8]) -> bool {
-    let mut statuses = lines.split(|&b| b == b'\n').filter_map(|line| line.strip_prefix(b"grpc-status:"));
-    statuses.next().is_some_and(|status| is_server_error(status.trim_ascii()))
+/// Whether the `trailers` of a response end its call with an error of the server.
+pub fn trailers_have_server_error(trailers: &Trailers<'_>) -> bool {
+    let status = match trailers {
+        Trailers::Map(map) => map.get(STATUS).map(HeaderValue::as_bytes),
+        Trailers::Lines(lines) => lines.split(|&b| b == b'\n').find_map(|line| {
+            let (name, value) = line.split_at_checked("grpc-status:".len())?;
+            name.eq_ignore_ascii_case(b"grpc-status:").then(|| value.trim_ascii())
+        }),
+    };
+    status.is_some_and(is_server_error)
 }
 
 /// Whether a status is UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE or DATA_LOSS, which are those

@@ -88,7 +88,7 @@ impl RequestContext {
             mirror: route.mirror.filter(is_sampled).map(|mirror| mirror.selector),
             deadline: route.limits.total.map(|total| metrics.started() + total),
             rewritten_target: route.rewrite.target(request.target()),
-            deploy: DeployState::of(&local.table, route, request),
+            deploy: DeployState::of(&local.table, &local.table, route, request),
             worker: worker.clone(),
             local,
             route_index,
@@ -111,6 +111,14 @@ impl RequestContext {
     /// Returns the matched route.
     pub fn route(&self) -> &Route {
         self.local.table.routes.get(self.route_index)
+    }
+
+    /// Makes a request that has waited take part in a deploy that began meanwhile.
+    pub fn join_deploy(&mut self, request: &Request) {
+        if self.deploy.is_none() {
+            let latest = self.worker.table.latest();
+            self.deploy = DeployState::of(&self.local.table, &latest.table, self.route(), request);
+        }
     }
 
     /// Returns the route's timeouts.

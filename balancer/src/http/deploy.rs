@@ -44,6 +44,7 @@ pub fn is_off_limits(pool: &Pool, endpoint: &Endpoint) -> bool {
 }
 
 /// One request's part in a deploy.
+#[derive(Default)]
 pub struct DeployState {
     /// What the rules know about the request.
     pub traits: RequestTraits,
@@ -58,9 +59,9 @@ pub struct DeployState {
 }
 
 impl DeployState {
-    /// Returns the state for `request`, if `route` leads to a service that is being deployed.
-    pub fn of(table: &Table, route: &Route, request: &Request) -> Option<Box<DeployState>> {
-        if !route.targets(0).any(|target| table.pool(target.selector, table).has_deploy()) {
+    /// Returns the state for `request`, if `route`, which is in `table`, leads to a service that `latest` is deploying.
+    pub fn of(table: &Table, latest: &Table, route: &Route, request: &Request) -> Option<Box<DeployState>> {
+        if !route.targets(0).any(|target| table.pool(target.selector, latest).has_deploy()) {
             return None;
         }
         let fields = &request.fields;
@@ -79,7 +80,24 @@ impl DeployState {
             fields.all(Name::Cookie).flat_map(|line| line.split(|&b| b == b';')).map(<[u8]>::trim_ascii);
         let cookies =
             pairs.filter(|pair| pair.starts_with(PIN_COOKIE_PREFIX.as_bytes())).map(Vec::from).collect();
-        Some(Box::new(DeployState { traits, cookies, repeats_at: None, has_reconnected: false, timer: None }))
+        Some(Box::new(DeployState { traits, cookies, ..DeployState::default() }))
+    }
+
+    /// Returns the state for a GET that the balancer sends for its own purposes.
+    pub fn of_subrequest() -> DeployState {
+        DeployState {
+            traits: RequestTraits { is_safe: true, ..RequestTraits::default() },
+            ..DeployState::default()
+        }
+    }
+
+    /// Whether the request is repeated on the old version if `endpoint` fails it.
+    pub fn may_repeat(&self, table: &Table, endpoint: &Endpoint) -> bool {
+        self.traits.is_safe
+            && self.repeats_at.is_none()
+            && running(table, &endpoint.service).is_some_and(|(deploy, split)| {
+                deploy.is_new(endpoint) && split.pool(&deploy.old).is_some_and(|old| old.rotation_len() > 0)
+            })
     }
 
     /// Corrects `picked`, which the traffic shares have selected from `pool`. `turn_of` is as for

@@ -284,6 +284,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         }
         if self.poll_client_gone(cx).is_ready() {
             self.context.metrics.attempt_abandoned();
+            self.count_client_timeout();
             return Poll::Ready(Err(AttemptError::Client(ClientError::Closed)));
         }
         if let Poll::Ready(error) = self.poll_endpoint_state(cx, endpoint) {
@@ -422,9 +423,6 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         if let Err(reason) = poll_fn(|cx| self.poll_response_body(cx, &mut upstream, &mut download)).await {
             return self.abort_response(reason, &upstream);
         }
-        if grpc::trailer_has_server_error(download.decoder.trailer()) {
-            self.context.metrics.count_failure(false);
-        }
         let is_drained = self.upload.complete && upstream.input.is_empty() && upstream.output.is_empty();
         if download.is_cut() {
             self.context.set_reason(Reason::Drained);
@@ -504,6 +502,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         }
         let downloaded = self.downstream.poll_download(cx, download, upstream, self.head);
         self.context.set_body_bytes(self.upload.body_bytes, download.body_bytes);
+        if download.is_failed_call {
+            self.context.metrics.count_failure(false);
+        }
         match downloaded {
             Poll::Ready(Ok(())) => return Poll::Ready(Ok(())),
             Poll::Ready(Err(DownloadError::Client)) => return Poll::Ready(Err(Reason::ClientLeft)),
@@ -554,9 +555,12 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         ready!(self.downstream.timer().poll(cx, at));
         // An endpoint that is still waiting for the request body is not at fault.
         let is_upstream_idle = download.awaiting_upstream && !self.upload.is_blocked_on_client();
-        if is_upstream_idle && !is_stream && at == idle_at {
-            self.context.metrics.report_failure(Failure::Timeout);
-            return Poll::Ready(Reason::UpstreamSilent);
+        if is_upstream_idle && !is_stream {
+            if at == idle_at {
+                self.context.metrics.report_failure(Failure::Timeout);
+                return Poll::Ready(Reason::UpstreamSilent);
+            }
+            self.context.metrics.count_failure(false);
         }
         Poll::Ready(Reason::Idle)
     }

@@ -15,11 +15,11 @@ use tokio::io::AsyncWrite;
 
 use super::compression::encoder::{Encoder, Then};
 use super::stream_drain::BodyCloser;
-use crate::clock;
 use crate::message::{BodyPart, Data, Trailers};
 use crate::net::buffer::WriteBuffer;
 use crate::upstream::connection::UpstreamConnection;
 use crate::upstream::retry::RequestBody;
+use crate::{clock, grpc};
 
 #[cfg(test)]
 mod tests;
@@ -290,6 +290,8 @@ pub struct Download {
     pub takes_frames: bool,
     /// Present if the body is compressed.
     pub filter: Option<Box<Filter>>,
+    /// The endpoint's trailers have ended a gRPC call with an error of the server.
+    pub is_failed_call: bool,
 }
 
 impl Download {
@@ -304,6 +306,7 @@ impl Download {
             closer: None,
             takes_frames: false,
             filter: None,
+            is_failed_call: false,
         }
     }
 
@@ -410,6 +413,7 @@ impl Download {
         if has_trailers && ranges.is_empty() && frame.as_ref().is_none_or(|frame| frame.is_empty()) {
             let map = upstream.http2().filter(|_| lines.is_empty()).and_then(|stream| stream.take_trailers());
             let trailers = map.map_or(Trailers::of_lines(lines), |map| Trailers::Map(Cow::Owned(map)));
+            self.is_failed_call = !self.is_cut() && grpc::trailers_have_server_error(&trailers);
             send(cx, BodyPart::Trailers(trailers))?;
         } else {
             let mut data = frame.map_or(Data::Ranges(upstream.input.bytes(), &ranges), Data::Shared);

@@ -22,9 +22,6 @@ use crate::{clock, grpc};
 /// The status recorded when the client closes before a response starts, as in nginx.
 const CLIENT_CLOSED: u16 = 499;
 
-/// A client that gives up sooner than this has not timed out.
-const CLIENT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-
 /// Measures one request from its head to the end of its response.
 pub struct RequestMetrics {
     worker: Rc<WorkerMetrics>,
@@ -135,6 +132,13 @@ impl RequestMetrics {
         }
     }
 
+    /// Returns the duration of the current attempt, unless it has had a response or has failed.
+    pub fn waited_for_head(&self) -> Option<Duration> {
+        let attempt =
+            self.attempt.as_ref().filter(|attempt| matches!(attempt.counted.get(), Counted::NotYet))?;
+        Some(attempt.started.elapsed())
+    }
+
     /// Counts an attempt when its response begins, because waiting for the end would hide the successes of long streams.
     fn count(&self, attempt: &Attempt, latency: Option<Duration>, failed: bool) {
         let (counters, endpoint) = (&self.worker.attempts, attempt.in_flight.endpoint());
@@ -192,11 +196,6 @@ impl RequestMetrics {
     pub fn attempt_abandoned(&self) {
         if let Some(attempt) = &self.attempt {
             self.observe_latency(attempt, None);
-            // Long polls end like this too, but their endpoint is always slow.
-            let unusual = attempt.in_flight.endpoint().unusual_wait().unwrap_or_default();
-            if attempt.started.elapsed() >= unusual.max(CLIENT_TIMEOUT_MIN) {
-                self.count_failure(true);
-            }
         }
     }
 

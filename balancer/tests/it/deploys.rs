@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use http::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::balancer::{Balancer, eventually, system_with};
 use crate::client::{self, TestResponse};
 use crate::http2;
 use crate::registry::Registry;
 use crate::scripted::{Connection, ScriptedBackend};
+
+mod http2_endpoints;
 
 /// Responds with `version`. The path names a way to fail, which `v1` follows only for `/both`.
 async fn serve(version: &'static str, mut connection: Connection) {
@@ -25,6 +27,7 @@ async fn serve(version: &'static str, mut connection: Connection) {
                 connection.respond("503 Service Unavailable", version).await;
             }
             "/cut" => return connection.send("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nv2").await,
+            "/stall" => connection.send("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nv2").await,
             "/grpc-head" => {
                 connection.respond("200 OK\r\ncontent-type: application/grpc\r\ngrpc-status: 13", "").await
             }
@@ -51,13 +54,25 @@ struct System {
 
 impl System {
     async fn start(settings: &str) -> System {
+        System::start_with(settings, &json!({}), serve).await
+    }
+
+    /// Starts instances that have `metadata` and run `serve`.
+    async fn start_with<F>(
+        settings: &str,
+        metadata: &Value,
+        serve: fn(&'static str, Connection) -> F,
+    ) -> System
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
         let (registry, _, lb) = system_with(0, settings).await;
         registry.deploys().enable();
         registry.tables().enable();
         let mut backends = Vec::new();
         for version in ["v1", "v2"] {
             let backend = ScriptedBackend::start(move |connection| serve(version, connection)).await;
-            registry.register_as(version, &backend.url, &json!({"version": version}));
+            registry.register_as(version, &backend.url, &json!({"version": version, "metadata": metadata}));
             backends.push(backend);
         }
         lb.wait_for_rotation(&["v1", "v2"]).await;
@@ -147,8 +162,10 @@ async fn the_trial_gets_its_share_of_safe_requests_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn safe_requests_that_the_new_version_fails_are_repeated_without_retries() {
-    let mut system =
-        System::start("routes: [{ service: web, retry: { attempts: 1 }, timeouts: { total: 1s } }]").await;
+    let routes = "routes:
+      - { match: { path: /hang }, service: web, retry: { attempts: 1 }, timeouts: { total: 2s } }
+      - { service: web, retry: { attempts: 1 } }";
+    let mut system = System::start(routes).await;
     let repaired = (200, "v1".to_owned());
     for (phase, path) in [("TRIAL", "/500"), ("STEPS", "/500"), ("STEPS", "/close"), ("STEPS", "/hang")] {
         system.enter(phase, 100, true).await;
@@ -190,17 +207,37 @@ async fn without_an_old_instance_the_client_gets_the_new_versions_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failures_after_the_head_and_in_grpc_statuses_are_counted() {
-    let system = System::start("").await;
+    let routes =
+        "routes: [{ match: { path: /stall }, service: web, timeouts: { total: 1s } }, { service: web }]";
+    let system = System::start(routes).await;
     system.enter("FINISHING", 100, true).await;
-    for path in ["/grpc-head", "/grpc-client", "/grpc-trailer", "/cut", "/"] {
+    for path in ["/grpc-head", "/grpc-client", "/grpc-trailer", "/cut", "/stall", "/"] {
         let request = format!("POST {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
         client::raw(system.lb.http, request.as_bytes()).await;
     }
     // This closes a reused connection, which only a retry could excuse.
     assert_eq!(system.send(Method::POST, "/close", &[], "").await.status, 502);
     let failures =
-        async || system.registry.tables().report().attempts.get("v2 other").map(|tally| tally.1) == Some(4);
-    eventually("four failures are reported", failures).await;
+        async || system.registry.tables().report().attempts.get("v2 other").map(|tally| tally.1) == Some(5);
+    eventually("five failures are reported", failures).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broken_release_of_an_authentication_service_locks_no_one_out() {
+    let settings = "
+policies:
+  broken: { forwardAuth: { service: web, path: /500 } }
+  hanging: { forwardAuth: { service: web, path: /hang, timeout: 2s } }
+routes:
+- { match: { path: /broken }, respond: { status: 204 }, policy: broken }
+- { match: { path: /hanging }, respond: { status: 204 }, policy: hanging }
+- { service: web }";
+    let system = System::start(settings).await;
+    for (phase, path) in [("TRIAL", "/broken"), ("STEPS", "/broken"), ("STEPS", "/hanging")] {
+        system.enter(phase, 100, true).await;
+        assert_eq!(system.send(Method::POST, path, &[], "").await.status, 204, "{phase} {path}");
+    }
+    system.expect_counts(&[("v2 safe", (3, 3)), ("v1 repeats", (3, 0))]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

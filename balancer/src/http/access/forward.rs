@@ -3,10 +3,12 @@
 use std::time::Instant;
 
 use balancer_http1::{Field, Fields, Name, Request, Response};
+use flux::attempts::RequestKind;
 use http::Method;
 
 use super::{Refusal, unavailable};
 use crate::http::context::RequestContext;
+use crate::http::deploy::DeployState;
 use crate::http::forwarded::{is_forwarding_header, is_spelling_of};
 use crate::http::headers;
 use crate::http::local_reply::{LocalReply, ReplyKind};
@@ -37,17 +39,14 @@ pub async fn ask(
     client: &ClientInfo<'_>,
 ) -> Result<(), Refusal> {
     let fields = question(auth, request, client, context.request_id(request));
-    let until = context.clamp_to_deadline(Instant::now() + auth.timeout);
-    let answer = tokio::time::timeout_at(until.into(), send(&context.worker, auth, request, &fields)).await;
-    let why = match answer {
-        Ok(Ok((response, _))) if response.status.is_success() => {
+    let why = match send(context, auth, request, &fields).await {
+        Ok((response, _)) if response.status.is_success() => {
             context.identity.get_or_insert_default().record(&auth.copy_headers, &response);
             return Ok(());
         }
-        Ok(Ok((response, Some(body)))) => return Err((Reason::Unauthenticated, pass_on(&response, body))),
-        Ok(Ok((_, None))) => format!("sent a body of more than {BODY_BYTES_MAX} bytes"),
-        Ok(Err(why)) => why,
-        Err(_) => "did not respond in time".to_owned(),
+        Ok((response, Some(body))) => return Err((Reason::Unauthenticated, pass_on(&response, body))),
+        Ok((_, None)) => format!("sent a body of more than {BODY_BYTES_MAX} bytes"),
+        Err(why) => why,
     };
     context.log_field("why", &format!("{} {why}", auth.service));
     Err(unavailable())
@@ -83,47 +82,75 @@ fn question(auth: &ForwardAuth, request: &Request, client: &ClientInfo<'_>, id: 
     fields
 }
 
-/// Returns the service's response, or the end of a sentence that starts with the service's name.
+/// Returns the service's response, or the end of a sentence that starts with the service's name. The attempts are counted,
+/// and take part in a deploy of the service, like those of a client's GET.
 async fn send(
-    worker: &Worker,
+    context: &RequestContext,
     auth: &ForwardAuth,
     request: &Request,
     fields: &Fields,
 ) -> Result<(Response, Option<Vec<u8>>), String> {
+    let (worker, mut deploy) = (&*context.worker, DeployState::of_subrequest());
     let (mut tried, mut why) = (Vec::new(), "has no usable instance".to_owned());
+    let mut until = context.clamp_to_deadline(Instant::now() + auth.timeout);
     for attempt in 0..ATTEMPTS_MAX {
-        let Some(slot) = pick(worker, &auth.service, &mut tried) else { break };
+        let Some(slot) = pick(worker, &auth.service, &deploy, &mut tried) else { break };
         let (endpoint, began) = (slot.endpoint(), Instant::now());
-        let subrequest = subrequest(auth, request, fields, endpoint);
-        let error = match subrequest.send(worker, endpoint, attempt == 0, BODY_BYTES_MAX).await {
-            Ok(answer) => {
+        let kind = if deploy.repeats_at.is_some() { RequestKind::Repeated } else { RequestKind::Safe };
+        let count = |latency, failed| worker.local_metrics.attempts.attempt(endpoint, kind, latency, failed);
+        let sent =
+            subrequest(auth, request, fields, endpoint).send(worker, endpoint, attempt == 0, BODY_BYTES_MAX);
+        let sent = tokio::time::timeout_at(until.into(), sent).await;
+        let (took, may_repeat) = (began.elapsed(), deploy.may_repeat(&worker.table.latest().table, endpoint));
+        match sent {
+            Ok(Ok(answer)) => {
+                let failed = answer.0.status.is_server_error();
                 endpoint.record_response();
-                endpoint.record_response_time(began.elapsed());
-                return Ok(answer);
+                endpoint.record_response_time(took);
+                count(Some(took), failed);
+                if !(failed && may_repeat) {
+                    return Ok(answer);
+                }
             }
-            Err(error) => error,
-        };
-        why = format!("instance {} {error}", endpoint.id);
-        let failure = match error {
-            SubrequestError::Stale | SubrequestError::Connect(ConnectError::Local(_)) => continue,
-            SubrequestError::Connect(ConnectError::Refused) => Failure::Refused,
-            SubrequestError::Connect(_) => Failure::Unreachable,
-            SubrequestError::Broke => Failure::Aborted,
-        };
-        endpoint.record_error();
-        worker.local_metrics.reporter.report(Report::new(endpoint, failure, began));
+            Ok(Err(error)) => {
+                why = format!("instance {} {error}", endpoint.id);
+                let failure = match error {
+                    SubrequestError::Stale | SubrequestError::Connect(ConnectError::Local(_)) => continue,
+                    SubrequestError::Connect(ConnectError::Refused) => Failure::Refused,
+                    SubrequestError::Connect(_) => Failure::Unreachable,
+                    SubrequestError::Broke => Failure::Aborted,
+                };
+                count(None, true);
+                endpoint.record_error();
+                worker.local_metrics.reporter.report(Report::new(endpoint, failure, began));
+            }
+            Err(_) => {
+                count(Some(took), true);
+                why = "did not respond in time".to_owned();
+                if !may_repeat || context.is_past_deadline() {
+                    break;
+                }
+            }
+        }
         tried.push(endpoint.key);
+        if may_repeat {
+            deploy.repeats_at = Some(endpoint.service.clone());
+            until = context.clamp_to_deadline(Instant::now() + auth.timeout);
+            worker.metrics.repeats.inc();
+        }
     }
     Err(why)
 }
 
 /// Takes an in-flight slot at an instance of `service`, so that a drain of that instance waits for the response.
-fn pick(worker: &Worker, service: &str, tried: &mut Vec<u64>) -> Option<InFlight> {
+fn pick(worker: &Worker, service: &str, deploy: &DeployState, tried: &mut Vec<u64>) -> Option<InFlight> {
+    let settings = Strategy::LeastRequest.into();
     loop {
         let (latest, draw) = (worker.table.latest(), fastrand::u64(..));
         let request = PickRequest { turn: draw as usize, draw, now: Instant::now(), key: None, tried };
         let pool = latest.table.services.get(service)?;
-        let entry = picker::pick_with_splits(&Strategy::LeastRequest.into(), pool, &request, &|_| 0).ok()?;
+        let picked = picker::pick_with_splits(&settings, pool, &request, &|_| 0);
+        let entry = deploy.steer(&settings, pool, &request, &|_| 0, picked).ok()?;
         match entry.endpoint.try_begin(u32::MAX) {
             None => tried.push(entry.endpoint.key),
             slot => return slot,

@@ -3,6 +3,7 @@
 //! Clients decide from the way a stream ends whether to retry, so it must end as it would on a direct connection.
 
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use balancer_http1::Framing;
 use http::StatusCode;
@@ -11,6 +12,7 @@ use super::Exchange;
 use crate::grpc;
 use crate::http::downstream::{Abort, Downstream, Outcome};
 use crate::http::failure::{self, AttemptError};
+use crate::http::headers;
 use crate::http::relay::{ClientError, UploadError};
 use crate::pool::Endpoint;
 use crate::telemetry::access::reason::Reason;
@@ -18,11 +20,40 @@ use crate::upstream::connection::UpstreamConnection;
 use crate::upstream::error::HeadError;
 use crate::upstream::retry::{Fault, RequestBody};
 
+/// A client that gives up sooner than this, and has stated no deadline, has not timed out.
+const CLIENT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
 impl<D: Downstream> Exchange<'_, D> {
+    /// Whether the response may be a stream, whose head can come as late as its first message.
+    pub(super) fn expects_stream(&self) -> bool {
+        let fields = &self.downstream.request().fields;
+        self.downstream.is_grpc() || grpc::is_web_call(fields) || headers::accepts_only_events(fields)
+    }
+
+    /// Counts the attempt as failed if the client, which has left, waited for the response head until its own timeout.
+    pub fn count_client_timeout(&self) {
+        let metrics = &self.context.metrics;
+        let timeout = match grpc::timeout(&self.downstream.request().fields) {
+            // The client's timer started before the attempt.
+            Some(timeout) => timeout / 4 * 3,
+            None if self.expects_stream() => return,
+            // Long polls end like this too, but their endpoint is always slow.
+            None => metrics
+                .endpoint()
+                .and_then(Endpoint::unusual_wait)
+                .unwrap_or_default()
+                .max(CLIENT_TIMEOUT_MIN),
+        };
+        if metrics.waited_for_head().is_some_and(|waited| waited >= timeout) {
+            metrics.count_failure(true);
+        }
+    }
+
     /// Classifies an attempt that ended without a response head.
     pub(super) fn head_failed(&self, error: HeadError, upstream: &UpstreamConnection) -> AttemptError {
         if self.is_cancelled_call(upstream) {
             self.context.metrics.attempt_abandoned();
+            self.count_client_timeout();
             return AttemptError::Reset(Fault::Broke, h2::Reason::CANCEL);
         }
         let fault = upstream.fault();

@@ -10,7 +10,7 @@ use super::Exchange;
 use crate::http::downstream::Downstream;
 use crate::http::failure::AttemptError;
 use crate::http::select::Selection;
-use crate::http::{deploy, headers, pick};
+use crate::http::{deploy, pick};
 use crate::picker::PickError;
 use crate::pool::Endpoint;
 use crate::upstream::retry::Fault;
@@ -24,12 +24,7 @@ impl<D: Downstream> Exchange<'_, D> {
     pub(super) fn may_repeat(&self) -> bool {
         let Some(state) = &self.context.deploy else { return false };
         let Some(endpoint) = self.context.metrics.endpoint() else { return false };
-        let latest = self.context.worker.table.latest();
-        state.traits.is_safe
-            && state.repeats_at.is_none()
-            && deploy::running(&latest.table, &endpoint.service).is_some_and(|(deploy, split)| {
-                deploy.is_new(endpoint) && split.pool(&deploy.old).is_some_and(|old| old.rotation_len() > 0)
-            })
+        state.may_repeat(&self.context.worker.table.latest().table, endpoint)
     }
 
     /// Starts the repetition if the response whose head has arrived is an error of the new version.
@@ -79,15 +74,12 @@ impl<D: Downstream> Exchange<'_, D> {
     /// Counts an attempt at either version as failed once it has waited far longer than the old version usually takes.
     /// Ready if the request should then be repeated. Otherwise it keeps waiting.
     pub(super) fn poll_overdue(&mut self, cx: &mut Context<'_>, endpoint: &Endpoint) -> Poll<AttemptError> {
+        if self.context.deploy.is_none() || !self.upload.complete || self.expects_stream() {
+            return Poll::Pending;
+        }
         let (worker, Some(state)) = (&self.context.worker, &mut self.context.deploy) else {
             return Poll::Pending;
         };
-        // The head of a stream may come with its first message.
-        let is_stream =
-            self.downstream.is_grpc() || headers::accepts_only_events(&self.downstream.request().fields);
-        if !self.upload.complete || is_stream {
-            return Poll::Pending;
-        }
         let (timer, since) =
             (state.timer.get_or_insert_with(|| worker.deadlines.add()), self.upload.last_progress);
         ready!(timer.poll(cx, since + OVERDUE_MIN));

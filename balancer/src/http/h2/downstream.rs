@@ -84,6 +84,7 @@ fn record_reset(exchange: &mut Exchange<'_, H2Downstream<'_>>) {
     // A gRPC call without a deadline may be an idle stream, so its duration does not measure the endpoint's latency.
     if exchange.upload.complete && (!grpc::is_call(fields) || grpc::has_deadline(fields)) {
         exchange.context.metrics.attempt_abandoned();
+        exchange.count_client_timeout();
     }
 }
 
