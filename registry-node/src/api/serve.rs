@@ -66,6 +66,9 @@ const SEND_BYTES_MAX: usize = 64 << 10;
 /// Time allowed for in-flight requests at shutdown. It is longer than a call waits for a leader.
 const GRACE: Duration = Duration::from_secs(5);
 
+/// Time allowed at shutdown for an HTTP/2 client to read the last responses and close the connection.
+const LINGER: Duration = Duration::from_secs(1);
+
 /// Delay before retrying `accept` after running out of descriptors or memory.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -186,6 +189,9 @@ async fn serve_client(
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             let Ok(ended) = timeout(GRACE, flusher.drive(connection)).await else { return };
+            if is_http2 {
+                let _ = timeout(LINGER, flusher.linger()).await;
+            }
             ended.unwrap_or_else(|error| Err(error.into()))
         }
     };

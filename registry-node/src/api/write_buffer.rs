@@ -68,6 +68,14 @@ impl<S: AsyncWrite + Unpin> Flusher<S> {
     }
 }
 
+impl<S: AsyncRead + Unpin> Flusher<S> {
+    /// Discards input until the peer closes the connection. Closing it with unread input resets it, and a peer that is
+    /// still sending would lose the last responses.
+    pub async fn linger(&self) {
+        let _ = tokio::io::copy(&mut Buffered(self.0.clone()), &mut tokio::io::sink()).await;
+    }
+}
+
 impl<S: AsyncWrite + Unpin> Shared<S> {
     /// Writes the buffer, frees it and flushes the stream.
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
