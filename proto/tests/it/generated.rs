@@ -20,7 +20,7 @@ fn extensible(root: &Path) -> Vec<String> {
     let mut files: Vec<String> = entries
         .map(|entry| format!("registry/v1/{}", entry.expect("readable").file_name().display()))
         .collect();
-    files.retain(|file| !FIXED.contains(&file.as_str()));
+    files.retain(|file| file.ends_with(".proto") && !FIXED.contains(&file.as_str()));
     files.sort();
     files
 }
