@@ -571,7 +571,7 @@ async fn unreachable_sse_watcher_is_disconnected() {
     // Make the kernel drop all packets for this socket without acknowledging them.
     if let Err(error) = SockRef::from(&stream).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]) {
         assert!(
-            std::env::var_os("CI").is_none(),
+            error.kind() == std::io::ErrorKind::PermissionDenied && std::env::var_os("CI").is_none(),
             "this kernel allows a socket filter only for root: {error}"
         );
         return;
