@@ -26,7 +26,7 @@ fn number(text: &Value) -> u64 {
 async fn listed(node: &str, id: &str, state: &str) -> Value {
     let mut newest = Value::Null;
     until(&format!("the barrier of {id} is {state}"), async || {
-        newest = get(format!("{node}/v1/barriers?instanceId={id}")).await["barriers"][0].take();
+        newest = get(format!("{node}/v1/barriers?instanceId={id}")).await["barriers"][0].clone();
         newest["state"] == state
     })
     .await;
