@@ -158,13 +158,14 @@ fn starting<'a>(follower: &'a Follower, deploy: &Deploy) -> (HostState, &'a str)
 /// Returns the state of a follower in a decided deploy.
 fn stopping<'a>(follower: &'a Follower, deploy: &Deploy, loser: &str, revision: u64) -> (HostState, &'a str) {
     let is_promoted = deploy.outcome == Some(DeployOutcome::Promoted);
-    let winner = if is_promoted { &deploy.to } else { &deploy.from };
-    let runs_loser =
-        follower.report.copies.iter().any(|it| it.version == loser && it.state != CopyState::Failed);
+    let winner = deploy.winner();
+    // A follower that has missed an earlier deploy may run a third version.
+    let others = || follower.report.copies.iter().filter(|it| it.version != winner);
     match (follower.copy(winner, CopyState::Failed), follower.copy(loser, CopyState::Failed)) {
         _ if follower.report.revision < revision => (HostState::Stopping, ""),
+        _ if others().any(|it| it.state == CopyState::Stopping) => (HostState::Stopping, ""),
         (Some(failed), _) => (HostState::Failed, &failed.detail),
-        _ if runs_loser => (HostState::Stopping, ""),
+        _ if others().any(|it| it.state != CopyState::Failed) => (HostState::Stopping, ""),
         (_, Some(failed)) if !is_promoted => (HostState::Failed, &failed.detail),
         _ => (HostState::Done, ""),
     }

@@ -256,6 +256,11 @@ impl Deploy {
         self.outcome.map(|outcome| if outcome == DeployOutcome::Promoted { &*self.from } else { &*self.to })
     }
 
+    /// Returns the version that stays, which is the old one until the deploy is promoted.
+    pub fn winner(&self) -> &str {
+        if self.outcome == Some(DeployOutcome::Promoted) { &self.to } else { &self.from }
+    }
+
     /// Adds a note, unless it is there or the list is full.
     pub(super) fn note(&mut self, text: String) {
         let text = clip(text);

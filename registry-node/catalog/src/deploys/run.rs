@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use self::evidence::Evidence;
 use super::{
-    followers::Assignment,
+    followers::{Assignment, CopyState},
     hosts::{Hosts, any_healthy},
     judge::Finding,
     machine::ServiceDeploys,
@@ -69,6 +69,8 @@ pub(super) struct Run {
     confirmed: Option<Duration>,
     /// When an instance of the new version was last healthy.
     last_healthy: Duration,
+    /// When the deploy last was not waiting for a host after its hold.
+    last_unblocked: Duration,
     evidence: Evidence,
     /// Notes for the next transition.
     notes: Vec<String>,
@@ -120,6 +122,7 @@ impl Run {
         }
         self.progress = Progress { id: deploy.id, stages: deploy.stages.len(), ..Progress::default() };
         (self.began, self.last_healthy, self.confirmed) = (view.now, view.now, None);
+        self.last_unblocked = view.now;
         self.barrier = view.catalog.settings().revision();
         self.evidence.restart(view.now);
     }
@@ -255,6 +258,8 @@ impl Run {
             return time_out(deploy, lasted, format!("a ready instance of {to}"));
         }
         self.last_healthy = view.now;
+        // Only the time spent waiting for hosts counts towards their timeout.
+        let blocked_since = std::mem::replace(&mut self.last_unblocked, view.now);
         if deploy.awaits_promotion {
             return Err("a promotion or a rollback".to_owned());
         }
@@ -263,7 +268,8 @@ impl Run {
         self.progress.hold_left = hold.saturating_sub(held);
         let Some(overtime) = held.checked_sub(hold) else { return Err(String::new()) };
         if let Some(host) = self.evidence.doubtful_host(deploy, view.hosts) {
-            return time_out(deploy, overtime, format!("{to} on {host}"));
+            self.last_unblocked = blocked_since;
+            return time_out(deploy, view.now - blocked_since, format!("{to} on {host}"));
         }
         if !deploy.skips_holds {
             let new = self.evidence.with_pending().totals().1;
@@ -289,10 +295,11 @@ impl Run {
         }
         // A follower that has joined late must not be left with the old version alone.
         let late = present().find(|host| host.follower.is_some() && host.is_awaited(deploy));
-        match late.filter(|_| (stage.phase, stage.share) == (Phase::Steps, 100)) {
-            Some(host) => time_out(deploy, overtime, format!("{to} on {}", host.name)),
-            None => Ok(Next::Advance),
-        }
+        let Some(host) = late.filter(|_| (stage.phase, stage.share) == (Phase::Steps, 100)) else {
+            return Ok(Next::Advance);
+        };
+        self.last_unblocked = blocked_since;
+        time_out(deploy, view.now - blocked_since, format!("{to} on {}", host.name))
     }
 
     /// Returns the next transition of a decided deploy, or what it waits for.
@@ -326,8 +333,11 @@ impl Run {
             }
             self.note(format!("{loser} has not stopped on {hosts}"));
         }
-        for host in hosts.iter().filter(|host| host.state == HostState::Failed && loser == deploy.from) {
-            self.note(format!("{} cannot run {}: {}", host.name, deploy.to, host.detail));
+        let winner = deploy.winner();
+        for host in view.hosts.values().filter(|host| !host.is_absent()) {
+            if let Some(copy) = host.follower.and_then(|follower| follower.copy(winner, CopyState::Failed)) {
+                self.note(format!("{} cannot run {winner}: {}", host.name, copy.detail));
+            }
         }
         Ok(Next::End)
     }
@@ -350,6 +360,9 @@ fn missing_copies(rows: &ServiceDeploys, deploy: &Deploy, view: &View<'_>) -> Op
     let old: usize = present().map(|host| host.old.len()).sum();
     match old.min(view.catalog.settings().min_ready(&rows.service) as usize).max(1) {
         needed if ready >= needed => None,
+        1 if present().all(|host| host.follower.is_none() && host.new.is_empty()) => {
+            Some(format!("an instance of {to} to register: no host runs `registryctl run --follow`"))
+        }
         1 => Some(format!("an instance of {to} to register and become ready")),
         needed => Some(format!("{needed} ready instances of {to} (minReady), of which there are {ready}")),
     }

@@ -167,6 +167,70 @@ fn a_waiting_deploy_is_still_judged_and_can_be_promoted() {
 }
 
 #[test]
+fn the_wait_for_a_promotion_does_not_count_against_a_host_that_joins_late() {
+    let plan = Plan { steps: vec![100], manual: true, start_timeout_ms: 5_000, ..plan() };
+    for (joins_after, share) in [(3, 100), (6, 0)] {
+        let mut world = deploying(&["a"], plan.clone());
+        world.pass(60 * SECOND);
+        world.hosts.insert("b", Host { stuck: Some(CopyState::Starting), ..Host::default() });
+        world.tick();
+        assert_eq!(world.request(Request::Promote { id: 0 }), Ok((1, true)));
+        world.pass(joins_after * SECOND);
+        let host = world.hosts.get_mut("b").unwrap();
+        host.copies.retain(|copy| copy.version == "v1");
+        host.stuck = None;
+        world.reach(Phase::Done, share);
+    }
+}
+
+#[test]
+fn the_end_waits_for_a_third_version_to_stop_and_names_a_host_that_cannot_run_the_winner() {
+    let mut world = deploying(&["a"], plan());
+    world.reach(Phase::Steps, 10);
+    world.request(Request::RollBack { id: 1, to: None }).unwrap();
+    let report = |world: &mut World, copies: &[(&str, CopyState)]| {
+        for _ in 0..20 {
+            let Assignment { revision, deploy_id, .. } = Assignment::of(&world.catalog, &web());
+            let copy = |&(version, state): &(&str, CopyState)| CopyReport {
+                version: version.to_owned(),
+                state,
+                detail: "exited with 3".to_owned(),
+            };
+            let (id, host, copies) = ("b".to_owned(), "b".to_owned(), copies.iter().map(copy).collect());
+            let report =
+                FollowerReport { id, host, seq: world.seq, revision, deploy_id, copies, leaving: false };
+            world.driver.hear(&web(), &report, world.now);
+            world.tick();
+        }
+        world.latest()
+    };
+    let deploy = report(&mut world, &[("v0", CopyState::Ready), ("v1", CopyState::Starting)]);
+    assert_eq!(deploy.stage().phase, Phase::RollingBack);
+    let deploy = report(&mut world, &[("v0", CopyState::Ready), ("v1", CopyState::Failed)]);
+    assert_eq!(deploy.stage().phase, Phase::Done);
+    assert_eq!(deploy.notes, ["b cannot run v1: exited with 3"]);
+}
+
+#[test]
+fn the_result_names_the_channels_of_the_sdk() {
+    let mut world = deploying(&["a"], plan());
+    world.apply(Command::Join { id: "sdk".into(), name: "checkout".into(), service: Some(web()) });
+    while world.latest().stage().phase != Phase::Done {
+        let ack = Acknowledgement {
+            id: "sdk".into(),
+            revision: world.catalog.revision(),
+            settings_revision: world.catalog.settings().revision(),
+            seq: world.seq,
+            ..Acknowledgement::default()
+        };
+        world.tracker.acknowledge(&world.catalog, &ack, world.now).expect("valid");
+        world.tick();
+        assert!(world.seq < 1_000, "{:?}", world.driver.progress(&web()));
+    }
+    assert_eq!(world.latest().notes, ["the requests of SDK channels were not judged: checkout"]);
+}
+
+#[test]
 fn instances_of_other_tools_are_awaited_hidden_and_named() {
     let mut world = World::new(&[]);
     world.register("x", "v1");
@@ -174,7 +238,7 @@ fn instances_of_other_tools_are_awaited_hidden_and_named() {
     world.pass(10 * SECOND);
     assert_eq!(
         world.driver.progress(&web()).unwrap().waiting_for,
-        "an instance of v2 to register and become ready"
+        "an instance of v2 to register: no host runs `registryctl run --follow`"
     );
     world.register("x", "v2");
     let released = |world: &World| {

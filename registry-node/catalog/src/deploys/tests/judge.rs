@@ -68,7 +68,8 @@ fn fewer_than_one_in_a_hundred_equal_versions_are_rolled_back() {
     let is_rolled_back =
         |seed: &u64| simulate(&deploy, *seed, 50, &|_| [[(seed % 21) as f64 / 100.0; 2]; 2]).is_some();
     let rolled_back = (0..10_000).filter(is_rolled_back).count();
-    assert!(rolled_back < 100, "{rolled_back} of 10,000");
+    println!("{rolled_back} of 10,000 deploys were rolled back");
+    assert!(rolled_back < 100);
 }
 
 #[test]
