@@ -72,8 +72,6 @@ struct Inner {
     memory: Mutex<Option<Term>>,
     /// Wakes the waiting calls when the tracker changes.
     changed: ordered_watch::Sender<()>,
-    /// Changes when a service to which [`Term::traffic`] has a subscription gets new samples.
-    counted: ordered_watch::Sender<()>,
     readers: Mutex<Readers>,
 }
 
@@ -129,7 +127,6 @@ impl Coordinator {
             lost_after,
             memory,
             changed,
-            counted: ordered_watch::channel(()).0,
             readers,
         }))
     }

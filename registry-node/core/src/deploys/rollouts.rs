@@ -153,17 +153,23 @@ impl Inner {
         report: &FollowerReport,
         (known, holds): (u64, bool),
     ) -> Result<RolloutResponse, Error> {
-        let (mut entries, began) = (self.watchable.subscribe_to_entries(), Instant::now());
+        let began = Instant::now();
         let hold = self.look(term, |term, _| term.driver.hear(service, report, began.into_std()))?;
         let hold = hold.ok_or_else(|| Error::Overloaded { what: "followers of deploys".into() })?;
         let until = if holds { began + hold } else { began };
-        let is_known = || self.watchable.read(|catalog| Assignment::revision(catalog, service)) == known;
-        while is_known() && Instant::now() < until {
-            let _ = tokio::time::timeout_at(until, entries.changed()).await; // the loop checks the time
-        }
-        // A deposed leader must not send a follower back to an earlier version.
-        if !is_known() {
-            self.confirm(term).await?;
+        loop {
+            let (own, table) = self.watchable.read(|catalog| {
+                (Assignment::revision(catalog, service), catalog.table(Table::Deploys).revision())
+            });
+            if own != known {
+                // A deposed leader must not send a follower back to an earlier version.
+                self.confirm(term).await?;
+                break;
+            }
+            if Instant::now() >= until {
+                break;
+            }
+            self.watchable.wait_for_table_after(Table::Deploys, table, until).await;
         }
         self.look(term, |_, catalog| RolloutResponse::Assignment(Assignment::of(catalog, service)))
     }

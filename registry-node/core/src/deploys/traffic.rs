@@ -7,18 +7,13 @@ use super::{Coordinator, Inner};
 use crate::consensus::Error;
 
 impl Inner {
-    /// Records a batch of `participant`, and wakes those who wait for its samples. A participant of one service counts
-    /// only for that service.
+    /// Records a batch of `participant`. A participant of one service counts only for that service.
     pub(super) fn record_traffic(&self, term: u64, participant: &str, mut batch: Batch) -> Result<(), Error> {
-        let is_awaited = self.look(term, |term, catalog| {
-            let Some(entry) = catalog.roster().get(participant) else { return false };
+        self.look(term, |term, catalog| {
+            let Some(entry) = catalog.roster().get(participant) else { return };
             batch.samples.retain(|sample| entry.service.as_ref().is_none_or(|own| *own == sample.service));
-            term.traffic.record(participant, batch, Instant::now().into_std())
-        })?;
-        if is_awaited {
-            self.counted.send_replace(());
-        }
-        Ok(())
+            term.traffic.record(participant, batch, Instant::now().into_std());
+        })
     }
 }
 
