@@ -162,6 +162,8 @@ async fn a_backup_keeps_the_versions_and_ends_a_running_deploy() {
     run(from, &format!("snapshot save {file}"), 0, "").await;
     run(to, &format!("snapshot restore {file}"), 0, "").await;
     run(to, "deploys web --wait", 7, "stop these instances of v2, which get no more requests: v2").await;
+    run(to, &format!("snapshot restore {file} --replace --yes"), 0, "a deploy owns them").await;
+    run(to, "deploys web --wait", 7, "when the registry's backup was taken").await;
     run(to, "service get web", 0, "v1=100,v2=0").await;
     run(to, "deregister v2", 0, "").await;
     until("the shares are released", async || !run(to, "service get web", 0, "").await.out.contains("v1="))

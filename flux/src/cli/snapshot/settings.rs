@@ -37,7 +37,15 @@ pub(super) async fn restore(
         } else if !saved.previous_traffic.is_empty() {
             session.log(&format!("skipped the previous shares of {service}: they need feature level 4"));
         }
-        client.set_service_settings(&service, change).await.map_err(failed)?;
+        let mut result = client.set_service_settings(&service, change.clone()).await;
+        if result.as_ref().is_err_and(|error| error.code() == Code::Precondition) {
+            (change.traffic, change.previous_traffic) = (None, None);
+            result = client.set_service_settings(&service, change).await;
+            if result.is_ok() {
+                session.log(&format!("skipped the shares of {service}: a deploy owns them"));
+            }
+        }
+        result.map_err(failed)?;
     }
     if count > 0 {
         session.log(&format!("restored the settings of {count} services"));
