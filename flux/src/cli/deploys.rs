@@ -160,6 +160,7 @@ async fn follow(session: &Session<'_>, deploy: Deploy) -> Result<Deploy, CliErro
         announce(deploy);
         text::progress(deploy).inspect(|text| session.console.progress(&format!("{service}: {text}")));
     };
+    let _reminder = Reminder { session, service, id };
     let result = session.client.wait_for_deploy(service, id, show).await;
     session.console.end_progress();
     result.inspect(announce).map_err(|error| CliError::Call {
@@ -169,6 +170,25 @@ async fn follow(session: &Session<'_>, deploy: Deploy) -> Result<Deploy, CliErro
             "the deploy continues without this command; attach with `registryctl deploys {service} --wait`"
         ),
     })
+}
+
+/// Tells a user who interrupts the command that this does not stop the deploy.
+struct Reminder<'a, 's> {
+    session: &'a Session<'s>,
+    service: &'a str,
+    id: u64,
+}
+
+impl Drop for Reminder<'_, '_> {
+    fn drop(&mut self) {
+        let Reminder { session, service, id } = self;
+        if session.stop.is_cancelled() {
+            session.log(&format!(
+                "deploy {id} of {service} continues: follow it with `registryctl deploys {service} --wait`, or end it \
+                 with `registryctl rollback {service}`"
+            ));
+        }
+    }
 }
 
 /// Prints the result of a deploy that has ended or waits, and returns its exit code.

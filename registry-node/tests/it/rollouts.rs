@@ -7,9 +7,10 @@ use flux::{
     Transport,
 };
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::ctl::{Output, ctl};
+use super::ctl::{Output, ctl, ctl_until};
 use super::node::{Cluster, TEST_TIMEOUT, until};
 
 fn instance(host: &str, version: &str) -> Instance {
@@ -111,7 +112,14 @@ async fn commands_report_each_result_with_its_exit_code() {
         run(url, "rollback web", 0, "web: rolled back from v3 to v2").await;
         assert_eq!(ids(&client).await, ["10.0.0.7-v2"]);
     }
-    run(url, "deploy web v5 --hold 1h --detach", 0, "").await;
+    let stop = CancellationToken::new();
+    let interrupt = async {
+        until("the trial", async || run(url, "deploys web", 0, "").await.out.contains("trial at 10%")).await;
+        stop.cancel();
+    };
+    let deploy = ctl_until(url, &["deploy", "web", "v5", "--hold", "1h"], stop.clone());
+    let (interrupted, ()) = tokio::join!(Box::pin(deploy), Box::pin(interrupt));
+    interrupted.expect(130, "deploy 6 of web continues");
     run(url, "rollback web --to v1", 0, "web: rolled back from v2 to v1").await;
     run(url, "deploys web", 0, "current version: v1, previous: v2").await;
     run(url, "service set web --traffic v1=100", 0, "v1=100").await;
