@@ -15,10 +15,10 @@ use std::{
 
 use registry_catalog::{
     ServiceName,
-    deploys::{Deploy, DeployOutcome, HISTORY_MAX, HostState, Plan, Request, ServiceDeploys},
+    deploys::{Deploy, HISTORY_MAX, HostState, Plan, Request, ServiceDeploys},
 };
 use registry_core::registry::{Caller, Registry};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use self::host::Host;
 use crate::{actor::Actor, cluster::Cluster, trace::Trace};
@@ -63,8 +63,8 @@ impl Rollouts {
             sleep(actor.up_to_ms(100)).await;
         }
         for number in 1.. {
-            let Some(rows) = until_ended(&mut actor).await else { return };
-            rows.deploys.first().inspect(|deploy| check_end(&actor, &hosts, deploy));
+            let Some((rows, asked)) = until_ended(&mut actor).await else { return };
+            rows.deploys.first().inspect(|deploy| check_end(&actor, &hosts, deploy, asked));
             if self.ending.load(Ordering::Relaxed) {
                 break;
             }
@@ -78,9 +78,10 @@ impl Rollouts {
             if change(&mut actor, request).await {
                 actor.checker().count(|counts| counts.deploys += 1);
             }
+            sleep(actor.up_to_ms(100)).await;
         }
         // A request whose outcome was unknown may still start a deploy.
-        while let Some(rows) = until_ended(&mut actor).await {
+        while let Some((rows, _)) = until_ended(&mut actor).await {
             let current = Some(&*rows.versions.current).filter(|version| !version.is_empty()).unwrap_or("v0");
             if hosts.iter().all(|host| host.runs_only(current)) {
                 return self.settled.store(true, Ordering::Relaxed);
@@ -114,10 +115,14 @@ async fn change(actor: &mut Actor, request: Request) -> bool {
 }
 
 /// Waits until no deploy is running. Meanwhile, it decides those that wait, and rolls back some others.
-async fn until_ended(actor: &mut Actor) -> Option<ServiceDeploys> {
+/// Also returns when the last read began.
+async fn until_ended(actor: &mut Actor) -> Option<(ServiceDeploys, Instant)> {
     loop {
+        let asked = Instant::now();
         let rows = read(actor).await?;
-        let Some(&Deploy { id, awaits_promotion, outcome, .. }) = rows.running() else { return Some(rows) };
+        let Some(&Deploy { id, awaits_promotion, outcome, .. }) = rows.running() else {
+            return Some((rows, asked));
+        };
         if awaits_promotion && actor.rng.bool() {
             change(actor, Request::Promote { id }).await;
         } else if outcome.is_none() && actor.rng.u32(..100) == 0 {
@@ -127,17 +132,15 @@ async fn until_ended(actor: &mut Actor) -> Option<ServiceDeploys> {
     }
 }
 
-/// Checks P4 for a deploy that has ended.
-fn check_end(actor: &Actor, hosts: &[Arc<Host>], deploy: &Deploy) {
-    let loser = if deploy.outcome == Some(DeployOutcome::Promoted) { &deploy.from } else { &deploy.to };
+/// Checks P4 for the latest deploy, which has ended. Copies that started after the read was `asked` may belong to the next.
+fn check_end(actor: &Actor, hosts: &[Arc<Host>], deploy: &Deploy, asked: Instant) {
     let reached = |host: &&Arc<Host>| {
         deploy.hosts.iter().any(|it| it.name == host.name && it.state != HostState::Vanished)
     };
-    if let Some(host) =
-        hosts.iter().filter(reached).find(|host| host.runs(loser) && host.latest_deploy() <= deploy.id)
-    {
-        actor
-            .checker()
-            .violated(format!("P4: deploy {} has ended, but {} still runs {loser}", deploy.id, host.name));
+    for host in hosts.iter().filter(reached) {
+        if let Some(version) = host.other_version(deploy.winner(), asked) {
+            let (id, name) = (deploy.id, &host.name);
+            actor.checker().violated(format!("P4: deploy {id} has ended, but {name} still runs {version}"));
+        }
     }
 }

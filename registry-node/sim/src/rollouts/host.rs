@@ -11,7 +11,7 @@ use std::{
 
 use registry_catalog::{
     InstanceId, Origin, Spec,
-    deploys::{Assignment, CopyReport, CopyState, DeployOutcome, FOLLOWER_KEY, FollowerReport},
+    deploys::{Assignment, CopyReport, CopyState, DeployOutcome, FOLLOWER_KEY, FollowerReport, HISTORY_MAX},
 };
 use registry_core::registry::{Caller, Registry};
 use tokio::{
@@ -42,6 +42,7 @@ struct Replica {
     state: CopyState,
     /// The deploy that was running when it started, or else 0.
     deploy_id: u64,
+    started: Instant,
     /// Whether it has been the host's recorded version.
     was_current: bool,
     /// When it has started or stopped.
@@ -72,17 +73,16 @@ impl Host {
         self.state.lock().expect("mutex poisoned")
     }
 
-    /// Returns the latest deploy for which it has started a copy.
-    pub fn latest_deploy(&self) -> u64 {
-        self.state().copies.iter().map(|copy| copy.deploy_id).max().unwrap_or(0)
-    }
-
     pub fn runs_only(&self, version: &str) -> bool {
         matches!(&self.state().copies[..], [only] if only.version == version && only.state == CopyState::Ready)
     }
 
-    pub fn runs(&self, version: &str) -> bool {
-        self.state().copies.iter().any(|copy| copy.version == version && copy.state != CopyState::Failed)
+    /// Returns a version other than `version` that it has been running since before `time`.
+    pub fn other_version(&self, version: &str, time: Instant) -> Option<String> {
+        let is_other = |copy: &&Replica| {
+            copy.version != version && copy.state != CopyState::Failed && copy.started < time
+        };
+        self.state().copies.iter().find(is_other).map(|copy| copy.version.clone())
     }
 
     async fn until_connected(&self) {
@@ -217,6 +217,7 @@ impl State {
                     version: wanted.to_owned(),
                     state,
                     deploy_id,
+                    started: now,
                     was_current: false,
                     due,
                 });
@@ -234,7 +235,8 @@ async fn check_recorded(mut actor: Actor, host: String, version: String) {
         || rows.deploys.iter().any(|it| {
             it.from == version || (it.to == version && it.outcome == Some(DeployOutcome::Promoted))
         });
-    if !is_recorded {
+    let is_forgotten = rows.deploys.len() == HISTORY_MAX && rows.deploys.iter().all(|it| it.to != version);
+    if !is_recorded && !is_forgotten {
         actor.checker().violated(format!("P3: {host} stops its old version, but {version} is not recorded"));
     }
 }
