@@ -189,18 +189,21 @@ async fn drive(
         instances.push(Instance::new(SERVICE, "127.0.0.1", listener.local_addr()?.port()).id(&id).ttl(TTL));
         workers.push(spawn_worker(id.clone(), requests::serve(listener, id, log.clone(), stop.clone())));
     }
-    let opened = timeout(READY_WITHIN, Box::pin(deployer::open(client, &instances, log))).await;
-    opened.context("the scripted drains before the first fault did not end")?;
-    for instance in instances {
-        let (name, rng) = (format!("the deployer of {}", instance.id), plan::rng(seed, &instance.id));
-        let deploy = deployer::run(client.clone(), instance, rng, log.clone(), stop_deploying.clone());
-        deployers.push(spawn_worker(name, deploy));
-    }
     for host in rollouts::HOSTS {
         workers.push(spawn_worker(
             host.into(),
             rollouts::follow(host, client.clone(), log.clone(), stop.clone()),
         ));
+    }
+    let open = async {
+        tokio::join!(Box::pin(deployer::open(client, &instances, log)), Box::pin(rollouts::open(client, log)))
+    };
+    let opened = timeout(READY_WITHIN, open).await;
+    opened.context("the scripted drains and the deploy before the first fault did not end")?;
+    for instance in instances {
+        let (name, rng) = (format!("the deployer of {}", instance.id), plan::rng(seed, &instance.id));
+        let deploy = deployer::run(client.clone(), instance, rng, log.clone(), stop_deploying.clone());
+        deployers.push(spawn_worker(name, deploy));
     }
     let versions = rollouts::deploy(client.clone(), log.clone(), stop_deploying.clone());
     deployers.push(spawn_worker("the deployer of versions".into(), versions));

@@ -23,26 +23,35 @@ const HOLD: Duration = Duration::from_millis(500);
 const EXIT_TIME: Duration = Duration::from_millis(700);
 const BARRIER_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Deploys versions until `stop`, and at least two. Every second one fails to start on one host.
-pub(super) async fn deploy(client: Client, log: Log, stop: CancellationToken) {
+/// The scripted start of every run: one deploy without faults, so that a fault cannot hide a violation.
+pub(super) async fn open(client: &Client, log: &Log) {
     while !Box::pin(client.list(Some(SERVICE))).await.is_ok_and(|list| list.value.len() == HOSTS.len()) {
         sleep(RETRY).await;
     }
-    for number in (1..).take_while(|number| *number <= 2 || !stop.is_cancelled()) {
+    deploy_version(client, log, "v1").await;
+}
+
+/// Deploys versions until `stop`, and at least one. The first and every second one fail to start on one host.
+pub(super) async fn deploy(client: Client, log: Log, stop: CancellationToken) {
+    for number in (2..).take_while(|number| *number == 2 || !stop.is_cancelled()) {
         let version = format!("v{number}{}", if number % 2 == 0 { "-broken" } else { "" });
-        let deploy = loop {
-            match Box::pin(deploy_once(&client, &version)).await {
-                Ok(deploy) => break deploy,
-                Err(error) => info!(%error, "cannot deploy"),
-            }
-            sleep(RETRY).await;
-        };
-        let Some(deploy) = deploy else { continue };
-        let promoted = deploy.outcome == Some(DeployOutcome::Promoted);
-        let vanished = deploy.hosts.into_iter().filter(|host| host.state == "vanished").map(|host| host.name);
-        let winner = if promoted { deploy.to_version } else { deploy.from_version };
-        log.add(Event::Ended(Ended { deploy: deploy.id, promoted, winner, vanished: vanished.collect() }));
+        deploy_version(&client, &log, &version).await;
     }
+}
+
+async fn deploy_version(client: &Client, log: &Log, version: &str) {
+    let deploy = loop {
+        match Box::pin(deploy_once(client, version)).await {
+            Ok(deploy) => break deploy,
+            Err(error) => info!(%error, "cannot deploy"),
+        }
+        sleep(RETRY).await;
+    };
+    let Some(deploy) = deploy else { return };
+    let promoted = deploy.outcome == Some(DeployOutcome::Promoted);
+    let vanished = deploy.hosts.into_iter().filter(|host| host.state == "vanished").map(|host| host.name);
+    let winner = if promoted { deploy.to_version } else { deploy.from_version };
+    log.add(Event::Ended(Ended { deploy: deploy.id, promoted, winner, vanished: vanished.collect() }));
 }
 
 /// Returns `None` if an earlier attempt, whose outcome was unknown, has deployed the version.
