@@ -6,6 +6,7 @@ use std::time::Duration;
 use proto::registry::v1 as wire;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::Error;
@@ -102,6 +103,8 @@ pub struct Follower {
     report: watch::Sender<wire::FollowRequest>,
     assignment: watch::Receiver<Option<Assignment>>,
     error: watch::Receiver<Option<Error>>,
+    /// Cancelled once the registry knows that the follower is leaving.
+    left: CancellationToken,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -113,8 +116,9 @@ impl Follower {
         (request.service, request.id, request.host) = (service.to_owned(), id.clone(), clip(host));
         let (report, reports) = watch::channel(request);
         let ((assignments, assignment), (errors, error)) = (watch::channel(None), watch::channel(None));
-        let task = AbortOnDropHandle::new(tokio::spawn(follow(dispatcher, reports, assignments, errors)));
-        Follower { id, report, assignment, error, _task: task }
+        let left = CancellationToken::new();
+        let task = tokio::spawn(follow(dispatcher, reports, assignments, errors, left.clone()));
+        Follower { id, report, assignment, error, left, _task: AbortOnDropHandle::new(task) }
     }
 
     /// Returns the id, which is unique to this follower.
@@ -161,6 +165,12 @@ impl Follower {
     pub fn leave(&self) {
         self.report.send_modify(|request| request.leaving = true);
     }
+
+    /// Waits, without a limit, until the registry has received [`Follower::leave`]. A follower that is dropped before
+    /// that seems to have vanished.
+    pub async fn left(&self) {
+        self.left.cancelled().await;
+    }
 }
 
 fn clip(text: &str) -> String {
@@ -173,13 +183,15 @@ async fn follow(
     mut reports: watch::Receiver<wire::FollowRequest>,
     assignments: watch::Sender<Option<Assignment>>,
     errors: watch::Sender<Option<Error>>,
+    left: CancellationToken,
 ) {
     let (mut seq, mut known) = (0, None);
     loop {
         let mut request = reports.borrow_and_update().clone();
         seq += 1;
-        // No assignment has the highest revision, so the first response is not held.
-        (request.seq, request.known_revision) = (seq, known.unwrap_or(u64::MAX));
+        // No assignment has the highest revision, so the first response is not held, nor is the one that `left` waits for.
+        let is_farewell = request.leaving && !left.is_cancelled();
+        (request.seq, request.known_revision) = (seq, known.filter(|_| !is_farewell).unwrap_or(u64::MAX));
         let call = async {
             let began = Instant::now();
             let result =
@@ -191,6 +203,9 @@ async fn follow(
                 if result.as_ref().is_err_and(|error| !error.is_retryable()) { ERROR_GAP } else { CALL_GAP };
             errors.send_replace(result.as_ref().err().cloned());
             if let Ok(new) = result {
+                if is_farewell {
+                    left.cancel();
+                }
                 assignments.send_if_modified(|old| old.replace(new.clone()) != Some(new));
             }
             sleep_until(began + gap).await;

@@ -32,6 +32,9 @@ use crate::{Assignment, Code, CopyReport, CopyState, Error, ErrorKind, Follower}
 /// The pause between two looks at the time and at the registry's errors.
 const TICK: Duration = Duration::from_secs(1);
 
+/// How long the exit waits for the registry to learn of it. Otherwise a deploy would wait for this host to vanish.
+const LEAVE_WAIT: Duration = Duration::from_secs(2);
+
 struct Host<'a, 's> {
     session: &'a Session<'s>,
     family: Rc<Family>,
@@ -179,7 +182,9 @@ impl Host<'_, '_> {
     async fn stop_all(mut self, events: &mut mpsc::UnboundedReceiver<(u64, Event)>, last: Option<u64>) -> u8 {
         self.follower.leave();
         self.stops.values().for_each(CancellationToken::cancel);
-        while self.lives.next().await.is_some() {}
+        let wait = if self.refusal().is_some() { Duration::ZERO } else { LEAVE_WAIT };
+        let ended = async { while self.lives.next().await.is_some() {} };
+        let _ = tokio::join!(ended, timeout(wait, self.follower.left()));
         let code = |(id, event): (u64, Event)| match event {
             Event::Ended(code) if Some(id) == last => Some(code),
             _ => None,

@@ -75,7 +75,8 @@ fn host_without_a_version_waits_for_the_first_deploy_and_exits_with_its_program(
         let command = site.command("deploy web good2 --hold 1m");
         site.reach("good2", DeployPhase::Trial).await;
         site.expect(0, "rollback web").await;
-        result(command, 7).await;
+        let output = result(command, 7).await;
+        assert!(!output.contains("vanished"), "the host that exited is still expected: {output}");
         assert_eq!(site.versions().await, ["good1"]);
     });
 }

@@ -82,8 +82,11 @@ impl Life<'_, '_> {
 
     /// Logs and reports `error`, and returns its exit code.
     fn fail(&self, error: CliError) -> u8 {
+        // `deploy` has a flag of the same name.
+        let is_late = matches!(error, CliError::TimedOut { .. });
+        let limit = if is_late { "; the limit is the --start-timeout of `run`" } else { "" };
         let (code, what) = self.session.log_error(error);
-        self.send(Event::Failed(what));
+        self.send(Event::Failed(what + limit));
         code
     }
 
