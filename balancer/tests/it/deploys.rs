@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::balancer::{Balancer, eventually, system_with};
+use crate::balancer::{Balancer, eventually};
 use crate::client::{self, TestResponse};
 use crate::http2;
 use crate::registry::Registry;
@@ -45,6 +45,10 @@ async fn serve(version: &'static str, mut connection: Connection) {
     }
 }
 
+fn config(registry: &Registry, settings: &str) -> String {
+    format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\n{settings}", registry.url())
+}
+
 /// A balancer with one instance each of `v1` and `v2`.
 struct System {
     registry: Registry,
@@ -66,9 +70,12 @@ impl System {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (registry, _, lb) = system_with(0, settings).await;
+        let registry = Registry::start().await;
         registry.deploys().enable();
         registry.tables().enable();
+        // Without this, the balancer would fall back to the older call for settings, which has no deploys.
+        registry.deploys().set_deploy(json!({"service": "web"}));
+        let lb = Balancer::spawn(&[], &config(&registry, settings)).await;
         let mut backends = Vec::new();
         for version in ["v1", "v2"] {
             let backend = ScriptedBackend::start(move |connection| serve(version, connection)).await;
@@ -285,8 +292,7 @@ async fn a_restart_without_the_registry_keeps_repeating() {
     system.enter("STEPS", 100, true).await;
     system.lb.signal(nix::sys::signal::Signal::SIGTERM);
     system.lb.exited().await;
-    let config =
-        format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\n{settings}", system.registry.url());
+    let config = config(&system.registry, &settings);
     let _stopped = system.registry.stop().await;
     let lb = Balancer::spawn(&[], &config).await;
     eventually("the new version gets requests", async || {
