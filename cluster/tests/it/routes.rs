@@ -17,7 +17,10 @@ use crate::support::{EXE, TIMEOUT, balancers, get_json, options, rest_urls, with
 const CONFIG: &str = "\
 registryRoutes: true
 tagRoutes: { formats: [traefik, fabio], hosts: ['*.test'] }
-routes: [{ match: { host: file.test }, respond: { status: 410 } }]
+routes:
+  - { match: { host: file.test }, respond: { status: 410 } }
+  # The launch waits until the instance is in rotation.
+  - { match: { host: hello.example }, service: hello }
 ";
 
 /// Returns the options for a node, two balancers that take routes from it, and an instance of `hello`.

@@ -133,9 +133,13 @@ async fn wait_and_listing_follow_the_balancers_reports() {
     let node = &cluster.nodes[0].rest;
     let client = Client::connect([node]).expect("a client");
     let [on, off] = ["on", "off"].map(|name| client.participate(name, None));
-    off.report(|report| report.support("routes"));
-    on.report(|report| {
+    let support = |report: &mut flux::Report| {
         report.support("routes");
+        report.support("certificates");
+    };
+    off.report(support);
+    on.report(|report| {
+        support(report);
         report.follow_table(Table::Routes);
         report.set_listeners([("http", 80), ("https", 8443)]);
         let rejected = Problem { kind: ProblemKind::Notice, reason: "unknown option".to_owned() };
