@@ -220,7 +220,10 @@ impl RequestContext {
 
     /// Records the start of an attempt that holds `in_flight`.
     pub fn start_attempt(&mut self, in_flight: InFlight) {
-        self.metrics.start_attempt(in_flight);
+        let is_exempt =
+            |deploy: &DeployState| deploy.is_exempt(&self.worker.table.latest().table, in_flight.endpoint());
+        let is_exempt = self.deploy.as_deref().is_some_and(is_exempt);
+        self.metrics.start_attempt(in_flight, is_exempt);
         if let Some(record) = &mut self.record {
             record.start_attempt();
         }

@@ -123,11 +123,7 @@ impl DeployState {
         let endpoint = &picked?.endpoint;
         let Some(split) = pool.splits().get(&endpoint.service) else { return picked };
         let Some(deploy) = &split.deploy else { return picked };
-        let has_cookie = |side: &Side| {
-            !self.cookies.is_empty()
-                && self.cookies.contains(&deploy.cookie(&endpoint.service, *side).into_bytes())
-        };
-        let cookie = [Side::Old, Side::New].into_iter().find(has_cookie);
+        let cookie = self.cookie(deploy, &endpoint.service);
         let draw = (request.turn as u64).wrapping_mul(GOLDEN_STEP);
         if let Some(version) = deploy.side_for(&self.traits, cookie, draw).map(|side| deploy.version(side)) {
             if split.is_of(version, endpoint) {
@@ -143,6 +139,20 @@ impl DeployState {
             Some(old) if is_off_limits(pool, endpoint) => pick(old),
             _ => picked,
         }
+    }
+
+    /// Whether `endpoint` has the old version, and the new one could not have received the request.
+    pub fn is_exempt(&self, table: &Table, endpoint: &Endpoint) -> bool {
+        running(table, &endpoint.service).is_some_and(|(deploy, _)| {
+            deploy.exempts(&self.traits, self.cookie(deploy, &endpoint.service)) && !deploy.is_new(endpoint)
+        })
+    }
+
+    /// Returns the version of `service` that the client's cookie names.
+    fn cookie(&self, deploy: &Deploy, service: &str) -> Option<Side> {
+        [Side::Old, Side::New].into_iter().find(|side| {
+            !self.cookies.is_empty() && self.cookies.contains(&deploy.cookie(service, *side).into_bytes())
+        })
     }
 
     /// Returns the `Set-Cookie` value for a response from `endpoint`, if it gets one.

@@ -84,6 +84,21 @@ impl Deploy {
         }
     }
 
+    /// Whether the rules give the new version none of the safe requests like this one. Counting them for the old version
+    /// would compare the versions on different requests.
+    pub fn exempts(&self, request: &RequestTraits, cookie: Option<Side>) -> bool {
+        let is_kept_back = match self.phase {
+            DeployPhase::Closed => false,
+            DeployPhase::Trial(_) if request.has_affinity => true,
+            // Below 100 %, the new version has its share of the clients with a cookie.
+            DeployPhase::Trial(_) | DeployPhase::Step(..100) if cookie.is_some() => false,
+            DeployPhase::Trial(_) | DeployPhase::Step(_) => {
+                self.side_for(request, cookie, 0) == Some(Side::Old)
+            }
+        };
+        request.is_safe && is_kept_back
+    }
+
     /// Whether the response to a request gets the cookie.
     pub fn sets_cookie(&self, request: &RequestTraits) -> bool {
         self.pins && self.phase != DeployPhase::Closed && request.is_page && !request.has_affinity

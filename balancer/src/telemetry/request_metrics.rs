@@ -105,8 +105,8 @@ impl RequestMetrics {
         self.started
     }
 
-    /// Starts an attempt that holds `in_flight`, and ends the previous attempt.
-    pub fn start_attempt(&mut self, in_flight: InFlight) {
+    /// Starts an attempt that holds `in_flight`, and ends the previous attempt. See [`RequestKind::Exempt`].
+    pub fn start_attempt(&mut self, in_flight: InFlight, is_exempt: bool) {
         let started = if self.has_waited { clock::refresh() } else { self.started };
         self.has_waited = true;
         self.attempts += 1;
@@ -115,7 +115,7 @@ impl RequestMetrics {
             started,
             observed: Cell::new(false),
             has_failed: Cell::new(false),
-            kind: self.kind,
+            kind: if is_exempt && self.kind == RequestKind::Safe { RequestKind::Exempt } else { self.kind },
             counted: Cell::new(Counted::NotYet),
         });
     }

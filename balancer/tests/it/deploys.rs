@@ -168,6 +168,22 @@ async fn the_trial_gets_its_share_of_safe_requests_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn requests_that_the_new_version_cannot_get_are_counted_apart() {
+    let routes =
+        "routes: [{ match: { path: /sticky }, service: web, strategy: sticky_sessions }, { service: web }]";
+    let system = System::start(routes).await;
+    let script = [("sec-fetch-dest", "script")];
+    system.enter("TRIAL", 0, true).await;
+    system.get("/").await;
+    system.get("/sticky").await;
+    system.send(Method::GET, "/", &script, "").await;
+    system.send(Method::POST, "/sticky", &[], "").await;
+    system.enter("STEPS", 50, true).await;
+    system.send(Method::GET, "/", &script, "").await;
+    system.expect_counts(&[("v1 safe", (1, 0)), ("v1 exempt", (3, 0)), ("v1 other", (1, 0))]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn safe_requests_that_the_new_version_fails_are_repeated_without_retries() {
     let routes = "routes:
       - { match: { path: /hang }, service: web, retry: { attempts: 1 }, timeouts: { total: 2s } }

@@ -31,6 +31,8 @@ pub enum RequestKind {
     Other,
     /// A safe request that a deploy's new version has failed.
     Repeated,
+    /// A safe request at a deploy's old version that its new version could not have received.
+    Exempt,
 }
 
 /// The instance that received some attempts.
@@ -48,7 +50,7 @@ pub struct AttemptTarget {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AttemptCounts {
     /// Attempts and failures, indexed by [`RequestKind`].
-    tallies: [(u64, u64); 3],
+    tallies: [(u64, u64); 4],
     /// The lower bound in µs and the count of each bucket that is not empty, in ascending order.
     latency: Vec<(u32, u32)>,
 }
@@ -174,7 +176,7 @@ fn sample(target: &AttemptTarget, counts: AttemptCounts) -> wire::TrafficSample 
     sample.service = target.service.to_string();
     sample.version = target.version.to_string();
     sample.instance_id = target.id.to_string();
-    [sample.safe, sample.other, sample.repeats] = counts.tallies.map(tally);
+    [sample.safe, sample.other, sample.repeats, sample.exempt] = counts.tallies.map(tally);
     sample.latency = counts.latency.into_iter().map(bucket).collect();
     sample
 }

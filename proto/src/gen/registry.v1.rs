@@ -10656,6 +10656,9 @@ pub struct TrafficSample {
     pub repeats: ::core::option::Option<AttemptTally>,
     #[prost(message, repeated, tag = "7")]
     pub latency: ::prost::alloc::vec::Vec<LatencyBucket>,
+    /// Safe requests at a deploy's old version that its new version could not have received. They are not in `safe`.
+    #[prost(message, optional, tag = "8")]
+    pub exempt: ::core::option::Option<AttemptTally>,
 }
 /// A number of attempts with a similar time to the response head.
 #[non_exhaustive]

@@ -26451,6 +26451,9 @@ impl serde::Serialize for TrafficSample {
         if !self.latency.is_empty() {
             len += 1;
         }
+        if self.exempt.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.TrafficSample", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -26473,6 +26476,9 @@ impl serde::Serialize for TrafficSample {
         if !self.latency.is_empty() {
             struct_ser.serialize_field("latency", &self.latency)?;
         }
+        if let Some(v) = self.exempt.as_ref() {
+            struct_ser.serialize_field("exempt", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -26491,6 +26497,7 @@ impl<'de> serde::Deserialize<'de> for TrafficSample {
             "other",
             "repeats",
             "latency",
+            "exempt",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -26502,6 +26509,7 @@ impl<'de> serde::Deserialize<'de> for TrafficSample {
             Other,
             Repeats,
             Latency,
+            Exempt,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -26531,6 +26539,7 @@ impl<'de> serde::Deserialize<'de> for TrafficSample {
                             "other" => Ok(GeneratedField::Other),
                             "repeats" => Ok(GeneratedField::Repeats),
                             "latency" => Ok(GeneratedField::Latency),
+                            "exempt" => Ok(GeneratedField::Exempt),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -26557,6 +26566,7 @@ impl<'de> serde::Deserialize<'de> for TrafficSample {
                 let mut other__ = None;
                 let mut repeats__ = None;
                 let mut latency__ = None;
+                let mut exempt__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -26601,6 +26611,12 @@ impl<'de> serde::Deserialize<'de> for TrafficSample {
                             }
                             latency__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Exempt => {
+                            if exempt__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("exempt"));
+                            }
+                            exempt__ = map_.next_value()?;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -26614,6 +26630,7 @@ impl<'de> serde::Deserialize<'de> for TrafficSample {
                     other: other__,
                     repeats: repeats__,
                     latency: latency__.unwrap_or_default(),
+                    exempt: exempt__,
                 })
             }
         }

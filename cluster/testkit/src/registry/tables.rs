@@ -39,8 +39,12 @@ impl TablesReport {
     pub(super) fn add(&mut self, batch: &wire::TrafficBatch) {
         self.last_batch = batch.number;
         for sample in &batch.samples {
-            for (kind, tally) in [("safe", sample.safe), ("other", sample.other), ("repeats", sample.repeats)]
-            {
+            for (kind, tally) in [
+                ("safe", sample.safe),
+                ("other", sample.other),
+                ("repeats", sample.repeats),
+                ("exempt", sample.exempt),
+            ] {
                 let Some(tally) = tally else { continue };
                 let sum = self.attempts.entry(format!("{} {kind}", sample.version)).or_default();
                 *sum = (sum.0 + tally.attempts, sum.1 + tally.failures);

@@ -105,12 +105,15 @@ fn width(micros: u32) -> u32 {
 /// The attempts of some period, by the kind of request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// GET and HEAD requests without a body, apart from those in `repeated`.
+    /// GET and HEAD requests without a body, apart from those in `repeated` and `exempt`.
     pub safe: Tally,
     /// All other requests.
     pub other: Tally,
     /// Safe requests that a deploy's new version failed, and that were repeated on its old version.
     pub repeated: Tally,
+    /// Safe requests at a deploy's old version that its new version could not have received, so that they are no basis
+    /// for comparing the two.
+    pub exempt: Tally,
     /// The time to the response head or to a timeout.
     pub latency: Histogram,
 }
@@ -121,12 +124,13 @@ impl Counts {
         self.safe += other.safe;
         self.other += other.other;
         self.repeated += other.repeated;
+        self.exempt += other.exempt;
         self.latency.merge(&other.latency);
     }
 
     /// Returns the sum of all kinds.
     pub fn total(&self) -> Tally {
-        self.safe + self.other + self.repeated
+        self.safe + self.other + self.repeated + self.exempt
     }
 }
 

@@ -37,7 +37,7 @@ pub struct TrafficFilter {
 /// The attempts of the last minute.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Summary {
-    /// See [`Counts::safe`].
+    /// The sum of [`Counts::safe`] and [`Counts::exempt`].
     pub safe: Tally,
     /// See [`Counts::other`].
     pub other: Tally,
@@ -55,7 +55,7 @@ pub struct Summary {
 impl Summary {
     fn new(counts: &Counts, period: Duration, failing: bool) -> Summary {
         Summary {
-            safe: counts.safe,
+            safe: counts.safe + counts.exempt,
             other: counts.other,
             repeated: counts.repeated,
             rate: counts.total().attempts as f64 / period.as_secs_f64(),

@@ -125,7 +125,7 @@ fn sample(mut sample: pb::TrafficSample) -> Result<Sample, Invalid> {
     // An instance's version can be longer than a name, and must not cost a report its other contents.
     sample.version.truncate(sample.version.floor_char_boundary(NAME_BYTES_MAX));
     let (safe, other, repeated) = (tally(sample.safe)?, tally(sample.other)?, tally(sample.repeats)?);
-    let mut counts = Counts { safe, other, repeated, ..Counts::default() };
+    let mut counts = Counts { safe, other, repeated, exempt: tally(sample.exempt)?, ..Counts::default() };
     for bucket in sample.latency {
         counts.latency.record(Duration::from_micros(bucket.micros.into()), bucket.count.into());
     }
