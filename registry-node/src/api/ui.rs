@@ -50,6 +50,7 @@ const FILES: &[(&str, &str)] = files![
     "data/rotation.js",
     "data/session.js",
     "data/settings.js",
+    "data/tables.js",
     "data/traffic.js",
     "data/watch.js",
     "dom.js",

@@ -1,6 +1,7 @@
 // Reads the automatic certificates, and judges each name as `registryctl certs` does.
 
 import { call } from "./api.js";
+import { loadRows } from "./tables.js";
 
 /** An attempt that is this late has no balancer to make it. */
 const OVERDUE_MS = 15 * 60 * 1000;
@@ -19,7 +20,7 @@ const OVERDUE_MS = 15 * 60 * 1000;
 
 /** @returns {Promise<Certificate[]>} */
 export async function loadCertificates() {
-  const [statuses, balancers] = await Promise.all([loadStatuses(), loadBalancers()]);
+  const [statuses, balancers] = await Promise.all([loadRows("certificates", "name/"), loadBalancers()]);
   const entries = [...statuses].map(([key, status]) => judge(key, status, balancers));
   const used = new Set(entries.filter(({ state }) => state !== "unused").map(({ name }) => name));
   for (const [key, { reason }] of balancers.flatMap(({ problems }) => [...problems])) {
@@ -29,30 +30,6 @@ export async function loadCertificates() {
     entries.push({ key, name, state: name === key ? "missing" : "excluded", lastError: reason === `ordering ${name}` ? undefined : reason });
   }
   return entries.filter(({ name, state }) => state !== "unused" || !used.has(name));
-}
-
-async function loadStatuses() {
-  /** @type {Map<string, any>} */
-  const statuses = new Map();
-  let page = { more: true, cursor: "", resetRows: false, rows: /** @type {any[]} */ ([]) };
-  while (page.more) {
-    page = await call(`tables/certificates/rows?${new URLSearchParams({ prefix: "name/", cursor: page.cursor })}`);
-    if (page.resetRows) statuses.clear();
-    for (const { key, value = "", deleted } of page.rows ?? []) {
-      if (deleted) statuses.delete(key);
-      else statuses.set(key, decode(value));
-    }
-  }
-  return statuses;
-}
-
-/** @param {string} base64 */
-function decode(base64) {
-  try {
-    return JSON.parse(new TextDecoder().decode(Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0)))) ?? {};
-  } catch {
-    return {};
-  }
 }
 
 /** @returns {Promise<Balancer[]>} The running balancers that have `acme`. */

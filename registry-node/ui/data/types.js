@@ -6,7 +6,13 @@
 /** @typedef {{ id: string, name?: string, rest?: string, role?: string }} Member */
 /** @typedef {{ clusterId?: string, nodeId?: string, term?: string, revision?: string, leader?: Member, ageMs?: string }} Header */
 /** @typedef {{ authenticationEnabled?: boolean, name?: string, grants?: string[] }} Identity */
-/** @typedef {{ service: string, minReady?: number, minDrainMs?: number, traffic?: Record<string, number> }} ServiceSettings */
+/** @typedef {{ newVersion: string, phase: string, trialShare?: number }} DeployRouting */
+/**
+ * @typedef {{
+ *   service: string, minReady?: number, minDrainMs?: number, traffic?: Record<string, number>, deploy?: DeployRouting,
+ * }} ServiceSettings
+ */
+/** @typedef {{ state: string, maxHoldMs?: number, message?: string }} Pause */
 
 /**
  * @typedef {{

@@ -5,7 +5,7 @@
 import { pollTraffic } from "../data/traffic.js";
 import { h } from "../dom.js";
 import { compareNames, latency, percent, perSecond, plural, time, toNumber } from "../format.js";
-import { empty, text, whenLoaded } from "./parts.js";
+import { empty, joined, text, whenLoaded } from "./parts.js";
 
 const HISTORY_MS = 15 * 60_000;
 /** A shorter history fills only the right part of a chart. */
@@ -28,7 +28,7 @@ const LINES_MAX = 5;
 /** @type {Measure[]} */
 const MEASURES = [
   {
-    title: "Requests", least: 1, format: perSecond,
+    title: "Rate", least: 1, format: perSecond,
     value: ({ points }, at, { step, now }) => {
       // The last counts of a step arrive up to a second after its end.
       const isKnown = at + step + 1000 <= now && [at - step, at, at + step].some((near) => points.has(near));
@@ -88,7 +88,8 @@ function charts({ services = [], sinceMs, nowMs, stepMs: step }, { fromMs, toMs,
       lines.map(({ name, summary }, index) => h("li", { key: name, class: `line-${index}` },
         h("svg", { viewBox: "0 0 24 8", "aria-hidden": "true" }, h("path", { d: "M2 4H22" })),
         h("b", {}, name ? text(name) : "no version"),
-        to === now && h("span", { class: summary.failing ? "is-bad" : "dim" }, summary.attempts ? figures(summary) : "no requests in the last minute"))),
+        to === now && h("span", { class: summary.failing ? "is-bad" : "dim" }, summary.attempts ? figures(summary) : "no requests"))),
+      to === now && h("li", { class: "dim push" }, "figures for the last minute"),
       all.length > lines.length && h("li", { class: "dim" }, `${plural(all.length - lines.length, "earlier version is", "earlier versions are")} not shown`)));
 }
 
@@ -97,7 +98,8 @@ function charts({ services = [], sinceMs, nowMs, stepMs: step }, { fromMs, toMs,
  * @param {TrafficSummary} summary
  */
 export function figures({ rate = 0, failureShare = 0, p95Ms }) {
-  return [perSecond(rate), `${percent(failureShare)} failed`, p95Ms !== undefined && `p95 ${latency(p95Ms)}`].filter(Boolean).join(" · ");
+  const parts = [perSecond(rate), `${percent(failureShare)} failed`, p95Ms !== undefined && `p95 ${latency(p95Ms)}`];
+  return joined(...parts.map((part) => part && h("span", { class: "figure" }, part)));
 }
 
 /**

@@ -77,7 +77,7 @@ function result(deploy) {
   const { notes = [], toStop = [], awaitsPromotion, outcome, judged, undoes, stages } = deploy;
   return h("div", { class: "body verdict" },
     h("p", {}, h("b", {}, verdict(deploy) || "Starting")),
-    awaitsPromotion && h("p", {}, "It waits for you to promote it or roll it back, and is still being judged."),
+    awaitsPromotion && h("p", {}, "Promote it or roll it back. Until then, it is still being judged."),
     outcome === "PROMOTED" && !judged && !undoes && stages.length > 1 && h("p", {}, "The new version had too few requests to be judged."),
     notes.map((line) => h("p", { class: "dim" }, text(line))),
     toStop.length > 0 && h("p", {}, "Left for you to stop: ", joined(...toStop.map((id) => link("instances", id)))));
@@ -94,8 +94,8 @@ function phases(deploy) {
   const { stages, steps = [], outcome, share = 0, phase } = deploy;
   const rows = stages.map((stage, index) => ({ ...stage, index, next: stages.at(index + 1) })).filter((stage) => stage.phase !== "DONE");
   const ahead = outcome ? [] : steps.filter((step) => phase !== "STEPS" || step > share);
-  /** @type {(stage: Stage, failures?: string, requests?: string) => string} */
-  const failed = (stage, failures, requests) => (isJudged(stage) ? `${integer(failures)} of ${integer(requests)}` : "–");
+  /** @param {Stage} stage @param {string} [failures] @param {string} [requests] */
+  const failed = (stage, failures, requests) => (isJudged(stage) ? h("span", { class: "figure" }, `${integer(failures)} of ${integer(requests)}`) : "–");
   return card("Phases", null,
     table(rows, ({ index }) => String(index), [
       { title: "Phase", kind: "id", cell: phaseName },
@@ -113,7 +113,7 @@ function hosts(deploy) {
   const rows = (deploy.hosts ?? []).map((host, index) => ({ ...host, index }));
   return card("Hosts", null, rows.length === 0 ? empty("No host is known.") : table(rows, ({ index }) => String(index), [
     { title: "Host", kind: "id", cell: ({ name, follows }) => [text(name), !follows && note("started by another tool")] },
-    { title: "State", cell: ({ state }) => pill(HOST_TONES[state] ?? "calm", words(state)) },
+    { title: "State", cell: ({ state }) => (state === "STOPPING" && !isRunning(deploy) ? pill("calm", "left to stop") : pill(HOST_TONES[state] ?? "calm", words(state))) },
     { title: "Detail", kind: "wide", cell: ({ detail }) => text(detail) },
   ]));
 }

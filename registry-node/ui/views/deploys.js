@@ -71,16 +71,18 @@ export function deployState({ phase, share = 0, outcome, awaitsPromotion, judged
  * @returns {Child}
  */
 export function verdict(deploy) {
-  const { outcome, reason, undoes, waitingFor, holdLeftMs, stages } = deploy;
+  const { outcome, reason, undoes, waitingFor, holdLeftMs, awaitsPromotion, stages } = deploy;
+  if (awaitsPromotion) return [counts(deploy), note("It waits because ", text(reason), ".")];
   if (reason) return text(reason);
   if (isRunning(deploy) && waitingFor) return ["Waiting for ", text(waitingFor)];
   if (undoes) return `Undoes deploy ${undoes}`;
   if (stages.length === 1) return outcome && "Only the version was recorded";
+  return [counts(deploy), holdLeftMs ? `; ${duration(holdLeftMs)} left in this hold` : ""];
+}
+
+/** @param {Deploy} deploy */
+function counts({ fromVersion, toVersion, stages }) {
   /** @param {"oldRequests" | "oldFailures" | "newRequests" | "newFailures"} key */
   const sum = (key) => integer(stages.filter(isJudged).reduce((total, stage) => total + toNumber(stage[key]), 0));
-  return [
-    text(deploy.toVersion), ` failed ${sum("newFailures")} of ${sum("newRequests")} requests, `,
-    text(deploy.fromVersion), ` ${sum("oldFailures")} of ${sum("oldRequests")}`,
-    holdLeftMs ? `; ${duration(holdLeftMs)} left in this hold` : "",
-  ];
+  return [text(toVersion), ` failed ${sum("newFailures")} of ${sum("newRequests")} requests, `, text(fromVersion), ` ${sum("oldFailures")} of ${sum("oldRequests")}`];
 }

@@ -79,7 +79,7 @@ function warningsOf(warnings) {
  */
 function routesTable(routes, withService) {
   /** @type {Column<RouteEntry>} */
-  const owner = { title: "Service", cell: ({ service }) => (service ? link("services", service) : h("span", { class: "dim" }, "none")) };
+  const owner = { title: "Service", cell: ({ service }) => (service ? link("services", service) : h("span", { class: "dim" }, "no owner")) };
   return table(routes, ({ service, source, name, definition }) => JSON.stringify([service, source, name, definition]), [
     { title: "Route", kind: "id", cell: nameOf },
     ...(withService ? [owner] : []),

@@ -15,7 +15,7 @@ import { trafficCharts } from "./charts.js";
 import { instancesCard } from "./instances.js";
 import { button, card, empty, explain, heading, joined, messagePage, note, pill, table, text } from "./parts.js";
 import { routesOf, serviceRoutesCard } from "./routes.js";
-import { serviceState, versionsOf } from "./summary.js";
+import { runningDeploy, serviceState, versionsOf } from "./summary.js";
 
 const VERSIONS_SHOWN = 50;
 
@@ -35,10 +35,11 @@ export function servicePage(catalog, name) {
   const group = catalog.services.get(name) ?? new Group();
   const state = serviceState(name, group, rotation(name), traffic(name).get(name));
   const facts = joined(
+    state.reason,
     `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
     settings?.minReady ? `a drain keeps at least ${integer(settings.minReady)} ready` : "",
     settings?.minDrainMs ? `a drain lasts at least ${settings.minDrainMs / 1000} s` : "",
-    h("a", { href: href("deploys", name) }, "deploys of this service"));
+    runningDeploy(name) ?? h("a", { href: href("deploys", name) }, "deploys of this service"));
   const versions = versionsCard(name, group);
   const instances = instancesCard(group, name, empty("No instance is registered. The service's settings stay until they are reset."));
   return {
@@ -63,15 +64,19 @@ function versionsCard(service, group) {
   if (named.length === 0) return card(title, null, empty("No instance has a version. Register instances with a version to split traffic between them."));
   const { loaded, error } = session.settings;
   const anyShareIsUp = versions.some(({ share = 0, counts }) => share > 0 && counts.UP > 0);
-  const change = loaded && allows(session.identity, "traffic", service) && button("Change traffic shares", () => changeShares(service, named), "push");
+  const deploy = session.settings.byService.get(service)?.deploy;
+  const change = deploy
+    ? h("span", { class: "dim hint push" }, "the deploy sets the shares")
+    : loaded && allows(session.identity, "traffic", service) && button("Change traffic shares", () => changeShares(service, named), "push");
   return card(title, change,
     !loaded && error && h("p", { key: "stale", class: "stale" }, "The traffic shares are unknown. ", explain(error)),
     table(versions.slice(0, VERSIONS_SHOWN), ({ version }) => version, [
       { title: "Version", kind: "id", cell: ({ version }) => (version ? text(version) : h("span", { class: "dim" }, "no version")) },
-      { title: "Share of traffic", kind: "wide", cell: ({ share, counts }) => share === undefined
+      { title: "Share of traffic", kind: "wide", cell: ({ version, share, counts }) => share === undefined
         ? h("span", { class: "dim" }, loaded ? "not split by version" : "unknown")
         : [
           h("span", { class: "share num" }, h("b", {}, `${share}%`), h("span", { class: "bar", "aria-hidden": "true" }, h("i", { "--size": `${share}%` }))),
+          deploy?.phase === "TRIAL" && version === deploy.newVersion && note(`In its trial, it gets ${deploy.trialShare}% of the GET and HEAD requests.`),
           share > 0 && counts.UP === 0 && note(anyShareIsUp
             ? "No instance is up, so the other versions get this share."
             : "No instance is up, so the previous shares decide, or else all versions get traffic."),

@@ -14,7 +14,7 @@ import { changeLog } from "./changes.js";
 import { figures } from "./charts.js";
 import { filtered, paged, searchBox, searchTerms } from "./list.js";
 import { card, empty, heading, link, note, pill, table, text, tiles } from "./parts.js";
-import { serviceState, versionsOf } from "./summary.js";
+import { runningDeploy, serviceState, versionsOf } from "./summary.js";
 
 const VERSIONS_SHOWN = 4;
 
@@ -51,7 +51,7 @@ export function servicesPage(catalog) {
       tiles([
         { label: "Services", value: integer(names.size), detail: troubled ? `${plural(troubled, "needs", "need")} attention` : "none needs attention" },
         { label: "Instances", value: integer(counts.total), detail: `${integer(counts.UP)} up` },
-        { label: "Not ready", value: balancers ? integer(notReady) + (balancers.incomplete ? "+" : "") : "–", tone: notReady > 0 && "bad", detail: "up, but failing" },
+        { label: "Not ready", value: balancers ? integer(notReady) + (balancers.incomplete ? "+" : "") : "–", tone: notReady > 0 && "bad", detail: "up, but not serving" },
         { label: "Draining", value: integer(counts.DRAINING), detail: "finishing requests" },
         { label: "Maintenance", value: integer(counts.MAINTENANCE), detail: "out of rotation" },
         balancersTile(),
@@ -64,13 +64,19 @@ export function servicesPage(catalog) {
             { title: "State", kind: "wide", cell: ({ state }) => [pill(state.tone, state.label), state.reason && note(state.reason)] },
             { title: "Requests", kind: "wide", cell: ({ summary }) => (summary?.attempts ? h("span", { class: "num" }, figures(summary)) : h("span", { class: "dim" }, "no requests")) },
             { title: "Instances", kind: "wide", cell: ({ group }) => countsBar(group.counts) },
-            { title: "Versions and traffic", kind: "wide", cell: ({ name, group }) => versionTags(name, group) },
+            { title: "Versions and traffic", kind: "wide", cell: ({ name, group }) => [versionTags(name, group), deployNote(name)] },
           ]))),
       card("Recent changes", null, changes.length > 0
         ? changeLog(changes, { named: true })
         : empty("No changes since this page was opened. Registrations, status changes and removals appear here.")),
     ],
   };
+}
+
+/** @param {string} service */
+function deployNote(service) {
+  const deploy = runningDeploy(service);
+  return deploy && note(deploy);
 }
 
 function balancersTile() {

@@ -2,13 +2,17 @@
 
 /** @import { Child } from "../dom.js" */
 /** @import { Group } from "../data/catalog.js" */
+/** @import { Polled } from "../data/polls.js" */
 /** @import { RotationIndex } from "../data/rotation.js" */
 /** @import { ServiceTraffic, TrafficSummary } from "../data/traffic.js" */
-/** @import { Rotation } from "../data/types.js" */
+/** @import { Pause, Rotation } from "../data/types.js" */
 /** @import { Tone } from "./parts.js" */
 import { noInstances } from "../data/catalog.js";
 import { session } from "../data/session.js";
-import { compareNames, integer, words } from "../format.js";
+import { loadRows } from "../data/tables.js";
+import { h } from "../dom.js";
+import { compareNames, duration, integer, words } from "../format.js";
+import { href } from "../router.js";
 import { text } from "./parts.js";
 
 /**
@@ -28,6 +32,11 @@ export const failures = (summary) => `${integer(summary.failures)} of ${integer(
  * @returns {{ tone: Tone, label: string, reason?: Child }}
  */
 export function serviceState(name, { counts, warnings }, rotation, traffic) {
+  /** @type {Polled<Map<string, Pause>>} */
+  const pauses = session.polls.get("pauses", { everyMs: 2000, load: () => loadRows("pauses") });
+  const pause = pauses.data?.get(name);
+  if (pause?.state === "paused") return { tone: "warn", label: "paused", reason: `requests wait for up to ${duration(pause.maxHoldMs ?? 0)}` };
+  if (pause) return { tone: "warn", label: "stopped", reason: ["requests get 503", pause.message && [": ", text(pause.message)]] };
   if (counts.total === 0) return { tone: "warn", label: "no instances" };
   if (counts.UP === 0) return { tone: "bad", label: "none up" };
   if (traffic?.summary.failing) return { tone: "bad", label: "failing", reason: failures(traffic.summary) };
@@ -47,6 +56,15 @@ export function serviceState(name, { counts, warnings }, rotation, traffic) {
     return { tone: "calm", label: "not routed", reason: "no balancer has a route to it" };
   }
   return { tone: "good", label: "up" };
+}
+
+/**
+ * Links to the running deploy of `service`, if it has one.
+ * @param {string} service
+ */
+export function runningDeploy(service) {
+  const deploy = session.settings.byService.get(service)?.deploy;
+  return deploy && h("a", { href: href("deploys", service) }, deploy.phase === "ROLLING_BACK" ? "rolling back " : "deploying ", text(deploy.newVersion));
 }
 
 /**

@@ -154,7 +154,7 @@ async function poll() {
 /** @param {boolean} value */
 function setPaused(value) {
   isPaused = value;
-  setText(byId("pause"), isPaused ? "Resume" : "Pause");
+  setText(byId("pause"), isPaused ? "Resume updates" : "Pause updates");
   byId("pause").setAttribute("aria-pressed", String(isPaused));
 }
 

@@ -10,10 +10,12 @@ test("a manual deploy is promoted, and then rolled back", async ({ page, cluster
   await expect(row(page, service)).toContainText(/starting.*Waiting for an instance of v2/);
   const added = await register("released-2", { service, version: "v2" });
   await cluster.api("POST", `${added.path}/wait`, {});
-  await expect(row(page, service)).toContainText(/waiting at 50%.*the deploy is manual/);
+  await expect(row(page, service)).toContainText(/waiting at 50%.*v2 failed 0 of 0 requests.*the deploy is manual/);
   await checkAccessibility(page, "deploy-list");
 
-  await row(page, service).getByRole("link").click();
+  await open(page, cluster.nodes[0], `services/${service}`);
+  await expect(region(page, "Versions and traffic")).toContainText("the deploy sets the shares");
+  await page.getByRole("link", { name: "deploying v2" }).click();
   await expect(page.locator(".facts")).toContainText(escaped(HOSTILE));
   await expect(row(region(page, "Phases"), /\d/)).toHaveText([/^starting/, /^trial50%/, /^step50%.*now/]);
   await expect(row(region(page, "Hosts"), "127.0.0.1")).toContainText("ready");

@@ -1,4 +1,4 @@
-// The Routes view, and the addresses on a service's page.
+// The Routes view, the addresses on a service's page, and services that the balancers do not forward to.
 
 import { HOSTILE, checkAccessibility, escaped, expect, open, region, row, test } from "../fixtures.js";
 
@@ -25,4 +25,20 @@ test("routes show their owner, address and state, and can be searched", async ({
   } finally {
     for (const service of ["hello", HOSTILE]) await set(service, { clearRoutes: true });
   }
+});
+
+test("a paused or stopped service is not shown as healthy", async ({ page, cluster }) => {
+  const set = (body) => cluster.api("PUT", "/v1/services/hello/pause", body);
+  try {
+    await set({ state: "paused", maxHoldMs: 20_000 });
+    await open(page, cluster.nodes[0]);
+    await expect(row(page, "hello")).toContainText(/paused.*requests wait for up to 20 s/);
+    await set({ state: "stopped", message: HOSTILE });
+    await open(page, cluster.nodes[0], "services/hello");
+    await expect(page.locator(".heading .pill.warn")).toHaveText("stopped");
+    await expect(page.locator(".facts")).toContainText(`requests get 503: ${escaped(HOSTILE)}`);
+  } finally {
+    await set({ state: "running" });
+  }
+  await expect(page.locator(".heading .pill.good")).toBeVisible();
 });
