@@ -14,7 +14,20 @@ pub fn sort(rules: &mut Rules) {
     rules.methods.dedup();
 }
 
-/// Replaces the hosts, paths and methods in `route` with those of `rules`, and sorts all keys.
+/// The keys that have a number or a boolean. The reader also accepts them in quotes or in upper case.
+const TYPED_KEYS: [&str; 8] = [
+    "/hashBalanceFactor",
+    "/mirror/percent",
+    "/rateLimit/burst",
+    "/rateLimit/requests",
+    "/redirect/status",
+    "/respond/status",
+    "/retry/attempts",
+    "/rewrite/stripPrefix",
+];
+
+/// Replaces the hosts, paths and methods in `route` with those of `rules`, gives numbers and booleans their type, and
+/// sorts all keys.
 pub fn write_clean(rules: &Rules, route: &mut Json) {
     let path = |rule: &PathRule| match rule {
         PathRule::Exact(path) => json!({ "exact": path }),
@@ -29,7 +42,19 @@ pub fn write_clean(rules: &Rules, route: &mut Json) {
     for (key, mut list) in lists.into_iter().filter(|(_, list)| !list.is_empty()) {
         route["match"][key] = if list.len() == 1 { list.remove(0) } else { Json::Array(list) };
     }
+    for key in TYPED_KEYS {
+        route.pointer_mut(key).into_iter().for_each(give_type);
+    }
+    let shares = route.get_mut("split").and_then(Json::as_array_mut).into_iter().flatten();
+    shares.filter_map(|share| share.get_mut("weight")).for_each(give_type);
     route.sort_all_objects();
+}
+
+fn give_type(value: &mut Json) {
+    let parsed = value.as_str().and_then(|text| text.to_ascii_lowercase().parse::<Json>().ok());
+    if let Some(typed @ (Json::Bool(_) | Json::Number(_))) = parsed {
+        *value = typed;
+    }
 }
 
 /// Describes all conditions of the sorted `rules`.

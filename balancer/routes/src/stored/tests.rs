@@ -41,6 +41,18 @@ fn spellings_of_a_shorthand_give_one_route() {
 }
 
 #[test]
+fn spellings_of_numbers_and_booleans_give_one_route() {
+    let routes = |yes: &str, number: &str| {
+        file(&format!(
+            "- {{ match: {{ path: /a }}, rewrite: {{ stripPrefix: {yes} }}, split: [{{ weight: {number} }}] }}\n\
+             - {{ match: {{ path: /b }}, respond: {{ status: {number}, body: 'TRUE' }} }}"
+        ))
+    };
+    assert_eq!(routes("TRUE", "'200'"), routes("true", "200"));
+    assert!(routes("true", "200").contains(r#"{"body":"TRUE","status":200}"#));
+}
+
+#[test]
 fn invalid_shorthands_name_the_fix() {
     let texts = [
         "",
