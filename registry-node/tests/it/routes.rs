@@ -45,6 +45,9 @@ async fn routes_are_replaced_checked_and_removed() {
     let file = write(&dir, "- match: { host: shop.example.com }\n  service: other\n");
     run(node, &format!("service set web --routes-file {file}")).await.expect(2, "routes.yaml:");
     run(node, "service set web --route none --route a.com").await.expect(2, "alone");
+    run(node, "service set web --route a.com:81")
+        .await
+        .expect(2, "invalid --route \"a.com:81\": a host cannot");
     let file = write(
         &dir,
         "- { match: { host: shop.example.com }, policy: office }\n- match: { host: new.example.com }\n",

@@ -30,14 +30,16 @@ impl RouteFlags {
     pub(in crate::cli) fn parse(&self, service: &str) -> Result<Vec<StoredRoute>, CliError> {
         let options = Shorthand { strip_prefix: self.strip_prefix, policy: self.policy.clone() };
         let parse = |text: &String| {
-            let invalid = |why: String| CliError::Usage {
-                what: format!("invalid --route {text:?}: {why}"),
+            // Each message starts with `route "TEXT":`.
+            let invalid = |message: String| CliError::Usage {
+                what: format!("invalid --{message}"),
                 hint: String::new(),
             };
             if is_none(text) {
-                return Err(invalid("only `service set` takes it, alone, to remove all routes".to_owned()));
+                let why = "only `service set` takes it, alone, to remove all routes";
+                return Err(invalid(format!("route {text:?}: {why}")));
             }
-            StoredRoute::from_shorthand(service, text, &options).map_err(|error| invalid(error.to_string()))
+            StoredRoute::from_shorthand(service, text, &options).map_err(|error| invalid(error.message))
         };
         self.route.iter().map(parse).collect()
     }
