@@ -17,6 +17,10 @@ const PROOF: f64 = 7.6;
 const SUSPICION: f64 = 1.5;
 /// The log-likelihood ratio by which the new version must be worse than the requests that were repeated on the old one.
 const CONTRAST: f64 = 5.0;
+/// The sum of the stages' log-likelihood ratios that shows a version to be worse, and what each stage adds to that limit.
+/// For a version within the margin, twice the sum has at most a chi-bar-squared distribution, and reaches the limit with
+/// a chance of about 1 in 1,000.
+const SUM_PROOF: (f64, f64) = (6.0, 0.5);
 /// The fraction of requests that may be slower than a p95.
 const SLOW_SHARE: f64 = 0.05;
 
@@ -82,9 +86,8 @@ impl Measured {
     /// Judges the current stage of `deploy`. `period` is 0 if these are all its counts, and otherwise numbers the part
     /// of it that they cover. Each further part needs more proof, so that the risks of all add up to that of one test.
     pub fn judge(&self, deploy: &Deploy, period: u32) -> Finding {
-        let margin = f64::from(deploy.plan.max_errors_ppm) / 1e6;
+        let margin = margin(deploy);
         let needed = PROOF + (f64::from(period) * (f64::from(period) + 1.0)).max(1.0).ln();
-        let (from, to) = (&deploy.from, &deploy.to);
         let mut finding = Finding::Nothing;
         for kind in [SAFE, OTHER] {
             let (old, new) = (self.old_sample(deploy, kind), self.new[kind]);
@@ -93,11 +96,7 @@ impl Measured {
                 continue;
             }
             if ratio - penalty(new) - penalty(old) >= needed && !self.may_be_outage(deploy, kind, margin) {
-                let which = if kind == OTHER { " (requests other than GET and HEAD)" } else { "" };
-                return Finding::Worse(format!(
-                    "{to} failed {} of {} requests, {from} {} of {}{which}",
-                    new.failures, new.attempts, old.failures, old.attempts
-                ));
+                return Finding::Worse(comparison(deploy, kind, new, old));
             }
             finding = Finding::Suspicion;
         }
@@ -106,8 +105,8 @@ impl Measured {
             let ratio = best_likelihood(timed) - likelihood(timed, SLOW_SHARE);
             if ratio - penalty(timed) >= needed {
                 return Finding::Worse(format!(
-                    "{to} took over {limit_ms} ms for {} of {} requests, so its p95 is above that limit",
-                    timed.failures, timed.attempts
+                    "{} took over {limit_ms} ms for {} of {} requests, so its p95 is above that limit",
+                    deploy.to, timed.failures, timed.attempts
                 ));
             }
             if ratio >= SUSPICION {
@@ -145,6 +144,70 @@ impl AddAssign for Measured {
         self.repeated += other.repeated;
         self.timed += other.timed;
     }
+}
+
+/// The evidence of whole stages, for each kind of request. On a quiet service, no single stage has enough.
+///
+/// It is looked at only when a stage ends, so it needs no mixture. It adds the stages' ratios and not their counts,
+/// because an outage would weigh more on the version that has the larger share at the time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Doubt([KindDoubt; 2]);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct KindDoubt {
+    ratio: f64,
+    /// The stages in which the new version had such requests.
+    stages: u32,
+    old: Tally,
+    new: Tally,
+}
+
+impl Doubt {
+    /// Adds the counts of the current stage of `deploy`.
+    pub fn with(mut self, deploy: &Deploy, measured: &Measured) -> Doubt {
+        for (kind, sum) in self.0.iter_mut().enumerate() {
+            let (old, new) = (measured.old_sample(deploy, kind), measured.new[kind]);
+            if new.attempts == 0 || measured.may_be_outage(deploy, kind, margin(deploy)) {
+                continue;
+            }
+            sum.ratio += excess(new, old, margin(deploy));
+            sum.stages += 1;
+            sum.new += new;
+            // At 100 %, the old version's sample repeats an earlier one.
+            if old_gets(deploy, kind) || sum.old.attempts == 0 {
+                sum.old += old;
+            }
+        }
+        self
+    }
+
+    /// Returns the evidence if it shows that the new version is worse.
+    pub fn proof(&self, deploy: &Deploy) -> Option<String> {
+        self.reaching(deploy, 1.0)
+    }
+
+    /// Returns the evidence if it is at least half of a proof.
+    pub fn suspicion(&self, deploy: &Deploy) -> Option<String> {
+        self.reaching(deploy, 0.5)
+    }
+
+    fn reaching(&self, deploy: &Deploy, part: f64) -> Option<String> {
+        let needed = |sum: &KindDoubt| part * (SUM_PROOF.0 + SUM_PROOF.1 * f64::from(sum.stages));
+        let (kind, sum) = self.0.iter().enumerate().find(|(_, sum)| sum.ratio >= needed(sum))?;
+        Some(comparison(deploy, kind, sum.new, sum.old))
+    }
+}
+
+fn comparison(deploy: &Deploy, kind: usize, new: Tally, old: Tally) -> String {
+    let which = if kind == OTHER { " (requests other than GET and HEAD)" } else { "" };
+    format!(
+        "{} failed {} of {} requests, {} {} of {}{which}",
+        deploy.to, new.failures, new.attempts, deploy.from, old.failures, old.attempts
+    )
+}
+
+fn margin(deploy: &Deploy) -> f64 {
+    f64::from(deploy.plan.max_errors_ppm) / 1e6
 }
 
 /// Returns whether the old version has a share of this kind of request in the current stage.

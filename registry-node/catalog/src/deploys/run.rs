@@ -11,7 +11,7 @@ use self::evidence::Evidence;
 use super::{
     followers::{Assignment, CopyState},
     hosts::{Hosts, any_healthy},
-    judge::Finding,
+    judge::{Doubt, Finding},
     machine::ServiceDeploys,
     record::{Deploy, HostState, HostStatus, LIST_MAX, Phase, clip},
 };
@@ -72,6 +72,9 @@ pub(super) struct Run {
     /// When the deploy last was not waiting for a host after its hold.
     last_unblocked: Duration,
     evidence: Evidence,
+    /// The evidence of the earlier stages, and the same with the current one as of the end of its hold.
+    doubt: Doubt,
+    next_doubt: Doubt,
     /// Notes for the next transition.
     notes: Vec<String>,
 }
@@ -122,7 +125,7 @@ impl Run {
         }
         self.progress = Progress { id: deploy.id, stages: deploy.stages.len(), ..Progress::default() };
         (self.began, self.last_healthy, self.confirmed) = (view.now, view.now, None);
-        self.last_unblocked = view.now;
+        (self.last_unblocked, self.doubt) = (view.now, self.next_doubt);
         self.barrier = view.catalog.settings().revision();
         self.evidence.restart(view.now);
     }
@@ -152,6 +155,11 @@ impl Run {
             }
             Next::Advance => {
                 rows.advance(view.at_ms);
+                let deploy = rows.latest();
+                if let Some(evidence) = self.next_doubt.suspicion(deploy).filter(|_| deploy.outcome.is_some())
+                {
+                    deploy.note(format!("{evidence}, which is too few to show that it is worse"));
+                }
                 "advance"
             }
             Next::AwaitPromotion(reason) => {
@@ -276,6 +284,10 @@ impl Run {
             let only_failed = new.attempts > 0 && new.failures >= new.attempts;
             if (only_failed || *finding == Finding::Suspicion) && overtime < EXTENSION_MAX {
                 return Err(format!("more requests, because {to} may be worse than {}", deploy.from));
+            }
+            self.next_doubt = self.doubt.with(deploy, &self.evidence.whole());
+            if let Some(evidence) = self.next_doubt.proof(deploy) {
+                return Ok(Next::RollBack(evidence));
             }
             let requests = deploy.requests() + new.attempts;
             // The gate is the last step at which the old version has requests, unless there is no such step.

@@ -133,6 +133,30 @@ fn a_new_leader_restarts_the_hold_and_waits_for_the_followers_that_it_has_not_he
 }
 
 #[test]
+fn the_evidence_of_several_stages_adds_up() {
+    let suspect = |stages: &[(Phase, u32)]| {
+        let mut world = deploying(&["a"], plan());
+        for (phase, share) in stages {
+            world.reach(*phase, *share);
+            world.count("a-v1", tally(0, 12));
+            world.count("a-v2", tally(6, 12));
+        }
+        world.pass(60 * SECOND);
+        world.latest()
+    };
+    let once = suspect(&[(Phase::Steps, 10)]);
+    assert_eq!(once.outcome, Some(DeployOutcome::Promoted));
+    assert_eq!(
+        once.notes,
+        ["v2 failed 6 of 12 requests, v1 0 of 12, which is too few to show that it is worse"]
+    );
+    assert_eq!(
+        suspect(&[(Phase::Steps, 10), (Phase::Steps, 50)]).reason,
+        "v2 failed 12 of 24 requests, v1 0 of 24"
+    );
+}
+
+#[test]
 fn it_never_advances_while_every_attempt_has_failed() {
     let mut world = deploying(&["a"], plan());
     world.reach(Phase::Trial, 10);

@@ -1,7 +1,7 @@
 //! The judge alone, on seeded counts.
 
 use super::*;
-use crate::deploys::judge::{Finding, Measured};
+use crate::deploys::judge::{Doubt, Finding, Measured};
 
 /// SplitMix64.
 struct Random(u64);
@@ -30,11 +30,21 @@ type Shares<'a> = &'a dyn Fn(u32) -> [[f64; 2]; 2];
 /// Runs the default stages with 40 looks each, and `requests` of each kind between two looks. Returns the new version's
 /// failures in the stage that rolls it back, if one does.
 fn simulate(start: &Deploy, seed: u64, requests: u64, shares: Shares<'_>) -> Option<u64> {
+    simulate_looks(start, seed, (40, requests), shares)
+}
+
+fn simulate_looks(
+    start: &Deploy,
+    seed: u64,
+    (per_stage, requests): (u32, u64),
+    shares: Shares<'_>,
+) -> Option<u64> {
+    let mut doubt = Doubt::default();
     let (mut deploy, mut random, mut looks) = (start.clone(), Random(crate::hash::mix(seed)), 0);
     for (phase, share) in [(Phase::Trial, 10), (Phase::Steps, 10), (Phase::Steps, 50), (Phase::Steps, 100)] {
         deploy.stages.push(Stage { phase, share, ..deploy.stage() });
         let mut measured = Measured::default();
-        for _ in 0..40 {
+        for _ in 0..per_stage {
             let [old, new] = shares(looks);
             looks += 1;
             for kind in 0..2 {
@@ -50,6 +60,10 @@ fn simulate(start: &Deploy, seed: u64, requests: u64, shares: Shares<'_>) -> Opt
             if let Finding::Worse(_) = measured.judge(&deploy, 0) {
                 return Some(measured.totals().1.failures);
             }
+        }
+        doubt = doubt.with(&deploy, &measured);
+        if doubt.proof(&deploy).is_some() {
+            return Some(measured.totals().1.failures);
         }
         measured.close_stage(&mut deploy);
     }
@@ -70,6 +84,18 @@ fn fewer_than_one_in_a_hundred_equal_versions_are_rolled_back() {
     let rolled_back = (0..10_000).filter(is_rolled_back).count();
     println!("{rolled_back} of 10,000 deploys were rolled back");
     assert!(rolled_back < 100);
+}
+
+#[test]
+fn a_quiet_service_rolls_back_a_version_that_fails_half_of_the_posts_and_keeps_an_equal_one() {
+    let deploy = started(plan());
+    let is_rolled_back =
+        |seed: u64, shares: [[f64; 2]; 2]| simulate_looks(&deploy, seed, (4, 10), &|_| shares).is_some();
+    let bad = (0..1_000).filter(|seed| is_rolled_back(*seed, [[0.0; 2], [0.0, 0.5]])).count();
+    let equal =
+        (0..10_000).filter(|seed| is_rolled_back(*seed, [[(seed % 21) as f64 / 100.0; 2]; 2])).count();
+    println!("quiet: {bad} of 1,000 bad and {equal} of 10,000 equal versions were rolled back");
+    assert!(bad > 950 && equal < 100);
 }
 
 #[test]
