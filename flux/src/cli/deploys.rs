@@ -11,7 +11,7 @@ pub(super) use self::flags::{DEPLOY_HELP, List, Promote, ROLLBACK_HELP, RollBack
 use super::console::printable;
 use super::output::{line, table};
 use super::{CliError, Session};
-use crate::{Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ServiceDeploys};
+use crate::{Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ServiceDeploys, Status};
 
 /// The exit codes of a deploy that was rolled back, and of one that waits for a promotion.
 const ROLLED_BACK: u8 = 7;
@@ -21,7 +21,7 @@ pub(super) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
     let Start { service, version, .. } = what;
     let result = what.reason.apply(&session.client).deploy(service, version, what.options()).await;
     let change = accepted(result, format!("cannot deploy {version} to {service}"))?;
-    let Some(deploy) = change.deploy.clone() else { return already_runs(session, service, &change) };
+    let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
     if !change.changed && deploy.phase != DeployPhase::Done {
         session.log(&format!(
             "{service}: deploy {} to {version} is already running, with its own options",
@@ -71,7 +71,7 @@ pub(super) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
         }
         break accepted(result, failure)?;
     };
-    let Some(deploy) = change.deploy.clone() else { return already_runs(session, service, &change) };
+    let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
     if !change.changed && deploy.phase == DeployPhase::Done {
         session.log(&format!(
             "nothing changed: the last deploy of {service} has been undone already; --to VERSION goes further back"
@@ -213,12 +213,19 @@ fn detach(session: &mut Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
     session.print(&if session.output.json { line(&json!(deploy)) } else { format!("{}\n", printable(&text)) })
 }
 
-fn already_runs(session: &mut Session<'_>, service: &str, change: &DeployChange) -> Result<(), CliError> {
+/// Reports that the service already has the version.
+async fn unchanged(session: &mut Session<'_>, service: &str, change: &DeployChange) -> Result<(), CliError> {
     let version = &change.current_version;
+    let listed = Box::pin(session.client.list(Some(service))).await;
+    let is_down = listed.is_ok_and(|list| list.value.iter().all(|instance| instance.status != Status::Up));
+    let text = match is_down {
+        true => format!("{service}: {version} is already recorded, but no instance is up"),
+        false => format!("{service}: already runs {version}"),
+    };
     session.print(&match session.output.json {
         true => line(
             &json!({ "service": service, "to_version": version, "phase": "done", "outcome": "unchanged" }),
         ),
-        false => format!("{}\n", printable(&format!("{service}: already runs {version}"))),
+        false => format!("{}\n", printable(&text)),
     })
 }

@@ -74,10 +74,10 @@ pub(super) fn result(deploy: &Deploy) -> Vec<String> {
     let (Deploy { service, from_version: from, to_version: to, share, .. }, detail) =
         (deploy, detail(deploy));
     let mut lines = vec![match deploy.outcome {
+        Some(DeployOutcome::Promoted) if deploy.stages.len() == 1 => format!("{service}: recorded {to}"),
         Some(DeployOutcome::Promoted) if deploy.undoes > 0 => {
             format!("{service}: rolled back from {from} to {to}")
         }
-        Some(DeployOutcome::Promoted) if deploy.stages.len() == 1 => format!("{service}: recorded {to}"),
         Some(DeployOutcome::Promoted) => format!("{service}: promoted {to}: {detail}"),
         Some(DeployOutcome::RolledBack) if deploy.undoes > 0 => {
             format!("{service}: did not return to {to}, and {from} keeps serving: {detail}")

@@ -8,7 +8,7 @@ use std::{
 use super::{
     followers::{Follower, FollowerReport, Followers},
     hosts::{expect_followers, survey},
-    machine::{Request, ServiceDeploys},
+    machine::{Present, Request, ServiceDeploys},
     record::{HISTORY_MAX, Phase},
     run::{Progress, Run, View},
 };
@@ -101,7 +101,9 @@ impl Driver {
     ) -> Result<(u64, Transition), String> {
         let before = ServiceDeploys::read(catalog, service, HISTORY_MAX);
         let mut rows = before.clone();
-        let id = rows.request(catalog, request, cause)?;
+        let mut followers = self.followers.get(service).into_iter().flat_map(|all| all.values());
+        let has_followers = followers.any(|it| !it.report.leaving && !it.has_vanished(self.clock));
+        let id = rows.request(Present { catalog, has_followers }, request, cause)?;
         if rows.versions.latest > before.versions.latest
             && let Some(reason) = unfit(tracker, &rows)
         {

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use failpoints::Bug;
 use serde::{Deserialize, Serialize};
 
-use super::record::Phase;
+use super::record::{Phase, check_version};
 use crate::{Catalog, ServiceName, tables::Table};
 
 /// The metadata key under which an instance names its follower.
@@ -36,7 +36,11 @@ pub struct Assignment {
 impl Assignment {
     /// Returns the assignment of a service's followers.
     pub fn of(catalog: &Catalog, service: &ServiceName) -> Assignment {
-        let (versions, revision) = (catalog.versions(service), Assignment::revision(catalog, service));
+        let (mut versions, revision) = (catalog.versions(service), Assignment::revision(catalog, service));
+        // Another tool's instances may have a version that followers cannot put into a command.
+        if check_version("version", &versions.current).is_err() {
+            versions.current.clear();
+        }
         let Some(running) = versions.running else {
             return Assignment { version: versions.current, revision, ..Assignment::default() };
         };

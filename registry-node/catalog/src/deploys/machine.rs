@@ -42,6 +42,14 @@ pub enum Request {
     },
 }
 
+/// What runs a service when a request arrives.
+#[derive(Clone, Copy)]
+pub(super) struct Present<'a> {
+    pub catalog: &'a Catalog,
+    /// Whether the leader hears from a follower of the service.
+    pub has_followers: bool,
+}
+
 /// The rows of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceDeploys {
@@ -84,9 +92,9 @@ impl ServiceDeploys {
     }
 
     /// Applies a request, and returns the id of the deploy that it concerns, or 0 if there is none.
-    pub fn request(
+    pub(super) fn request(
         &mut self,
-        catalog: &Catalog,
+        hosts: Present<'_>,
         request: &Request,
         cause: &Provenance,
     ) -> Result<u64, String> {
@@ -100,11 +108,11 @@ impl ServiceDeploys {
                     return Ok(deploy.id);
                 }
                 let deploy = self.draft(version, plan.clone(), cause);
-                self.start(catalog, Deploy { request_id: request_id.clone(), ..deploy })
+                self.start(hosts, Deploy { request_id: request_id.clone(), ..deploy })
             }
             Request::Promote { id } => self.promote(*id, cause),
-            Request::RollBack { id, to: None } => self.undo(catalog, *id, cause),
-            Request::RollBack { id, to: Some(version) } => self.return_to(catalog, *id, version, cause),
+            Request::RollBack { id, to: None } => self.undo(hosts, *id, cause),
+            Request::RollBack { id, to: Some(version) } => self.return_to(hosts, *id, version, cause),
         }
     }
 
@@ -140,8 +148,8 @@ impl ServiceDeploys {
         }
     }
 
-    fn start(&mut self, catalog: &Catalog, mut deploy: Deploy) -> Result<u64, String> {
-        let service = &self.service;
+    fn start(&mut self, hosts: Present<'_>, mut deploy: Deploy) -> Result<u64, String> {
+        let (service, catalog) = (&self.service, hosts.catalog);
         if let Some(Deploy { id, to, .. }) = self.running() {
             return Err(format!(
                 "deploy {id} of {service}, to {to}, has not ended: wait with `registryctl deploys {service} --wait`, or \
@@ -155,7 +163,12 @@ impl ServiceDeploys {
                  shares with `registryctl service set {service} --traffic none`"
             ));
         }
+        // A version that is only starting, or in maintenance, is replaced with the same care as one that is up.
+        let current = &self.versions.current;
+        let is_present =
+            hosts.has_followers || catalog.members(service).any(|it| it.spec.version == *current);
         let serving = self.serving_version(catalog, &deploy.to)?;
+        let serving = serving.or_else(|| (is_present && !current.is_empty()).then(|| current.clone()));
         let is_running = serving.as_ref().is_none_or(|version| *version == deploy.to);
         if is_running && self.versions.current == deploy.to {
             return Ok(0);
@@ -242,32 +255,30 @@ impl ServiceDeploys {
         Ok(id)
     }
 
-    fn undo(&mut self, catalog: &Catalog, id: u64, cause: &Provenance) -> Result<u64, String> {
+    fn undo(&mut self, hosts: Present<'_>, id: u64, cause: &Provenance) -> Result<u64, String> {
         let deploy = self.find(id)?.clone();
         if let Some(later) = self.deploys.iter().find(|later| later.undoes == deploy.id) {
             return Ok(later.id);
         }
         match (deploy.undoes > 0, deploy.outcome) {
             // The return to the earlier version has failed, so try it again.
-            (true, Some(DeployOutcome::RolledBack)) => self.start_return(catalog, &deploy, &deploy.to, cause),
+            (true, Some(DeployOutcome::RolledBack)) => self.start_return(hosts, &deploy, &deploy.to, cause),
             (true, _) | (false, Some(DeployOutcome::RolledBack)) => Ok(deploy.id),
             (false, None) => {
-                self.roll_back(format!("rolled back by {}", actor(cause)), cause.at_ms);
+                self.roll_back(format!("requested by {}", actor(cause)), cause.at_ms);
                 Ok(deploy.id)
             }
             (false, Some(DeployOutcome::Promoted)) if deploy.from.is_empty() => Err(format!(
                 "{} had no version before {}, so there is none to return to",
                 self.service, deploy.to
             )),
-            (false, Some(DeployOutcome::Promoted)) => {
-                self.start_return(catalog, &deploy, &deploy.from, cause)
-            }
+            (false, Some(DeployOutcome::Promoted)) => self.start_return(hosts, &deploy, &deploy.from, cause),
         }
     }
 
     fn return_to(
         &mut self,
-        catalog: &Catalog,
+        hosts: Present<'_>,
         id: u64,
         version: &str,
         cause: &Provenance,
@@ -278,7 +289,7 @@ impl ServiceDeploys {
         }
         if self.running().is_some() && latest.id == deploy.id && latest.from == version {
             if latest.outcome.is_none() {
-                self.roll_back(format!("rolled back by {}", actor(cause)), cause.at_ms);
+                self.roll_back(format!("requested by {}", actor(cause)), cause.at_ms);
             }
             if latest.outcome != Some(DeployOutcome::Promoted) {
                 return Ok(latest.id);
@@ -294,12 +305,12 @@ impl ServiceDeploys {
                  {version}`"
             ));
         }
-        self.start_return(catalog, &deploy, version, cause)
+        self.start_return(hosts, &deploy, version, cause)
     }
 
     fn start_return(
         &mut self,
-        catalog: &Catalog,
+        hosts: Present<'_>,
         undone: &Deploy,
         version: &str,
         cause: &Provenance,
@@ -322,7 +333,7 @@ impl ServiceDeploys {
         let plan = Plan { steps: vec![100], hold_ms: 0, pin: false, ..Plan::default() };
         let plan = Plan { start_timeout_ms: undone.plan.start_timeout_ms, ..plan };
         let deploy = self.draft(version, plan, cause);
-        self.start(catalog, Deploy { undoes: undone.id, skips_holds: true, ..deploy })
+        self.start(hosts, Deploy { undoes: undone.id, skips_holds: true, ..deploy })
     }
 
     /// Returns the latest deploy, which must exist.

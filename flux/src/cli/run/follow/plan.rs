@@ -125,7 +125,7 @@ impl Plan {
         }
         // The candidate may be the fix for a version that no longer starts.
         if let Some(candidate) = self.candidate.clone()
-            && (is_serving || self.setback.is_some())
+            && (is_serving || self.setback.is_some() || self.wanted.version.is_empty())
             && self.rejected.is_none()
             && !self.live().any(|slot| slot.target.version == candidate)
         {

@@ -52,6 +52,32 @@ fn without_instances_only_the_version_is_recorded() {
 }
 
 #[test]
+fn a_follower_without_an_instance_gets_a_real_deploy() {
+    let mut world = World::new(&["a"]);
+    promoted(&mut world, "v2");
+    world.deregister("a-v2");
+    world.hosts.get_mut("a").unwrap().stuck = Some(CopyState::Failed);
+    assert_eq!(world.deploy("v3", plan()), Ok((2, true)));
+    world.reach(Phase::Done, 0);
+    assert_eq!(world.catalog.versions(&web()).current, "v2");
+
+    world.hosts.clear();
+    world.pass(Duration::from_secs(9));
+    assert_eq!(world.deploy("v3", plan()), Ok((3, true)));
+    assert_eq!(world.catalog.versions(&web()).current, "v3");
+}
+
+#[test]
+fn followers_are_not_given_a_version_that_is_no_label() {
+    let mut world = World::new(&[]);
+    world.register("x", "1.4.2+build5");
+    world.deploy("v2", plan()).unwrap();
+    world.pass(5 * TICK);
+    let Assignment { version, candidate, .. } = Assignment::of(&world.catalog, &web());
+    assert_eq!((&*version, candidate.as_deref()), ("", Some("v2")));
+}
+
+#[test]
 fn a_repeated_rollback_changes_nothing() {
     let mut world = World::new(&["a"]);
     ["v2", "v3"].into_iter().for_each(|version| promoted(&mut world, version));

@@ -53,6 +53,13 @@ fn end_of_a_deploy_stops_the_losing_version() {
 }
 
 #[test]
+fn host_without_a_version_starts_the_candidate() {
+    let mut plan = Plan::default();
+    plan.assign("", Some("v2"), 7);
+    assert_eq!(act(&mut plan), "start 1 v2");
+}
+
+#[test]
 fn host_that_starts_during_a_deploy_runs_the_old_version_first() {
     let mut plan = Plan::default();
     plan.assign("v1", Some("v2"), 7);
