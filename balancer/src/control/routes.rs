@@ -223,12 +223,15 @@ impl Control {
     /// Tells the registry which instances the routes select.
     fn report_selectors(&self) {
         let routes = &self.sources.merged.routes;
+        let all = routes.selectors().iter().chain(routes.subsets().map(|subset| &subset.selector));
+        let all = all.map(|of| (of.service.as_deref(), of.version.as_deref()));
         self.participant.report(|report| match routes.subsets().len() > SELECTORS_REPORTED_MAX {
-            true => report.set_selectors([(None, None)]),
-            false => {
-                let all = routes.selectors().iter().chain(routes.subsets().map(|subset| &subset.selector));
-                report.set_selectors(all.map(|of| (of.service.as_deref(), of.version.as_deref())));
+            // Deploys must still learn of the routes that name a version.
+            true => {
+                let named = all.filter(|(_, version)| version.is_some()).take(SELECTORS_REPORTED_MAX);
+                report.set_selectors(named.chain([(None, None)]));
             }
+            false => report.set_selectors(all),
         });
     }
 }
