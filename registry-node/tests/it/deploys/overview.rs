@@ -63,6 +63,8 @@ async fn a_follower_reports_rotation_and_barriers() {
 
     peek(node, "b", "wait").await;
     assert_eq!(get(format!("{node}/v1/barriers")).await["barriers"], Value::Null, "a query is not a wait");
+    // After 3 s of silence, the barrier would give that as its reason.
+    one.acknowledge(node, sick.clone()).await;
     ok("POST", format!("{node}/v1/instances/sick/wait"), json!({ "deadlineMs": 50, "by": "ci" })).await;
     ok("PATCH", format!("{node}/v1/services/web/settings"), json!({ "minReady": 9 })).await;
     one.acknowledge(node, sick.clone()).await;
