@@ -217,9 +217,10 @@ fn detach(session: &mut Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
 async fn unchanged(session: &mut Session<'_>, service: &str, change: &DeployChange) -> Result<(), CliError> {
     let version = &change.current_version;
     let listed = Box::pin(session.client.list(Some(service))).await;
-    let is_down = listed.is_ok_and(|list| list.value.iter().all(|instance| instance.status != Status::Up));
+    let is_down = listed
+        .is_ok_and(|list| list.value.iter().all(|it| it.status != Status::Up || it.version != *version));
     let text = match is_down {
-        true => format!("{service}: {version} is already recorded, but no instance is up"),
+        true => format!("{service}: {version} is already recorded, but no instance of it is up"),
         false => format!("{service}: already runs {version}"),
     };
     session.print(&match session.output.json {

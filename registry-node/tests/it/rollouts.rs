@@ -76,7 +76,7 @@ async fn commands_report_each_result_with_its_exit_code() {
     until("the first copy", async || ids(&client).await.len() == 1).await;
     run(url, "rollback web", 3, "web has had no deploy").await;
     run(url, "deploy idle v1", 0, "idle: recorded v1").await;
-    run(url, "deploy idle v1", 0, "idle: v1 is already recorded, but no instance is up").await;
+    run(url, "deploy idle v1", 0, "idle: v1 is already recorded, but no instance of it is up").await;
     run(url, "deploy web ../v2", 2, "a version has").await;
 
     let promoted = run(url, "deploy web v2 --hold 0s", 0, "web: promoted v2: not judged").await;
