@@ -8,7 +8,9 @@
 pub(crate) mod baselines;
 mod certificate;
 mod churn;
+mod edge;
 mod figures;
+mod flood;
 mod load;
 mod rounds;
 pub(crate) mod routes;
@@ -70,6 +72,12 @@ enum Section {
     Http2Tls,
     /// CPU time of HTTP/2 requests to HTTP/2 backends. Unlike gRPC calls, they have no body or trailers.
     H2c,
+    /// CPU time of compressing a page with gzip.
+    Gzip,
+    /// CPU time of TCP listeners.
+    Tcp,
+    /// Latency while clients guess passwords on another route.
+    Passwords,
     /// Latency at a fixed rate.
     Latency,
     /// Memory with idle connections.
@@ -89,7 +97,9 @@ impl Section {
         match self {
             Section::Http1 => workloads().len() as u32 * proxies,
             Section::Downloads | Section::Http2 | Section::Http2Tls | Section::Latency => proxies,
-            Section::H2c => proxies.min(2),
+            Section::H2c | Section::Gzip => proxies.min(2),
+            Section::Tcp => 2 * proxies.min(2),
+            Section::Passwords => 4,
             Section::Memory => 0,
             Section::Full | Section::Slow => 2,
             Section::Changes => 5,
@@ -226,6 +236,9 @@ impl<'a> Run<'a> {
                 Section::Http2 => self.compare(&proxies, &HTTP2, HTTP2_TO_HTTP1).await?,
                 Section::Http2Tls => self.http2_tls(dir, &addresses, found).await?,
                 Section::H2c => self.h2c(dir, found).await?,
+                Section::Gzip => self.gzip(dir, &addresses, found).await?,
+                Section::Tcp => self.tcp(dir, &addresses, found).await?,
+                Section::Passwords => self.passwords(dir, &addresses).await?,
                 Section::Latency => self.latency(&proxies).await?,
                 Section::Memory => self.memory(&proxies).await?,
                 Section::Full => self.full(dir, &addresses, &proxies[0]).await?,

@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use super::{
     certificate::Certificate,
+    flood,
     load::{self, Callers, Workload},
 };
 use crate::{
@@ -139,7 +140,7 @@ pub(super) struct Proxy {
     process: Process,
 }
 
-/// The configuration of a proxy. The baselines use `Bare`, `Downloads`, `H2c` and `Tls`.
+/// The configuration of a proxy. The baselines use `Bare`, `Downloads`, `H2c`, `Tls`, `Gzip` and `Tcp`.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Setup<'a> {
     /// The defaults: one pool, metrics, retries and outlier detection.
@@ -156,6 +157,12 @@ pub(super) enum Setup<'a> {
     H2c,
     /// TLS for HTTP/2 clients.
     Tls(&'a Certificate),
+    /// Compression, at this level for nginx.
+    Gzip(u8),
+    /// A TCP listener.
+    Tcp,
+    /// Basic authentication below `/private`.
+    Passwords,
 }
 
 impl Setup<'_> {
@@ -169,6 +176,9 @@ impl Setup<'_> {
             Setup::Downloads => "downloads",
             Setup::H2c => "h2c",
             Setup::Tls(_) => "tls",
+            Setup::Gzip(_) => "gzip",
+            Setup::Tcp => "tcp",
+            Setup::Passwords => "passwords",
         };
         let dir = parent.join(format!("{name}-{setup}"));
         std::fs::create_dir_all(&dir)?;
@@ -179,7 +189,7 @@ impl Setup<'_> {
         if let Setup::Tls(certificate) = self { Some(certificate.client.clone()) } else { None }
     }
 
-    /// Returns the balancer's configuration file. Only `Tls` uses the addresses.
+    /// Returns the balancer's configuration file. Only `Tls` and `Tcp` use the addresses.
     fn config(self, dir: &Path, plain: &str, tls: SocketAddr) -> Option<String> {
         match self {
             Setup::H2c => Some("protocols: {bench: h2c}\n".to_owned()),
@@ -188,6 +198,13 @@ impl Setup<'_> {
                  - {{address: '{tls}', tls: {{certificates: [{{cert: '{}', key: '{}'}}]}}}}\n",
                 files.cert.display(),
                 files.key.display()
+            )),
+            Setup::Gzip(_) => Some("compress: {encodings: [gzip]}\n".to_owned()),
+            Setup::Tcp => Some(format!("listeners:\n- {{address: '{plain}', tcp: {{service: bench}}}}\n")),
+            Setup::Passwords => Some(format!(
+                "policies: {{staff: {{basicAuth: {{usersFile: '{}'}}}}}}\nroutes:\n\
+                 - {{match: {{path: /private}}, service: bench, policy: staff}}\n- {{service: bench}}\n",
+                dir.join("users").display()
             )),
             Setup::Bare | Setup::SlowClients | Setup::Downloads => None,
             Setup::Full => {
@@ -232,6 +249,9 @@ impl Proxy {
     pub async fn ours(dir: &Path, setup: Setup<'_>, backends: &[SocketAddr]) -> Result<(Proxy, Registry)> {
         let (dir, tls) = (setup.dir(dir, "balancer")?, setup.tls_client());
         let tls_address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+        if matches!(setup, Setup::Passwords) {
+            std::fs::write(dir.join("users"), flood::USERS)?;
+        }
         let adjust = |spec: &mut ProcessSpec| {
             let Kind::Balancer { http, .. } = &spec.kind else { return Ok(()) };
             if let Some(config) = setup.config(&dir, http.trim_start_matches("http://"), tls_address) {
@@ -239,7 +259,7 @@ impl Proxy {
                 std::fs::write(&file, config)?;
                 spec.set_flag("--config", &file.display().to_string());
             }
-            if tls.is_some() {
+            if matches!(setup, Setup::Tls(_) | Setup::Tcp) {
                 // These flags cannot be combined with `listeners`.
                 spec.unset_flag("--host");
                 spec.unset_flag("--port");
@@ -276,6 +296,8 @@ impl Proxy {
                 ("haproxy", _) => proxies.push(Proxy::haproxy(dir, setup, backends).await?),
                 // nginx uses HTTP/2 only for gRPC backends.
                 (_, Setup::H2c) => {}
+                // Its stream module is a separate package.
+                (_, Setup::Tcp) => {}
                 _ => proxies.push(Proxy::nginx(dir, setup, backends).await?),
             }
         }
@@ -289,11 +311,17 @@ impl Proxy {
         let (pipes, splice) = match setup {
             // The default of `maxconn / 4` pipes would exceed the open file limit. A connection needs at most one.
             Setup::Downloads => ("    maxpipes 64\n", "    option splice-response\n"),
+            Setup::Tcp => ("    maxpipes 128\n", "    option splice-auto\n"),
             _ => ("", ""),
         };
         let downstream = match setup {
             Setup::Tls(certificate) => format!("ssl crt {} alpn h2", certificate.bundle.display()),
+            Setup::Tcp => String::new(),
             _ => "proto h2".to_owned(),
+        };
+        let mode = match setup {
+            Setup::Tcp => "mode tcp",
+            _ => "mode http\n    option http-keep-alive\n    http-reuse always\n    option forwardfor",
         };
         let (port, http2) = (free_port()?, free_port()?);
         let servers: String = backends
@@ -303,7 +331,7 @@ impl Proxy {
             .collect();
         let config = format!(
             "global\n    nbthread 2\n    maxconn {CONNECTIONS_MAX}\n{pipes}\
-             defaults\n    mode http\n    option http-keep-alive\n    http-reuse always\n    option forwardfor\n\
+             defaults\n    {mode}\n\
              \x20   timeout connect 2s\n    timeout client 60s\n    timeout server 60s\n\
              frontend f\n    bind 127.0.0.1:{port}\n    bind 127.0.0.1:{http2} {downstream}\n    default_backend b\n\
              backend b\n    balance roundrobin\n{splice}{servers}",
@@ -317,7 +345,7 @@ impl Proxy {
             .with_context(|| last_log_line(&log))
     }
 
-    async fn nginx(dir: &Path, setup: Setup<'_>, backends: &[SocketAddr]) -> Result<Proxy> {
+    pub async fn nginx(dir: &Path, setup: Setup<'_>, backends: &[SocketAddr]) -> Result<Proxy> {
         let name = "nginx";
         let (port, http2) = (free_port()?, free_port()?);
         let dir = setup.dir(dir, name)?;
@@ -327,6 +355,9 @@ impl Proxy {
                 (" ssl", format!("ssl_protocols TLSv1.3; ssl_certificate {cert}; ssl_certificate_key {key};"))
             }
             Setup::Downloads => ("", NGINX_DOWNLOADS.to_owned()),
+            Setup::Gzip(level) => {
+                ("", format!("gzip on; gzip_comp_level {level}; proxy_buffer_size 64k; proxy_buffers 4 64k;"))
+            }
             _ => ("", String::new()),
         };
         std::fs::create_dir_all(dir.join("tmp"))?;

@@ -42,14 +42,20 @@ async fn guess(address: SocketAddr, stop: CancellationToken) -> Result<u64> {
     while !stop.is_cancelled() {
         // `YmVuY2g6` is `bench:` in base64, and any letters and digits continue it.
         let password: String = (0..16).map(|_| fastrand::alphanumeric()).collect();
-        let request = format!("HEAD /private HTTP/1.1\r\nhost: bench\r\nauthorization: Basic YmVuY2g6{password}\r\n\r\n");
+        let request = format!(
+            "HEAD /private HTTP/1.1\r\nhost: bench\r\nauthorization: Basic YmVuY2g6{password}\r\n\r\n"
+        );
         stream.write_all(request.as_bytes()).await?;
         let mut head = Vec::with_capacity(512);
         while !head.ends_with(b"\r\n\r\n") {
             ensure!(stream.read_buf(&mut head).await? > 0, "the connection was closed");
         }
         let is_checked = head.starts_with(b"HTTP/1.1 401 ");
-        ensure!(is_checked || head.starts_with(b"HTTP/1.1 429 "), "unexpected {}", String::from_utf8_lossy(&head));
+        ensure!(
+            is_checked || head.starts_with(b"HTTP/1.1 429 "),
+            "unexpected {}",
+            String::from_utf8_lossy(&head)
+        );
         checked += u64::from(is_checked);
     }
     Ok(checked)

@@ -22,11 +22,13 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const SMALL: usize = 1 << 10;
 /// The size of a large body in bytes.
 pub(super) const LARGE: usize = 64 << 10;
+/// The size of an HTML page in bytes. It is requested with gzip.
+pub(super) const PAGE: usize = 50 << 10;
 /// The size of a download in bytes.
 pub(super) const HUGE: usize = 1 << 20;
 
 /// The path of each body size. The last also serves all other paths, such as those of health checks.
-const PATHS: [(&str, usize); 3] = [("/huge", HUGE), ("/large", LARGE), ("/small", SMALL)];
+const PATHS: [(&str, usize); 4] = [("/huge", HUGE), ("/page", PAGE), ("/large", LARGE), ("/small", SMALL)];
 
 /// The requests to send and the connections to send them on.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +58,9 @@ impl Workload {
         let path = PATHS.iter().find(|(_, len)| *len == self.response_bytes).map_or("/", |(path, _)| path);
         let close = if self.closes { "connection: close\r\n" } else { "" };
         match self.posts {
+            false if self.response_bytes == PAGE => {
+                format!("GET {path} HTTP/1.1\r\nhost: bench\r\naccept-encoding: gzip\r\n\r\n").into_bytes()
+            }
             false => format!("GET {path} HTTP/1.1\r\nhost: bench\r\n{close}\r\n").into_bytes(),
             true => format!(
                 "POST {path} HTTP/1.1\r\nhost: bench\r\n{close}content-length: {SMALL}\r\n\r\n{}",
@@ -93,6 +98,11 @@ impl Caller {
             }
         };
         stream.write_all(&self.request).await?;
+        if self.response_bytes == PAGE {
+            read_compressed(&mut stream, &mut self.bytes).await?;
+            self.stream = Some(stream);
+            return Ok(());
+        }
         let (mut have, mut want) = (0, usize::MAX);
         while have < want {
             // The body is not kept.
@@ -119,6 +129,50 @@ impl Caller {
         }
         Ok(())
     }
+}
+
+/// Reads a chunked gzip response into `bytes`, and returns the length of its body with the chunk sizes.
+async fn read_compressed(stream: &mut TcpStream, bytes: &mut [u8]) -> Result<usize> {
+    let (mut have, mut head) = (0, None);
+    while !bytes[..have].ends_with(b"\r\n0\r\n\r\n") {
+        match stream.read(&mut bytes[have..]).await? {
+            0 => bail!("the compressed response is incomplete or too long"),
+            n => have += n,
+        }
+        if head.is_none()
+            && let Some(end) = bytes[..have].windows(4).position(|w| w == b"\r\n\r\n")
+        {
+            let text = String::from_utf8_lossy(&bytes[..end]);
+            if !text.starts_with("HTTP/1.1 200 ") || !text.contains(": gzip") {
+                bail!("unexpected response: {text:?}");
+            }
+            head = Some(end + 4);
+        }
+    }
+    Ok(have - head.unwrap_or_default())
+}
+
+/// Returns the size of the response to one request of `work`, which asks for the page.
+pub(super) async fn compressed_bytes(address: SocketAddr, work: &Workload) -> Result<usize> {
+    let (mut stream, mut bytes) = (TcpStream::connect(address).await?, vec![0; 2 * PAGE]);
+    stream.write_all(&work.request()).await?;
+    tokio::time::timeout(TIMEOUT, read_compressed(&mut stream, &mut bytes))
+        .await
+        .context("the request timed out")?
+}
+
+/// Returns a page that compresses about as well as English text: paragraphs of words with a Zipf distribution.
+fn page() -> String {
+    let mut rng = fastrand::Rng::with_seed(1);
+    let words: Vec<String> =
+        (0..2_000).map(|_| (0..rng.usize(2..10)).map(|_| rng.lowercase()).collect()).collect();
+    let mut page = String::new();
+    while page.len() < PAGE {
+        page += &words[(words.len() as f64).powf(rng.f64()) as usize - 1];
+        page += if rng.u8(..40) == 0 { ".</p>\n<p class=\"text\">" } else { " " };
+    }
+    page.truncate(PAGE);
+    page
 }
 
 /// Sends one request on a new connection.
@@ -282,9 +336,10 @@ impl Backend {
     /// Starts an HTTP/1 backend that serves all [`PATHS`].
     pub async fn start() -> Result<Backend> {
         let response = |len: usize| {
+            let (kind, body) =
+                if len == PAGE { ("content-type: text/html\r\n", page()) } else { ("", "x".repeat(len)) };
             format!(
-                "HTTP/1.1 200 OK\r\ncontent-length: {len}\r\ndate: Thu, 01 Jan 1970 00:00:00 GMT\r\n\r\n{}",
-                "x".repeat(len)
+                "HTTP/1.1 200 OK\r\n{kind}content-length: {len}\r\ndate: Thu, 01 Jan 1970 00:00:00 GMT\r\n\r\n{body}"
             )
             .into_bytes()
         };
