@@ -69,7 +69,7 @@ step "benchmark smoke tests" benchmark_smoke_tests
 step "two-minute certificates renew under load" cargo system-test --test it -- --ignored acme::
 step "2,000 certificates" "$bin/cluster" bench certificates --check
 step "Schemathesis, 100 cases for each operation" registry-node/tests/describe/run.sh "$bin/cluster" "$day" 100
-step "fuzzing the HTTP/1 codec" balancer/fuzz/run 60
+step "fuzzing the HTTP/1, ClientHello and htpasswd readers" balancer/fuzz/run 60
 step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20
 step "installation from a git URL" cluster/tests/install/from-git.sh
 step "packages" cluster/deploy/package --no-build "$logs/package"

@@ -66,6 +66,7 @@ step "tests" env CORRUPTION_CASES=1500 cargo system-test
 step "injected bugs in real processes" injected_bugs
 step "Python gRPC client and curl against the registry" registry-node/tests/lifecycle/run.sh "$bin/cluster"
 step "curl, h2load, gRPC and Chromium through a balancer" balancer/tests/interop/run.sh "$bin/cluster"
+step "oauth2-proxy, PostgreSQL, Redis and Chromium through two balancers" balancer/tests/edge/run.sh "$bin/cluster"
 step "web interfaces in Chromium, ESLint and tsc" registry-node/tests/ui/run.sh "$bin/cluster"
 step "Schemathesis and grpcurl" registry-node/tests/describe/run.sh "$bin/cluster"
 step "Prometheus, DNS, Consul and Eureka clients" registry-node/tests/clients/run.sh "$bin/cluster"

@@ -27,6 +27,7 @@ document:
     - { name: Routes, description: The routes of services. }
     - { name: Tables, description: Replicated records and the reports of balancers. }
     - { name: Rollouts, description: Deploys of a version. }
+    - { name: Pauses, description: Holding or refusing the requests of a service. }
     - { name: Overview, description: Views of the whole cluster. }
     - { name: Admin, description: "Members, leadership and backups." }
     - { name: Auth, description: Tokens and the caller's identity. }
@@ -196,6 +197,7 @@ fields:
   WaitTableRequest.deadline_ms: *deadline
   SetRoutesRequest.routes: { examples: [[shop.example.com]] }
   ListRoutesRequest.page_size: { maximum: 500 }
+  SetPauseRequest.state: { enum: [paused, stopped, running] }
   ReadRowsRequest.table: &table { enum: [routes, deploys, certificates, hosts, pauses] }
   WriteRowsRequest.table: *table
   RestoreRowsRequest.table: *table
@@ -357,6 +359,8 @@ routes:
     { id: startDeploy, summary: Start a deploy, rpc: Rollouts.StartDeploy, required: [version], errors: [409] }
   POST /v1/services/{service}/promote: { id: promoteDeploy, summary: Promote a deploy, rpc: Rollouts.PromoteDeploy, errors: [409] }
   POST /v1/services/{service}/rollback: { id: rollBackDeploy, summary: Roll back a deploy, rpc: Rollouts.RollBackDeploy, errors: [409] }
+  PUT /v1/services/{service}/pause:
+    { id: setPause, summary: "Pause, stop or resume a service", rpc: Pauses.SetPause, required: [state], errors: [409] }
   GET /v1/deploys: { id: listDeploys, summary: List versions and deploys, rpc: Rollouts.ListDeploys, errors: [409] }
   PUT /v1/services/{service}/followers/{id}: { id: follow, summary: Follow a service's deploys, rpc: Rollouts.Follow, errors: [409] }
 

@@ -37,6 +37,7 @@ mod secret;
 mod security;
 mod source;
 mod summary;
+mod tcp;
 mod values;
 
 pub use flux_input::duration;

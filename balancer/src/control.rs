@@ -11,6 +11,7 @@ mod hosts;
 mod obstacles;
 mod occupancy;
 pub mod outlier;
+mod pauses;
 mod pools;
 pub mod probe;
 pub mod record;
@@ -42,6 +43,7 @@ use crate::route::Routes;
 use crate::table::Table;
 use crate::telemetry::metrics::Metrics;
 use obstacles::Obstacle;
+use pauses::PauseTracker;
 use probe::Prober;
 use record::Change;
 use resolver::{AddressChange, Resolver};
@@ -85,6 +87,7 @@ pub struct Control {
     settings: flux::SettingsWatch,
     tables: Tables,
     sources: RouteSources,
+    pauses: PauseTracker,
     /// The last revision from the watch, until it is acknowledged. That of a restored catalog is never acknowledged,
     /// because it may belong to another cluster.
     unacknowledged: Option<u64>,
@@ -163,7 +166,10 @@ impl Control {
     pub fn new(parts: Parts) -> Control {
         let now = Instant::now();
         let watch = parts.participant.watch();
+        let mut tables = Tables::new(parts.client, parts.participant.clone());
+        tables.follow(flux::tables::Table::Pauses);
         let discovery = DiscoveryStatus {
+            pauses_known: tables.refusal(flux::tables::Table::Pauses),
             received: Arc::default(),
             restored: Arc::default(),
             probed: Arc::default(),
@@ -180,7 +186,8 @@ impl Control {
             idle,
             resolver: parts.resolver,
             pending_queue: parts.pending_queue,
-            tables: Tables::new(parts.client, parts.participant.clone()),
+            tables,
+            pauses: PauseTracker::default(),
             participant: parts.participant,
             watch,
             settings: parts.settings,
@@ -243,8 +250,10 @@ impl Control {
     }
 
     async fn next(&mut self) -> Input {
-        let publish_at =
-            if self.state.has_changes() { Some(self.next_table) } else { self.state.next_recount() };
+        let publish_at = match self.state.has_changes() {
+            true => Some(self.next_table),
+            false => self.state.next_recount().into_iter().chain(self.pauses.next_recount()).min(),
+        };
         // At the probe limit, a finishing probe wakes the loop, so the deadline is not needed.
         let due = self.state.next_deadline().filter(|_| self.probes.len() < PROBES_MAX);
         let until = publish_at.into_iter().chain(due).min();
@@ -339,18 +348,18 @@ impl Control {
         use flux::tables::Table::{Certificates, Deploys, Hosts, Pauses, Routes};
         match update.position.table {
             Routes => self.apply_routes(update, now),
-
-            Deploys => {}
-
-            Pauses => {}
-
-            Certificates | Hosts => {}
+            Pauses => self.unsaved |= self.pauses.apply(update, &mut self.state, &mut self.tables),
+            Certificates | Deploys | Hosts => {}
         }
     }
 
     /// Reports the published table and its obstacles to the registry. Does nothing while a newer table is pending.
     fn acknowledge(&mut self, now: Instant) {
         let Some(obstacles) = self.state.take_obstacles(now) else { return };
+        self.pauses.count(&self.state, &mut self.tables);
+        if self.pauses.has_arrived {
+            self.discovery.pauses_known.cancel();
+        }
         // Without the stored routes, their instances would count as ready.
         let revision = self.unacknowledged.take_if(|_| self.discovery.received.initialized());
         let settings_revision = self.table.load().settings_revision;
@@ -421,6 +430,7 @@ impl Control {
         let Some(table) = self.state.take_table() else { return };
         // Update the metrics first, so that a worker that sees a new endpoint finds its series.
         self.metrics.follow(&table);
+        self.metrics.paused_services.set(table.pauses.len() as i64);
         let routes = table.routes.clone();
         self.table.store(Arc::new(table));
         if !Arc::ptr_eq(&routes, &self.published_routes.borrow()) {
@@ -446,6 +456,7 @@ impl Control {
         saved.traffic = self.state.traffic().clone();
         saved.previous_traffic = self.state.previous_traffic().clone();
         saved.deploys = self.state.deploys().clone();
+        saved.pauses = self.pauses.rows().clone();
         saved.addresses = self.state.hosts().known();
         let store = store.clone();
         self.saving.spawn_blocking(move || {
@@ -465,7 +476,10 @@ impl Control {
     }
 
     fn restore(&mut self) {
-        let loaded = self.store.as_ref().map(Store::load);
+        let mut loaded = self.store.as_ref().map(Store::load);
+        if let Some(Ok(Some(saved))) = &mut loaded {
+            self.pauses.restore(std::mem::take(&mut saved.pauses), &mut self.state);
+        }
         match loaded {
             Some(Ok(Some(saved))) if !saved.records.is_empty() => {
                 info!(

@@ -26,6 +26,11 @@ pub struct ErrorPages {
 }
 
 impl ErrorPages {
+    /// Whether only the balancer's own errors are replaced, and only by the built-in page.
+    pub fn is_plain(&self) -> bool {
+        self.directory.is_none() && self.backend_statuses.is_empty()
+    }
+
     /// Returns the name of the page for `status`, and its HTML. Without a `message`, it explains the status.
     pub fn render(&self, status: StatusCode, message: Option<&str>, request_id: &str) -> (String, String) {
         let files = self.directory.as_ref().map(|directory| directory.watched.get());
@@ -74,7 +79,8 @@ fn fill(mut template: &str, values: &[(&str, &str)]) -> String {
     let mut page = String::with_capacity(template.len());
     while let Some(at) = template.find("{{") {
         let (before, rest) = template.split_at(at);
-        let (placeholder, value) = values.iter().find(|(name, _)| rest.starts_with(name)).unwrap_or(&("{", "{"));
+        let (placeholder, value) =
+            values.iter().find(|(name, _)| rest.starts_with(name)).unwrap_or(&("{", "{"));
         page += before;
         for c in value.chars() {
             match c {
@@ -133,7 +139,8 @@ impl Source for Reader {
     }
 
     fn load(&self) -> Result<Self::Value, String> {
-        std::fs::read_dir(&self.0).map_err(|error| format!("cannot read the directory {:?}: {error}", self.0))?;
+        std::fs::read_dir(&self.0)
+            .map_err(|error| format!("cannot read the directory {:?}: {error}", self.0))?;
         let present = file_names().filter(|name| self.0.join(name).symlink_metadata().is_ok());
         present.map(|name| Ok((name.clone(), read_page(&self.0.join(name))?))).collect()
     }

@@ -6,6 +6,7 @@
 //!   └─▶ exchange      the phases of a request and the attempt loop; start reading here
 //!         ├─▶ local_reply, select (pick), failure, mirror      the decisions of each phase
 //!         ├─▶ access ─▶ subrequest                             passwords and forward authentication
+//!         ├─▶ pause, pages                                     paused services, and error pages
 //!         ├─▶ failover, stream_drain                           reactions to an endpoint that goes down or drains
 //!         ├─▶ relay                                            both body transfers, as parts that suit either protocol
 //!         └─▶ context ─▶ headers, affinity, deploy, worker     the state of a request and of its thread
@@ -18,7 +19,7 @@ mod access;
 mod affinity;
 mod cache_control;
 mod compression;
-mod context;
+pub(crate) mod context;
 mod date;
 mod debug_headers;
 mod deploy;
@@ -27,24 +28,26 @@ mod endpoint_monitor;
 mod exchange;
 pub mod explain;
 mod failover;
-mod failure;
+pub(crate) mod failure;
 mod forwarded;
 pub(crate) mod h1;
 mod h2;
 mod headers;
 mod https;
 mod identity;
-mod local_reply;
+pub(crate) mod local_reply;
 mod location;
 mod max_forwards;
 mod message_boundary;
 mod mirror;
+mod pages;
+pub(crate) mod pause;
 mod pick;
 mod prefix;
 mod relay;
 mod response_head;
-mod select;
-mod stream_drain;
+pub(crate) mod select;
+pub(crate) mod stream_drain;
 mod subrequest;
 mod tunnel;
 pub(crate) mod worker;

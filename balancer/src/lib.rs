@@ -3,7 +3,7 @@
 //! ```text
 //!                     run (startup) ── config, admin, acme
 //!                      │           │
-//!    control plane:  control      server ─▶ http ─▶ upstream ─▶ net       :data path
+//!    control plane:  control      server ─▶ http, tcp ─▶ upstream ─▶ net  :data path
 //!                      │                     ├─▶ route, picker, pool
 //!                      ├─────── table ──────▶┼─▶ telemetry
 //!                      ◀─────── report ──────┘
@@ -28,6 +28,7 @@ pub mod config;
 #[doc(hidden)]
 pub mod control;
 mod dial;
+mod error_pages;
 mod free_list;
 mod grpc;
 #[doc(hidden)]
@@ -35,6 +36,7 @@ pub mod http;
 mod message;
 #[doc(hidden)]
 pub mod net;
+mod pause;
 #[doc(hidden)]
 pub mod picker;
 #[doc(hidden)]
@@ -52,6 +54,7 @@ mod server;
 #[doc(hidden)]
 pub mod table;
 mod tasks;
+mod tcp;
 #[doc(hidden)]
 pub mod telemetry;
 mod upstream;

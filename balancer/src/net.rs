@@ -2,6 +2,7 @@
 
 pub(crate) mod acceptor;
 pub(crate) mod buffer;
+mod client_hello;
 pub(crate) mod coalesce;
 pub(crate) mod deadline;
 pub mod listeners;

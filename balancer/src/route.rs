@@ -15,6 +15,7 @@ use rpds::RedBlackTreeMapSync;
 
 use flux_routes::compression::Compression;
 
+use crate::error_pages::ErrorPages;
 use crate::picker::{Settings, Strategy, hash, mix};
 use crate::policy::Policy;
 use crate::pool::Protocol;
@@ -25,6 +26,7 @@ mod features;
 pub mod forwarding;
 pub mod limit;
 mod registered;
+pub mod tcp;
 
 pub use build::Defaults;
 pub use features::Features;
@@ -57,7 +59,7 @@ const UPGRADE: &str = "websocket";
 /// All routes, and the selectors of the instances that they use. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Routes {
-    /// The routes of the file. If there is a matcher, the last route handles unmatched requests.
+    /// The routes of the file. If there is a matcher, one for unmatched requests follows them. Those for TCP are last.
     routes: Arc<Vec<Route>>,
     selectors: Arc<Vec<Selector>>,
     /// `None` if there is only the catch-all route.
@@ -70,6 +72,7 @@ pub struct Routes {
     /// The upstream protocol by service. [`ALL_SERVICES`] is the default for the rest.
     protocols: Arc<BTreeMap<String, Protocol>>,
     forwarding: Forwarding,
+    tcp: Arc<tcp::TcpRoutes>,
 }
 
 /// The handling of the requests that match one set of rules.
@@ -108,6 +111,8 @@ pub struct Route {
     pub body_bytes_max: u64,
     /// Present if responses are compressed.
     pub compression: Option<Arc<Compression>>,
+    /// Present if browsers get pages in place of errors.
+    pub error_pages: Option<Arc<ErrorPages>>,
 }
 
 /// The action that a route takes for a request.
@@ -193,6 +198,7 @@ impl Route {
             policies: Vec::new(),
             body_bytes_max: u64::MAX,
             compression: None,
+            error_pages: None,
         }
     }
 
@@ -288,6 +294,7 @@ impl Routes {
             names: RedBlackTreeMapSync::new_sync(),
             protocols: Arc::default(),
             forwarding: Forwarding::default(),
+            tcp: Arc::default(),
         };
         all.routes.clone().iter().for_each(|route| all.count_name(route, |count| count + 1));
         all
@@ -334,7 +341,10 @@ impl Routes {
     pub fn with_features(mut self, features: &Features) -> Routes {
         let index = self.no_route_index();
         let routes = Arc::get_mut(&mut self.routes).expect("the routes are not shared while they are built");
-        features.inherit(&mut routes[index]);
+        self.sources
+            .as_ref()
+            .map_or(features, |sources| &sources.defaults.features)
+            .inherit(&mut routes[index]);
         self
     }
 
@@ -433,7 +443,7 @@ impl Routes {
 
     /// Returns the index of the route for unmatched requests.
     pub fn no_route_index(&self) -> usize {
-        self.routes.len() - 1
+        self.routes.len() - self.tcp.targets.len() - 1
     }
 
     /// Returns the default timeouts.

@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use rpds::RedBlackTreeMapSync;
 
+use crate::pause::Pauses;
 use crate::picker::Strategy;
 use crate::pool::{Entry, Pool};
 use crate::route::{Limits, MatchError, MatchInput, Routes, Selector, Subset};
@@ -53,6 +54,8 @@ pub struct Table {
     pub subsets: RedBlackTreeMapSync<Subset, SubsetPool>,
     /// The names of the routes from the registry that were removed or replaced since the previous table.
     pub removed_routes: Vec<Arc<str>>,
+    /// The services that are paused or stopped.
+    pub pauses: Arc<Pauses>,
 }
 
 impl Table {
@@ -74,6 +77,7 @@ impl Table {
             changed: Vec::new(),
             subsets: RedBlackTreeMapSync::new_sync(),
             removed_routes: Vec::new(),
+            pauses: Arc::default(),
         }
     }
 
@@ -97,7 +101,7 @@ impl Table {
         match (known, wanted) {
             (Some(known), _) => &now.pools[known],
             // Use the current instances, because those in this table may be gone.
-            (None, Selector { service: Some(service), version: None }) => {
+            (None, Selector { service: Some(service), version: None, tag: None }) => {
                 now.services.get(&**service).unwrap_or(&EMPTY_POOL)
             }
             (None, _) => {

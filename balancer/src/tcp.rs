@@ -17,7 +17,6 @@ use ppp::v2::{Builder, Command, Protocol, Version};
 use tokio::time::Instant;
 
 use self::relay::Relay;
-use crate::config::tcp::{OnRemoval, TcpTarget};
 use crate::http::context::RequestContext;
 use crate::http::failure::{self, AttemptError};
 use crate::http::select::{Selection, UpstreamSelector};
@@ -27,6 +26,7 @@ use crate::http::{local_reply, pause};
 use crate::net::acceptor::TcpClient;
 use crate::net::socket::Socket;
 use crate::pool::Endpoint;
+use crate::route::tcp::{OnRemoval, TcpTarget};
 use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::retry::RequestBody;
@@ -43,7 +43,8 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
     let address = source.ip().to_canonical().to_string();
     let protocol = if server_name.is_some() { "TLS" } else { "TCP" };
     let info = ClientInfo { address: &address, peer: &address, protocol, scheme: "tcp" };
-    let Some(mut context) = open_context(&worker, &target, &info, destination, server_name.as_deref()).await else {
+    let Some(mut context) = open_context(&worker, &target, &info, destination, server_name.as_deref()).await
+    else {
         return worker.count_rejection(Reason::NoRoute);
     };
     if !local_reply::admits_address(&mut context, &info) {
@@ -53,7 +54,8 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
     context.response_started(StatusCode::OK);
     context.release_pools();
     let header = if target.sends_proxy_protocol { proxy_header(source, destination) } else { Vec::new() };
-    let mut relay = Relay::new(&worker, [header, already_read].concat(), target.idle_timeout, context.limits().body_idle);
+    let mut relay =
+        Relay::new(&worker, [header, already_read].concat(), target.idle_timeout, context.limits().body_idle);
     let reason = {
         let mut drain = StreamDrain::new(&context);
         let mut removal = pin!(removal(&worker, &target, &endpoint));
@@ -97,7 +99,11 @@ async fn open_context(
 
 /// Connects to an endpoint without reading from the `client`, because in many protocols the server speaks first. Only a
 /// failed connect is retried.
-async fn connect(context: &mut RequestContext, client: &Socket, source: SocketAddr) -> Option<(Socket, Arc<Endpoint>)> {
+async fn connect(
+    context: &mut RequestContext,
+    client: &Socket,
+    source: SocketAddr,
+) -> Option<(Socket, Arc<Endpoint>)> {
     let mut selector = UpstreamSelector::new(context, &Method::CONNECT);
     let mut selection = selector.first(context);
     loop {
@@ -119,12 +125,13 @@ async fn connect(context: &mut RequestContext, client: &Socket, source: SocketAd
             Selection::Queued => poll_fn(|cx| selector.poll_queue(cx, context)).await,
             Selection::Paused(service) => {
                 // A client that has sent data before its FIN may still be waiting for the response.
-                let has_left = |_: &mut Context<'_>| match client.has_received_end() && !client.has_unread_data() {
-                    true => Poll::Ready(()),
-                    false => Poll::Pending,
-                };
+                let has_left =
+                    |_: &mut Context<'_>| match client.has_received_end() && !client.has_unread_data() {
+                        true => Poll::Ready(()),
+                        false => Poll::Pending,
+                    };
                 let verdict = pause::wait(context, &service, (Some(source.ip()), None), has_left).await;
-                let next = selector.after_pause(context, service, verdict);
+                let next = selector.after_pause(context, verdict);
                 next.or_else(|| {
                     context.set_reason(Reason::ClientLeft);
                     None
@@ -145,13 +152,14 @@ async fn removal(worker: &Worker, target: &TcpTarget, endpoint: &Endpoint) {
     }
     let mut changes = worker.table_changes.subscribe();
     let is_selected = || {
-        let table = &worker.table.latest().table;
+        let latest = worker.table.latest();
+        let table = &latest.table;
         // A reload that removes the listener leaves its connections alone.
         let Some(route) = table.routes.tcp_route(&target.route) else { return true };
-        table.routes.get(route).targets(0).any(|target| {
-            let pool = table.pool(target.selector, table);
-            pool.index_of(endpoint.id_hash).is_some_and(|n| pool.entries()[n].endpoint.address == endpoint.address)
-        })
+        let Some(target) = table.routes.get(route).targets(0).next() else { return true };
+        let pool = table.pool(target.selector, table);
+        pool.index_of(endpoint.id_hash)
+            .is_some_and(|n| pool.entries()[n].endpoint.address == endpoint.address)
     };
     while is_selected() && changes.changed().await.is_ok() {}
 }

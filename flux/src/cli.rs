@@ -20,6 +20,7 @@ mod leases;
 mod mix_up;
 mod out_file;
 mod output;
+mod pause;
 mod process;
 mod read;
 mod repeat;

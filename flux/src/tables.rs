@@ -179,6 +179,13 @@ impl Client {
         Ok(Written { revision: reply.table_revision, mod_revs: reply.mod_revs })
     }
 
+    /// Pauses, stops or resumes a service, at most once. Returns the revision of [`Table::Pauses`].
+    pub async fn set_pause(&self, mut request: wire::SetPauseRequest) -> Result<u64, Error> {
+        (request.by, request.why) = (self.dispatcher.name.clone(), self.why.to_string());
+        (request.client, request.seq) = self.dispatcher.next_idempotency_key();
+        Ok(Box::pin(self.dispatcher.call(request)).await?.value.table_revision)
+    }
+
     /// Returns a barrier that holds once every balancer that follows `table` serves `revision`.
     pub fn table_barrier(&self, table: Table, revision: u64) -> TableBarrier {
         TableBarrier::new(Arc::clone(&self.dispatcher), table, revision)

@@ -144,6 +144,7 @@ pub fn route(file: &Spanned<RouteFile>) -> Result<Spec, Problem> {
     }
     route.body_bytes_max = of.max_body_bytes.as_ref().map(|limit| limit.value.0);
     route.compression = of.compress.as_ref().map(|compress| compress.value.clone());
+    route.error_pages = of.error_pages.clone();
     Ok(route)
 }
 
@@ -210,6 +211,7 @@ fn selector(service: &Spanned<String>, version: Option<&Spanned<String>>) -> Res
     Ok(Selector {
         service: (service.value != ALL_SERVICES).then(|| service.value.as_str().into()),
         version: version.map(|v| v.value.as_str().into()),
+        tag: None,
     })
 }
 

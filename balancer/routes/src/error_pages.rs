@@ -17,6 +17,16 @@ pub enum ErrorPagesFile {
     On(ErrorPagesKeys),
 }
 
+impl ErrorPagesFile {
+    /// Returns the directory, if there is one.
+    pub fn dir(&self) -> Option<&PathBuf> {
+        match self {
+            ErrorPagesFile::Off => None,
+            ErrorPagesFile::On(keys) => keys.dir.as_ref(),
+        }
+    }
+}
+
 /// The block form of `errorPages`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -43,14 +53,18 @@ impl<'de> Deserialize<'de> for ErrorPagesFile {
                 Ok(match yaml::boolean(text) {
                     Ok(false) => ErrorPagesFile::Off,
                     Ok(true) => ErrorPagesFile::On(ErrorPagesKeys::default()),
-                    Err(_) => ErrorPagesFile::On(ErrorPagesKeys { dir: Some(text.into()), ..Default::default() }),
+                    Err(_) => {
+                        ErrorPagesFile::On(ErrorPagesKeys { dir: Some(text.into()), ..Default::default() })
+                    }
                 })
             }
 
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<ErrorPagesFile, A::Error> {
                 let keys = ErrorPagesKeys::deserialize(MapAccessDeserializer::new(map))?;
                 match keys.backend_statuses.iter().find(|status| !(400..600).contains(*status)) {
-                    Some(status) => Err(A::Error::custom(format!("backendStatuses must be from 400 to 599, not {status}"))),
+                    Some(status) => Err(A::Error::custom(format!(
+                        "backendStatuses must be from 400 to 599, not {status}"
+                    ))),
                     None => Ok(ErrorPagesFile::On(keys)),
                 }
             }

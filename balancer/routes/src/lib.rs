@@ -8,6 +8,7 @@
 
 pub mod compile;
 pub mod compression;
+pub mod error_pages;
 pub mod hashing;
 pub mod matcher;
 pub mod path;

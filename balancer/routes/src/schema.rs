@@ -12,6 +12,7 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::compression::Compression;
+use crate::error_pages::ErrorPagesFile;
 use crate::rewrite::LocationMode;
 use crate::values::{BodyLimit, GoDuration, HashKey, StrategyName};
 
@@ -82,6 +83,8 @@ pub struct RouteFile {
     pub max_body_bytes: Option<Spanned<BodyLimit>>,
     /// [Compresses responses](compression.md): `true`, `false` or a block. Default: top-level value.
     pub compress: Option<Spanned<Compression>>,
+    /// [Error pages](pauses.md#error-pages): a directory, `true`, `false` or a block. Default: top-level value.
+    pub error_pages: Option<Spanned<ErrorPagesFile>>,
 }
 
 /// `match`.

@@ -8,6 +8,7 @@ use flux_config::yaml::{Problem, Spanned};
 use ipnet::IpNet;
 
 use crate::compression::Compression;
+use crate::error_pages::ErrorPagesFile;
 use crate::hashing::{hash, mix};
 use crate::rewrite::{DirectResponse, HeaderEdits, Redirect, Rewrite};
 use crate::rules::Rules;
@@ -60,6 +61,8 @@ pub struct Spec {
     pub body_bytes_max: Option<u64>,
     /// Which responses are compressed.
     pub compression: Option<Compression>,
+    /// What browsers get in place of an error.
+    pub error_pages: Option<Spanned<ErrorPagesFile>>,
 }
 
 impl Spec {
@@ -108,22 +111,24 @@ impl Default for Action {
     }
 }
 
-/// Selects instances by service and version.
+/// Selects instances by service, version and tag.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Selector {
     /// The service, or `None` for all.
     pub service: Option<Arc<str>>,
     /// The version, or `None` for all.
     pub version: Option<Arc<str>>,
+    /// A tag that the instances must have.
+    pub tag: Option<Arc<str>>,
 }
 
 impl Selector {
     /// Selects all instances of `service`.
     pub fn of(service: impl Into<Arc<str>>) -> Selector {
-        Selector { service: Some(service.into()), version: None }
+        Selector { service: Some(service.into()), version: None, tag: None }
     }
 
-    /// Whether an instance with this service and version matches.
+    /// Whether an instance with this service and version matches, if it has the tag.
     pub fn matches(&self, service: &str, version: &str) -> bool {
         self.service.as_deref().is_none_or(|s| s == service)
             && self.version.as_deref().is_none_or(|v| v == version)
@@ -138,7 +143,8 @@ impl Selector {
     /// Returns a hash of the selector that is stable across processes and releases.
     pub fn key(&self) -> u64 {
         let text = |part: &Option<Arc<str>>| part.as_deref().unwrap_or_default().to_owned();
-        mix(hash(format!("{}\0{}", text(&self.service), text(&self.version)).as_bytes()))
+        let tag = self.tag.as_ref().map_or(String::new(), |tag| format!("\0{tag}"));
+        mix(hash(format!("{}\0{}{tag}", text(&self.service), text(&self.version)).as_bytes()))
     }
 }
 

@@ -207,6 +207,11 @@ fn check(service: &str, file: &Spanned<RouteFile>) -> Result<(), Problem> {
         );
         return Err(Problem::new(other.referenced, message));
     }
+    if let Some(pages) = of.error_pages.as_ref().filter(|pages| pages.value.dir().is_some()) {
+        let message =
+            "a stored route cannot name a directory; set errorPages in the balancer's configuration";
+        return Err(Problem::new(pages.referenced, message.to_owned()));
+    }
     of.rules.iter().try_for_each(|rules| check_regexes(rules, file.referenced))
 }
 

@@ -33,6 +33,9 @@ pub struct Route {
     takes: String,
     /// The route's policies and optional features, as text.
     options: Vec<String>,
+    /// The route's services that are paused or stopped, as text. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    paused: Vec<String>,
     /// The instances that get the route's requests. Empty if the balancer responds itself.
     targets: Vec<Target>,
     /// The number of endpoints in the route's pools.
@@ -77,6 +80,7 @@ impl Route {
                 conditions: table.routes.conditions(index),
                 takes: takes(table, route),
                 options: route.policies_and_options(),
+                paused: paused(table, route),
                 endpoints: primary().map(|target| target.endpoints).sum(),
                 in_rotation: primary().map(|target| target.in_rotation).sum(),
                 targets,
@@ -95,6 +99,16 @@ pub fn in_order(routes: &route::Routes) -> Vec<usize> {
         routes.origin(index).map(|of| (of.problem.is_none(), &route.name, &of.service))
     });
     all.into_iter().map(|(index, _)| index).collect()
+}
+
+fn paused(table: &Table, route: &route::Route) -> Vec<String> {
+    let is_target = |service: &str| {
+        route.targets(0).any(|target| {
+            table.routes.selector(target.selector).service.as_deref().is_none_or(|own| own == service)
+        })
+    };
+    let pauses = table.pauses.iter().filter(|(service, _)| is_target(service));
+    pauses.map(|(service, pause)| format!("{service} is {}", pause.mode)).collect()
 }
 
 fn targets(table: &Table, route: &route::Route) -> Vec<Target> {

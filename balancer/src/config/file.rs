@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use flux_routes::compression::Compression;
+use flux_routes::error_pages::ErrorPagesFile;
 use flux_routes::schema::{self, RouteFile};
 use flux_routes::values::BodyLimit;
 use serde::Deserialize;
@@ -178,6 +179,9 @@ pub struct File {
     pub max_body_bytes: Option<BodyLimit>,
     /// [Compresses responses](compression.md): `true`, `false` or a block. Default: `false`.
     pub compress: Option<Compression>,
+    /// [Error pages](pauses.md#error-pages): a directory, `true`, `false` or a block. Default: the built-in page on routes
+    /// from the registry.
+    pub error_pages: Option<ErrorPagesFile>,
 
     /// The path of the file, for error messages.
     #[serde(skip)]

@@ -7,7 +7,9 @@ use serde::Deserialize;
 
 use super::error::Error;
 use super::paths;
+use super::tcp::{self, TcpFile};
 use crate::cidr::AddressRange;
+use crate::route::tcp::TcpTargets;
 
 /// An address that accepts client connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,12 +22,20 @@ pub struct Listener {
     pub redirect_to_https: bool,
     /// If set, connections must start with a PROXY protocol header and come from these peers.
     pub proxy_protocol: Option<TrustedPeers>,
+    /// The connections that are forwarded without being read.
+    pub tcp: TcpTargets,
 }
 
 impl Listener {
     /// Returns a plain HTTP listener.
     pub fn plain(address: SocketAddr) -> Listener {
-        Listener { address, tls: None, redirect_to_https: false, proxy_protocol: None }
+        Listener {
+            address,
+            tls: None,
+            redirect_to_https: false,
+            proxy_protocol: None,
+            tcp: TcpTargets::default(),
+        }
     }
 
     /// Returns the warnings about the ranges in `proxyProtocolFrom`.
@@ -34,9 +44,14 @@ impl Listener {
         ranges.iter().filter_map(|range| range.warning("proxyProtocolFrom")).collect()
     }
 
-    /// `http` or `https`.
+    /// `http` or `https`, or `tcp` or `tls` if the listener serves no HTTP.
     pub fn scheme(&self) -> &'static str {
-        if self.tls.is_some() { "https" } else { "http" }
+        match &self.tls {
+            Some(_) => "https",
+            None if self.tcp.all.is_some() => "tcp",
+            None if self.tcp.passthrough.is_empty() => "http",
+            None => "tls",
+        }
     }
 }
 
@@ -87,6 +102,10 @@ pub struct ListenerFile {
     proxy_protocol: bool,
     /// List of addresses and CIDR ranges that may connect. Default: any address.
     proxy_protocol_from: Option<Vec<AddressRange>>,
+    /// Forwards every connection to one service, [as TCP](tcp.md). Default: none.
+    tcp: Option<TcpFile>,
+    /// List of server names whose TLS connections are [passed through](tcp.md#server-names). Default: none.
+    passthrough: Option<Vec<TcpFile>>,
 }
 
 #[derive(Deserialize, Debug)]
@@ -123,7 +142,9 @@ pub(super) fn resolve(
     if keys.is_empty() {
         return Err(Error::Value("listeners is empty; add an entry, or remove the key to use `port`".into()));
     }
-    let mut listeners = keys.into_iter().map(listener).collect::<Result<Vec<_>, _>>()?;
+    let mut tcp_routes = Vec::new();
+    let mut listeners =
+        keys.into_iter().map(|keys| listener(keys, &mut tcp_routes)).collect::<Result<Vec<_>, _>>()?;
     if listeners.iter().all(|listener| listener.tls.is_none())
         && let Some(Listener { address, .. }) = listeners.iter().find(|listener| listener.redirect_to_https)
     {
@@ -189,7 +210,7 @@ pub(super) fn check_conflicts(listeners: &[Listener], admin: SocketAddr) -> Resu
     Ok(())
 }
 
-fn listener(keys: ListenerFile) -> Result<Listener, Error> {
+fn listener(keys: ListenerFile, tcp_routes: &mut Vec<String>) -> Result<Listener, Error> {
     let address = keys.address;
     let trust = match (keys.proxy_protocol, keys.proxy_protocol_from) {
         (true, None) => Some(TrustedPeers::All),
@@ -215,5 +236,12 @@ fn listener(keys: ListenerFile) -> Result<Listener, Error> {
             "listeners: {address}: redirectToHttps cannot be combined with tls; move it to the plain listener"
         )));
     }
-    Ok(Listener { address, tls, redirect_to_https: keys.redirect_to_https, proxy_protocol: trust })
+    let tcp = tcp::resolve(address, (keys.tcp, keys.passthrough), tls.is_some(), tcp_routes)
+        .map_err(|why| Error::Value(format!("listeners: {address}: {why}")))?;
+    if keys.redirect_to_https && tcp.iter().next().is_some() {
+        return Err(Error::Value(format!(
+            "listeners: {address}: redirectToHttps cannot be combined with tcp or passthrough, which read no HTTP"
+        )));
+    }
+    Ok(Listener { address, tls, redirect_to_https: keys.redirect_to_https, proxy_protocol: trust, tcp })
 }

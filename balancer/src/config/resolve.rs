@@ -74,6 +74,13 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         }
     };
     warnings.extend(listeners.iter().flat_map(Listener::range_warnings));
+    let tcp = listeners.iter().map(|listener| (listener.address, listener.tcp.clone())).collect();
+    let inherited = route::Defaults {
+        load_balancing: load_balancing.clone(),
+        limits: route_limits,
+        features: features.clone(),
+    };
+    let routes = routes.with_tcp(tcp, &inherited).map_err(|why| Error::Value(format!("listeners: {why}")))?;
     let acme = super::acme::resolve(file.acme, &listeners, &file.origin, &mut warnings)?;
     let admin = flags.admin.or(file.admin).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8060)));
     listeners::check_conflicts(&listeners, admin)?;
@@ -200,7 +207,11 @@ fn compile(
         Error::in_file(&file.origin, e)
     });
     let stored = file.registry_routes.unwrap_or_default();
-    let sources = route_sources::resolve(stored, file.tag_routes.as_ref(), &defaults).map_err(in_file)?;
+    let mut of_registry = defaults.clone();
+    if file.error_pages.is_none() {
+        of_registry.features.error_pages = Some(Arc::default());
+    }
+    let sources = route_sources::resolve(stored, file.tag_routes.as_ref(), &of_registry).map_err(in_file)?;
     match (&file.routes, sources) {
         (list, Some(sources)) => {
             let compiled =

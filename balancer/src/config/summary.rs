@@ -79,6 +79,9 @@ impl fmt::Display for Config {
         for line in &self.route_lines {
             write!(f, "\nroute     {line}")?;
         }
+        for target in self.listeners.iter().flat_map(|listener| listener.tcp.iter()) {
+            write!(f, "\nroute     {target}")?;
+        }
         if let Some(sources) = self.routes.sources() {
             let tags = sources.formats.iter().map(|format| format!("{} tags", format.name()));
             let names: Vec<String> =

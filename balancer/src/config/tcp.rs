@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use super::values::GoDuration;
 use crate::picker::Strategy;
+use crate::route::tcp::{OnRemoval, TcpTarget, TcpTargets};
 
 /// The keys of `tcp`, and of an entry of `passthrough`.
 #[derive(Deserialize, Debug)]
@@ -38,68 +39,6 @@ pub struct TcpFile {
     strategy: Option<Strategy>,
 }
 
-/// What happens to the connections of an instance that its route no longer selects.
-#[derive(Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[serde(rename_all = "snake_case")]
-pub enum OnRemoval {
-    /// They continue.
-    #[default]
-    Drain,
-    /// They are closed.
-    Close,
-}
-
-/// Where connections go.
-#[derive(Debug, PartialEq, Eq)]
-pub struct TcpTarget {
-    /// The name of the route, which is unique in the file.
-    pub route: String,
-    /// The server names. Empty for a `tcp` listener.
-    pub names: Vec<Host>,
-    /// The service.
-    pub service: String,
-    /// The version, or `None` for all.
-    pub version: Option<String>,
-    /// The tag that instances must have.
-    pub tag: Option<String>,
-    /// See [`OnRemoval`].
-    pub on_removal: OnRemoval,
-    /// The longest time without data.
-    pub idle_timeout: Duration,
-    /// Whether instances are sent a PROXY protocol header.
-    pub sends_proxy_protocol: bool,
-    /// The name of the policy.
-    pub policy: Option<String>,
-    /// How an instance is picked.
-    pub strategy: Strategy,
-}
-
-/// How a listener forwards connections. Without either part, it serves HTTP.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TcpTargets {
-    /// The target of every connection.
-    pub all: Option<Arc<TcpTarget>>,
-    /// The targets of TLS connections, by server name.
-    pub passthrough: Vec<Arc<TcpTarget>>,
-}
-
-impl TcpTargets {
-    /// Iterates over all targets.
-    pub fn iter(&self) -> impl Iterator<Item = &Arc<TcpTarget>> {
-        self.all.iter().chain(&self.passthrough)
-    }
-
-    /// Returns the target of the server `name`. An exact name wins over a wildcard, and a longer wildcard over a shorter one.
-    pub fn for_name(&self, name: &str) -> Option<&Arc<TcpTarget>> {
-        let wanted = Host::Exact(name.to_owned());
-        let hosts = self.passthrough.iter().flat_map(|target| target.names.iter().map(move |host| (host, target)));
-        let length = |host: &Host| match host {
-            Host::Exact(name) | Host::Wildcard(name) => name.len(),
-        };
-        hosts.filter(|(host, _)| host.covers(&wanted)).max_by_key(|(host, _)| length(host)).map(|(_, target)| target)
-    }
-}
-
 /// Validates the keys of the listener at `address`. `routes` collects the names of the routes of all listeners.
 pub(super) fn resolve(
     address: SocketAddr,
@@ -108,7 +47,9 @@ pub(super) fn resolve(
     routes: &mut Vec<String>,
 ) -> Result<TcpTargets, String> {
     if tcp.is_some() && (has_tls || passthrough.is_some()) {
-        return Err("tcp forwards every connection unread, so it cannot be combined with tls or passthrough".into());
+        return Err(
+            "tcp forwards every connection unread, so it cannot be combined with tls or passthrough".into()
+        );
     }
     if tcp.as_ref().is_some_and(|keys| keys.sni.is_some()) {
         return Err("tcp cannot have sni; to choose a service by server name, use passthrough".into());
@@ -116,13 +57,21 @@ pub(super) fn resolve(
     if passthrough.as_ref().is_some_and(Vec::is_empty) {
         return Err("passthrough is empty; add an entry with sni and service, or remove the key".into());
     }
-    let mut targets = TcpTargets { all: tcp.map(|keys| target(address, keys, routes)).transpose()?, passthrough: Vec::new() };
+    let mut targets = TcpTargets {
+        all: tcp.map(|keys| target(address, keys, routes)).transpose()?,
+        passthrough: Vec::new(),
+    };
     for keys in passthrough.into_iter().flatten() {
         let target = target(address, keys, routes)?;
         if target.names.is_empty() {
-            return Err(format!("the passthrough entry for {:?} needs sni, with at least one name", target.service));
+            return Err(format!(
+                "the passthrough entry for {:?} needs sni, with at least one name",
+                target.service
+            ));
         }
-        if let Some(name) = target.names.iter().find(|name| targets.iter().any(|other| other.names.contains(name))) {
+        if let Some(name) =
+            target.names.iter().find(|name| targets.iter().any(|other| other.names.contains(name)))
+        {
             return Err(format!("passthrough has {name} twice; remove one entry"));
         }
         targets.passthrough.push(target);
@@ -133,8 +82,11 @@ pub(super) fn resolve(
 fn target(address: SocketAddr, keys: TcpFile, routes: &mut Vec<String>) -> Result<Arc<TcpTarget>, String> {
     let TcpFile { service, version, tag, policy, .. } = keys;
     let is_valid = |text: &String| (1..=256).contains(&text.len());
-    if service == "*" || ![Some(&service), version.as_ref(), tag.as_ref()].into_iter().flatten().all(is_valid) {
-        return Err("service must name one service, and a service, version or tag must have 1 to 256 bytes".into());
+    if service == "*" || ![Some(&service), version.as_ref(), tag.as_ref()].into_iter().flatten().all(is_valid)
+    {
+        return Err(
+            "service must name one service, and a service, version or tag must have 1 to 256 bytes".into()
+        );
     }
     let host = |text: &String| Host::configured(text).map_err(|why| format!("sni {text:?}: {why}"));
     let names = keys.sni.iter().flatten().map(host).collect::<Result<Vec<_>, _>>()?;
@@ -144,7 +96,10 @@ fn target(address: SocketAddr, keys: TcpFile, routes: &mut Vec<String>) -> Resul
     }
     let strategy = keys.strategy.unwrap_or(Strategy::LeastConnections);
     if matches!(strategy, Strategy::StickySessions | Strategy::PeakEwma) {
-        return Err(format!("the strategy {} needs HTTP; use least_connections or consistent_hash", strategy.name()));
+        return Err(format!(
+            "the strategy {} needs HTTP; use least_connections or consistent_hash",
+            strategy.name()
+        ));
     }
     let plain = match names.first() {
         Some(name) => format!("tls://{name}:{}", address.port()),

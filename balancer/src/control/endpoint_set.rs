@@ -46,7 +46,7 @@ impl EndpointSet {
             ids.take_while(move |(s, _)| s == service).filter_map(move |(_, id)| self.by_id.get(id))
         });
         let all = unfiltered.into_iter().flatten().chain(of_service);
-        all.filter(move |m| selector.matches(&m.record.service, &m.record.version))
+        all.filter(move |m| m.record.is_selected_by(selector))
     }
 
     /// Returns the instance id of the endpoint with this key.

@@ -116,6 +116,11 @@ impl Obstacles {
         touched.filter(|member| member.takes_requests()).for_each(|member| member.endpoint.reopen());
     }
 
+    /// Iterates over the closed endpoints that had requests at the last [`Obstacles::update`].
+    pub fn busy(&self) -> impl Iterator<Item = &Arc<Endpoint>> {
+        self.busy_by_id.values()
+    }
+
     /// When [`Obstacles::update`] is due even if nothing changes.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.recount_at

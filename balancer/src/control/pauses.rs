@@ -27,6 +27,8 @@ pub struct PauseTracker {
     rows: Rows,
     /// The services that may still have requests from before their last change.
     busy: BTreeSet<String>,
+    /// Whether the registry has sent the table.
+    pub has_arrived: bool,
 }
 
 impl PauseTracker {
@@ -45,9 +47,12 @@ impl PauseTracker {
 
     /// Applies an update from the registry. Returns whether a row has changed.
     pub fn apply(&mut self, update: TableUpdate, state: &mut State, tables: &mut Tables) -> bool {
+        self.has_arrived = true;
         let mut changes = update.rows;
         if update.reset {
-            self.rows.keys().for_each(|service| drop(changes.entry(service.clone()).or_default()));
+            for service in self.rows.keys() {
+                changes.entry(service.clone()).or_default();
+            }
         }
         let mut has_changed = false;
         for (service, row) in changes {
@@ -74,7 +79,7 @@ impl PauseTracker {
     /// Reports the requests that are still in flight. The workers must have the table of `state`.
     pub fn count(&mut self, state: &State, tables: &mut Tables) {
         self.busy.retain(|service| {
-            let reason = match state.in_flight_at(service) {
+            let reason = match state.enforce_pause(service) {
                 0 => None,
                 1 => Some("1 request in flight".to_owned()),
                 count => Some(format!("{count} requests in flight")),

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Policy};
 use super::record::{Deploys, PreviousTraffic, Traffic};
+use crate::pause::{Mode, Pause, Pauses};
 use crate::pool::{Pool, Split, Splits};
 use crate::route::{Routes, Selector};
 use crate::table::Table;
@@ -135,6 +136,39 @@ impl Pools {
         self.is_current = false;
     }
 
+    /// Returns the services that are paused or stopped.
+    pub fn pauses(&self) -> &Pauses {
+        &self.table.pauses
+    }
+
+    /// Pauses or stops `service`, or resumes it if `mode` is `None`.
+    pub fn set_pause(&mut self, service: &str, mode: Option<Mode>) {
+        let pauses = Arc::make_mut(&mut self.table.pauses);
+        let health_paths = pauses.remove(service).map(|pause| pause.health_paths).unwrap_or_default();
+        if let Some(mode) = mode {
+            pauses.insert(service.into(), Pause { mode, health_paths });
+        }
+        self.touched.insert(service.into());
+        self.is_current = false;
+    }
+
+    /// Adds the health paths of the touched services to their pauses. A path outlasts its instances, which may all be
+    /// stopped during a pause.
+    fn note_health_paths(&mut self, endpoints: &EndpointSet, policy: &Policy) {
+        for service in &self.touched {
+            if !self.table.pauses.contains_key(service) {
+                continue;
+            }
+            let Some(pause) = Arc::make_mut(&mut self.table.pauses).get_mut(service) else { continue };
+            for member in endpoints.matching(&Selector::of(service.clone())) {
+                let own = &member.record.health_path;
+                let target = if own.is_empty() { &policy.health_path } else { own };
+                let path = target.split('?').next().unwrap_or_default().trim_start_matches('/');
+                pause.health_paths.extend((!path.is_empty()).then(|| format!("/{path}")));
+            }
+        }
+    }
+
     /// Drops the pools of the previous routes once they have expired.
     pub fn tick(&mut self, now: Instant) {
         if self.former_until.is_some_and(|until| until <= now) {
@@ -156,15 +190,20 @@ impl Pools {
 
     /// Returns the table at `revision`, rebuilding only the pools that have changed.
     pub fn table(&mut self, endpoints: &EndpointSet, policy: &Policy, revision: u64) -> Table {
-        let touched = std::mem::take(&mut self.touched);
+        self.note_health_paths(endpoints, policy);
+        let (touched, all_routes) = (std::mem::take(&mut self.touched), self.table.routes.clone());
         let plain = |selector: &Selector, before: Option<&Pool>| {
-            let entries = endpoints.matching(selector).map(EndpointState::entry).collect();
+            // A request for any service must not reach a database.
+            let is_wanted = |member: &&EndpointState| {
+                selector.service.is_some() || !all_routes.is_tcp_service(&member.record.service)
+            };
+            let entries = endpoints.matching(selector).filter(is_wanted).map(EndpointState::entry).collect();
             Pool::with_rules(&policy.rules, revision, entries, before)
         };
         for service in &touched {
             let before = self.splits.remove(service);
             let Some(shares) = self.traffic.get(&**service) else { continue };
-            let selector = |version| Selector { service: Some(service.clone()), version };
+            let selector = |version| Selector { version, ..Selector::of(service.clone()) };
             let pool_of = |name: &str| {
                 let before = before.iter().flat_map(|split| &split.versions).find(|v| v.name == name);
                 plain(&selector(Some(name.into())), before.map(|version| &version.pool))
@@ -180,7 +219,7 @@ impl Pools {
         let splits = &self.splits;
         let build = |selector: &Selector, before: Option<&Arc<Pool>>| {
             let splits = match selector {
-                Selector { version: Some(_), .. } => Splits::new(),
+                Selector { version: Some(_), .. } | Selector { tag: Some(_), .. } => Splits::new(),
                 Selector { service: None, .. } => splits.clone(),
                 Selector { service: Some(service), .. } => {
                     splits.get(service).map(|split| (service.clone(), split.clone())).into_iter().collect()
@@ -190,7 +229,7 @@ impl Pools {
         };
         let Table { routes, pools, former, services, .. } = &mut self.table;
         for service in &touched {
-            let whole = Selector { service: Some(service.clone()), version: None };
+            let whole = Selector::of(service.clone());
             if endpoints.matching(&whole).next().is_some() {
                 services.insert_mut(service.clone(), build(&whole, services.get(service)));
             } else {
@@ -202,7 +241,7 @@ impl Pools {
             None => !touched.is_empty(),
         };
         let pool = |selector: &Selector, before: Option<&Arc<Pool>>| match (selector, before) {
-            (Selector { service: Some(service), version: None }, _) => {
+            (Selector { service: Some(service), version: None, tag: None }, _) => {
                 services.get(service).cloned().unwrap_or_default()
             }
             (_, Some(pool)) if !is_touched(&selector.service) => pool.clone(),
@@ -228,7 +267,7 @@ impl Pools {
     /// ejected may fail thousands of requests per second.
     pub fn can_eject(&mut self, id: &str, endpoints: &EndpointSet, policy: &Policy) -> bool {
         let Some(EndpointState { record, endpoint, .. }) = endpoints.by_id().get(id) else { return false };
-        let matches_record = |s: &Selector| s.matches(&record.service, &record.version);
+        let matches_record = |s: &Selector| record.is_selected_by(s);
         let routes = &self.table.routes;
         let registered = routes.subsets_of(&endpoint.service).map(|(subset, _)| &subset.selector);
         let selectors = routes.selectors().iter().chain(registered).filter(|s| matches_record(s));

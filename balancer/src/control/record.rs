@@ -83,8 +83,8 @@ pub struct Record {
     /// The lease TTL in milliseconds, unless it is [`TTL_MS_DEFAULT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// The tags that declare routes.
-    #[serde(default, skip_serializing_if = "RouteTags::is_empty")]
+    /// The tags.
+    #[serde(default, skip_serializing_if = "RouteTags::is_blank")]
     pub tags: RouteTags,
 }
 

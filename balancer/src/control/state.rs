@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_probe::Definition;
+use flux_probe::{Definition, Kind};
 use tokio::sync::mpsc;
 
 use super::endpoint_set::EndpointSet;
@@ -30,6 +30,7 @@ use crate::table::Table;
 
 pub use super::endpoint_state::{Policy, ProbeResult};
 
+mod pauses;
 mod records;
 mod routes;
 
@@ -267,15 +268,17 @@ impl State {
         let orders = due.into_iter().filter_map(|id| {
             let number = self.next_ticket;
             self.next_ticket += 1;
+            let routes = self.pools.routes();
             self.endpoints.change(&id, |member| {
                 member.probe_running = Some(number);
                 self.slow_tickets.extend(member.is_probe_slow.then_some(number));
                 member.probe_due = now;
                 member.probe_not_before = now + PROBE_GAP;
+                let tcp = routes.is_tcp_service(&member.record.service).then_some(Kind::Tcp);
                 ProbeOrder {
                     ticket: ProbeTicket { id: id.clone(), number },
                     endpoint: member.endpoint.clone(),
-                    definition: Definition { kind: member.probe(), ..member.record.definition() },
+                    definition: Definition { kind: member.probe().or(tcp), ..member.record.definition() },
                     path: member.probe_path(&self.policy.health_path),
                     is_consul_check: member.record.is_consul_check,
                 }

@@ -14,6 +14,8 @@ pub struct DiscoveryStatus {
     pub(super) restored: Arc<OnceLock<(Instant, Duration)>>,
     /// Set once every endpoint of the catalog has been probed.
     pub(super) probed: Arc<SetOnce<()>>,
+    /// Cancelled once the workers have the registry's pauses, or the registry has refused to send them.
+    pub(super) pauses_known: tokio_util::sync::CancellationToken,
     pub(super) status: watch::Receiver<flux::WatchStatus>,
     pub(super) access_error: watch::Receiver<Option<flux::Error>>,
 }
@@ -39,6 +41,11 @@ impl DiscoveryStatus {
     /// Waits until the published table first contains no endpoint that awaits its first probe.
     pub async fn probed(&self) {
         self.probed.wait().await;
+    }
+
+    /// Waits until the published table has the registry's pauses, but for at most a second, because it may be down.
+    pub async fn pauses(&self) {
+        let _ = tokio::time::timeout(Duration::from_secs(1), self.pauses_known.cancelled()).await;
     }
 
     /// Returns the time since the last contact with the registry or, for a restored catalog, since it was saved.

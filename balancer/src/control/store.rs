@@ -38,6 +38,9 @@ pub struct Saved {
     /// The running deploys, so that failed requests are still repeated after a restart.
     #[serde(default, skip_serializing_if = "Deploys::is_empty")]
     pub deploys: Deploys,
+    /// The rows of the services that are paused or stopped.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pauses: BTreeMap<String, String>,
     /// The last addresses of the host names in `records`.
     #[serde(default, skip_serializing_if = "KnownAddresses::is_empty")]
     pub addresses: KnownAddresses,
@@ -57,6 +60,7 @@ impl Saved {
             traffic: Traffic::new(),
             previous_traffic: PreviousTraffic::new(),
             deploys: Deploys::new(),
+            pauses: BTreeMap::new(),
             addresses: KnownAddresses::new(),
         }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use flux::certificates::NEW_ROUTES;
 use flux::tables::{Position, Problem, ProblemKind, Table, TableUpdate, TableWatch};
 use futures_util::future::select_all;
+use tokio_util::sync::CancellationToken;
 
 /// The features that this balancer declares, whether or not its configuration uses them. A barrier that needs another
 /// one fails and names this balancer.
@@ -14,6 +15,7 @@ const FEATURES: &[&str] = &[
     "reports",
     "routes",
     "deploys",
+    "pauses",
 ];
 
 /// The followed tables, and what is still to be acknowledged about them.
@@ -42,6 +44,11 @@ impl Tables {
     pub fn follow(&mut self, table: Table) {
         self.watches.entry(table).or_insert_with(|| self.client.watch_table(table, ""));
         self.participant.report(|report| report.follow_table(table));
+    }
+
+    /// Returns a token that is cancelled if the registry will not send a followed table.
+    pub fn refusal(&self, table: Table) -> CancellationToken {
+        self.watches.get(&table).map(TableWatch::refusal).unwrap_or_default()
     }
 
     /// Stops following a table.

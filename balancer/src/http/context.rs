@@ -3,7 +3,7 @@
 //! A request keeps the route that it matched, even if the configuration is reloaded while it is in flight.
 
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use balancer_http1::Request;
 use http::StatusCode;
@@ -65,8 +65,20 @@ impl RequestContext {
     /// Matches `request` against the latest routes and starts measuring it.
     pub fn new(worker: &Rc<Worker>, request: &Request, client: &ClientInfo<'_>) -> RequestContext {
         let local = worker.table.latest();
-        let routes = &local.table.routes;
         let found = with_match_input(request, client.scheme, |input| local.table.find(request.path(), input));
+        RequestContext::on_route(worker, local, found, request, client)
+    }
+
+    /// Starts measuring `request`, for which the route has been looked up in `local`.
+    #[inline(always)]
+    pub fn on_route(
+        worker: &Rc<Worker>,
+        local: Rc<LocalTable>,
+        found: Result<usize, MatchError>,
+        request: &Request,
+        client: &ClientInfo<'_>,
+    ) -> RequestContext {
+        let routes = &local.table.routes;
         let route_index = found.unwrap_or_else(|_| routes.no_route_index());
         let route = routes.get(route_index);
         let affinity = Affinity::of(route, request, client.address);
@@ -148,6 +160,11 @@ impl RequestContext {
         self.generated_id.as_deref().or_else(|| headers::request_id(&request.fields)).unwrap_or_default()
     }
 
+    /// Returns the request target after the route's rewrite.
+    pub fn target<'a>(&'a self, request: &'a Request) -> &'a str {
+        self.rewritten_target.as_deref().unwrap_or_else(|| request.target())
+    }
+
     /// Replaces the contents of `head` with the HTTP/1 request head for `endpoint`.
     pub fn write_request_head(
         &self,
@@ -188,7 +205,7 @@ impl RequestContext {
         UpstreamRequestParts {
             client: client.peer,
             scheme: client.scheme,
-            target: self.rewritten_target.as_deref().unwrap_or_else(|| request.target()),
+            target: self.target(request),
             host_override: route.rewrite.host.as_deref(),
             edits: &route.request,
             base_path: &endpoint.address.base_path,
@@ -226,6 +243,14 @@ impl RequestContext {
         self.metrics.start_attempt(in_flight, is_exempt);
         if let Some(record) = &mut self.record {
             record.start_attempt();
+        }
+    }
+
+    /// Records that the request has waited for its service to resume. That time does not count towards its timeout.
+    pub fn was_held(&mut self, time: Duration) {
+        self.deadline = self.deadline.map(|deadline| deadline + time);
+        if let Some(record) = &mut self.record {
+            record.was_held(time);
         }
     }
 

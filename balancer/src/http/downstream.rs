@@ -80,6 +80,11 @@ pub trait Downstream {
     /// implementation that cancels the whole exchange in that case is never ready.
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 
+    /// Like [`Downstream::poll_closed`], while the request body is left unread. The caller must poll it periodically.
+    fn poll_left(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.poll_closed(cx)
+    }
+
     /// Prepares to send the request body from its start, before each attempt.
     fn rewind_body(&mut self, upload: &mut Upload);
 

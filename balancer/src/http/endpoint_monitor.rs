@@ -66,6 +66,9 @@ impl EndpointMonitor {
             removed.entry(endpoint.id_hash).or_default().push(endpoint);
         }
         let (mut states, mut has_news) = (self.states.borrow_mut(), false);
+        let is_paused = |endpoint: &Endpoint| {
+            table.pauses.get(&endpoint.service).is_some_and(|pause| pause.mode.is_total())
+        };
         let mut record = |endpoint: &Arc<Endpoint>, health: Option<HealthStatus>| {
             let old = known(&endpoint.key);
             let (give_up_at, draining_since) = match health {
@@ -74,11 +77,12 @@ impl EndpointMonitor {
                 None if old == (None, None) => (Some(now + REMOVED_GRACE), Some(now)),
                 _ => (old.0, old.1.or(Some(now))),
             };
+            let draining_since = draining_since.or_else(|| is_paused(endpoint).then(|| old.1.unwrap_or(now)));
             has_news |= (give_up_at, draining_since) != old && endpoint.in_flight() > 0;
             states.insert(endpoint.key, State { endpoint: endpoint.clone(), give_up_at, draining_since });
         };
         for Entry { endpoint, health, .. } in table.entries() {
-            if *health != HealthStatus::Up {
+            if *health != HealthStatus::Up || is_paused(endpoint) {
                 record(endpoint, Some(*health));
             }
             // An instance gets a new endpoint when its host name resolves differently. The old one shares its state.

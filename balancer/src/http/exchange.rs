@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | 1. Route | [`Exchange::new`] | Match a route and start the request's telemetry. |
 //! | 2. Filter | [`local_reply::filter_request`] | Apply policies and limits, and answer requests that need no endpoint. |
-//! | 3. Select | [`UpstreamSelector`] | Pick an endpoint, or wait in the pending queue if all are at their limit. |
+//! | 3. Select | [`UpstreamSelector`] | Pick an endpoint. Wait if all are at their limit, or the service is paused. |
 //! | 4. Connect | [`Exchange::connect`] | Take an idle connection or open a new one. |
 //! | 5. Send | [`Exchange::poll_response_head`] | Send the request, forward 1xx responses, wait for the final head. |
 //! | 6. Respond | [`Exchange::respond`] | Start the mirror and stream the response, or tunnel an upgrade. |
@@ -33,7 +33,7 @@ use super::relay::{ClientError, Download, DownloadError, ReplayBuffer, Upload, U
 use super::select::{Selection, UpstreamSelector};
 use super::stream_drain::{BodyCloser, Phase, StreamDrain};
 use super::worker::{ExchangeBuffers, Worker};
-use super::{access, debug_headers, https, mirror};
+use super::{access, debug_headers, https, mirror, pages};
 use crate::pool::Endpoint;
 use crate::report::Failure;
 use crate::telemetry::access::reason::Reason;
@@ -45,6 +45,7 @@ use crate::{clock, grpc};
 
 mod compress;
 mod ending;
+mod hold;
 mod repeat;
 mod upgrade;
 
@@ -129,6 +130,11 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                     let Some(next) = poll_fn(|cx| self.poll_queue(cx)).await else {
                         return self.client_closed();
                     };
+                    selection = next;
+                    continue;
+                }
+                Selection::Paused(service) => {
+                    let Some(next) = Box::pin(self.hold(service)).await else { return self.client_closed() };
                     selection = next;
                     continue;
                 }
@@ -416,6 +422,11 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         if !D::IS_HTTP2 && self.response.status == StatusCode::SWITCHING_PROTOCOLS {
             return Box::pin(self.upgrade(endpoint, upstream)).await;
         }
+        if self.context.route().error_pages.is_some()
+            && let Some(reply) = pages::replacement(&self.context, self.downstream.request(), self.response)
+        {
+            return self.reply(reply).await;
+        }
         let Some(mut download) = self.start_response(&mut upstream) else {
             // Only HTTP/2 restricts fields further than the response parser does.
             return self.bad_gateway(endpoint, "sent a header field that is not valid in HTTP/2").await;
@@ -597,8 +608,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     }
 
     /// Ends the request with a local reply. The future is boxed to keep the task of a forwarded request small.
-    fn reply(&mut self, reply: LocalReply) -> impl Future<Output = Outcome> {
+    fn reply(&mut self, mut reply: LocalReply) -> impl Future<Output = Outcome> {
         Box::pin(async move {
+            pages::apply(&mut self.context, self.downstream.request(), &mut reply);
             let LocalReply { status, content_type, body, kind, headers: reply_headers } = reply;
             let body =
                 if kind == ReplyKind::Scrape { self.context.worker.exposition.text().await } else { body };

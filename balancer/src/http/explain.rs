@@ -72,6 +72,8 @@ enum Outcome {
     NobodyThere,
     /// Rejected as malformed, unsupported or unroutable, or by an address list.
     Refused,
+    /// Held or rejected with 503, because the service is paused or stopped.
+    Paused,
     /// Answered by the balancer itself.
     AnsweredHere,
 }
@@ -134,6 +136,9 @@ enum Verdict {
 
 /// Explains how `table` would handle a request.
 pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
+    if question.method == "TCP" {
+        return connection(table, question);
+    }
     let mut request = Request::default();
     if let Err(why) = request.parse(&head(question)) {
         return Explanation::without_endpoint(
@@ -208,6 +213,30 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
     explanation
 }
 
+/// Explains how a connection to a `tcp` listener, or for a passed-through name, would be handled.
+fn connection(table: &Table, question: &ExplainRequest) -> Explanation {
+    let Some(index) = table.routes.find_tcp(&question.host) else {
+        let why =
+            "no listener forwards this connection; give a passed-through server name or :PORT as the host";
+        return Explanation::without_endpoint(table, Outcome::Refused, why.to_owned());
+    };
+    let route = table.routes.get(index);
+    let explanation = if route.policies.iter().all(|policy| policy.admits(question.client.parse().ok())) {
+        forwarded(table, route, question, &Request::default())
+    } else {
+        let why = format!("closed, because a policy does not admit {}", question.client);
+        Explanation::without_endpoint(table, Outcome::Refused, why)
+    };
+    let chosen = Chosen {
+        name: route.name.to_string(),
+        source: table.routes.source(index).name(),
+        owner: None,
+        why: format!("it takes {}", table.routes.conditions(index).concat()),
+        strategy: route.load_balancing.strategy.name(),
+    };
+    Explanation { route: Some(chosen), ..explanation }
+}
+
 /// Explains the endpoint pick for a request on a forwarding route.
 fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &Request) -> Explanation {
     let load_balancing = &route.load_balancing;
@@ -259,7 +288,7 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
         };
         selectors.iter().find_map(spare)
     };
-    let (target, picked, outcome, mut why) = match picked {
+    let (target, mut picked, mut outcome, mut why) = match picked {
         Some((n, Ok(entry))) => (
             n,
             Some(entry),
@@ -297,6 +326,14 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
         why = format!("the traffic split selects {takes}{chance}; within that target: {why}");
     }
     let (pool, selector) = (table.pool(target, table), table.routes.selector(target));
+    let drawn = selectors.first().and_then(|&n| table.routes.selector(n).service.as_ref());
+    let services = drawn.into_iter().chain(picked.map(|entry| &entry.endpoint.service));
+    let mut pauses = services.filter_map(|service| table.pauses.get_key_value(service));
+    if let Some((service, pause)) =
+        pauses.find(|(_, pause)| !pause.mode.exempts(question.client.parse().ok()))
+    {
+        (picked, outcome, why) = (None, Outcome::Paused, format!("{service} is {}", pause.mode));
+    }
     let evaluator = Evaluator::new(pool, selector, load_balancing, &tried, picked, &why);
     let mut endpoints: Vec<Candidate> = table.entries().map(|entry| evaluator.candidate(entry)).collect();
     endpoints.sort_by(|a, b| a.id.cmp(&b.id));
@@ -465,12 +502,13 @@ impl<'a> Evaluator<'a> {
 
 /// Describes the instances that a selector matches.
 pub fn named(selector: &Selector) -> String {
-    match (&selector.service, &selector.version) {
+    let instances = match (&selector.service, &selector.version) {
         (None, None) => "every instance".to_owned(),
         (Some(service), None) => format!("instances of {service}"),
         (None, Some(version)) => format!("instances with version {version}"),
         (Some(service), Some(version)) => format!("instances of {service} with version {version}"),
-    }
+    };
+    selector.tag.iter().fold(instances, |instances, tag| format!("{instances} with tag {tag}"))
 }
 
 /// Builds the request head that a client would send.

@@ -26,6 +26,8 @@ const METRICS_PATH: &str = "/metrics";
 pub enum ReplyKind {
     /// The balancer wrote it.
     Generated,
+    /// It is the message of a stopped service.
+    Maintenance,
     /// A route or another service supplied it.
     Verbatim,
     /// It is the metrics text, which is rendered when the reply is sent.

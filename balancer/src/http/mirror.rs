@@ -66,7 +66,8 @@ fn pick_endpoint(context: &RequestContext, selector: usize) -> Result<InFlight, 
         PickRequest { turn: draw as usize, draw, now: context.metrics.started(), key: None, tried: &[] };
     let pool = context.local.table.pool(selector, &latest.table);
     let entry = picker::pick_with_splits(&settings, pool, &request, &|_| 0)?;
-    entry.endpoint.try_begin(requests_max).ok_or(PickError::Full)
+    let slot = entry.endpoint.try_begin(requests_max).ok_or(PickError::Full)?;
+    if entry.endpoint.is_paused() { Err(PickError::NoEndpoint) } else { Ok(slot) }
 }
 
 /// Sends `copy` and counts the result.

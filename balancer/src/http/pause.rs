@@ -30,8 +30,8 @@ const MAINTENANCE: &str = "This service is down for maintenance.";
 pub enum Verdict {
     /// The service takes requests again.
     Resumed,
-    /// The service is stopped, but not for this client.
-    Exempt,
+    /// The service is stopped, but not for the client with this address.
+    Exempt(Option<IpAddr>),
     /// The request ends with this reply, and is counted as refused if there is a reason.
     Reply(Option<Reason>, LocalReply),
     /// The client has gone.
@@ -46,7 +46,7 @@ pub async fn wait(
     mut poll_client_left: impl FnMut(&mut Context<'_>) -> Poll<()>,
 ) -> Verdict {
     let (worker, since) = (context.worker.clone(), Instant::now());
-    let (timer, mut place) = (worker.deadlines.add(), None);
+    let (timer, mut place) = (worker.deadlines.add(), None::<Place>);
     let verdict = poll_fn(|cx| {
         loop {
             if poll_client_left(cx).is_ready() {
@@ -55,7 +55,7 @@ pub async fn wait(
             let latest = worker.table.latest();
             let Some(pause) = latest.table.pauses.get(service) else { return Poll::Ready(Verdict::Resumed) };
             let max_hold = match &pause.mode {
-                mode if mode.exempts(client) => return Poll::Ready(Verdict::Exempt),
+                mode if mode.exempts(client) => return Poll::Ready(Verdict::Exempt(client)),
                 _ if probed_path.is_some_and(|path| pause.health_paths.contains(path)) => {
                     return Poll::Ready(Verdict::Reply(None, LocalReply::plain(StatusCode::OK, "OK")));
                 }
@@ -72,8 +72,8 @@ pub async fn wait(
     })
     .await;
     if matches!(verdict, Verdict::Resumed) {
-        let release_at = worker.next_release.get().max(Instant::now()) + RELEASE_GAP;
-        worker.next_release.set(release_at);
+        let release_at = worker.last_release.get().max(Instant::now()) + RELEASE_GAP;
+        worker.last_release.set(release_at);
         tokio::time::sleep_until(release_at.into()).await;
     }
     if place.is_some() {

@@ -1,6 +1,8 @@
 //! Decides where each attempt of a request goes: to an endpoint, into the pending queue, or nowhere.
 
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{Ordering, fence};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
@@ -10,6 +12,7 @@ use tracing::debug;
 
 use super::context::RequestContext;
 use super::local_reply::LocalReply;
+use super::pause::Verdict;
 use super::pick;
 use crate::net::deadline::Deadline;
 use crate::picker::{PickError, Strategy};
@@ -30,6 +33,8 @@ pub enum Selection {
     Endpoint(Arc<Endpoint>),
     /// Every endpoint is at its request limit, and the request is queued. Continue with [`UpstreamSelector::poll_queue`].
     Queued,
+    /// This service is paused or stopped. Wait for it, and continue with [`UpstreamSelector::after_pause`].
+    Paused(Arc<str>),
     /// The request ends with this reply.
     LocalReply(LocalReply),
 }
@@ -41,6 +46,8 @@ pub struct UpstreamSelector {
     /// The keys of the endpoints at which an attempt has failed.
     tried: Vec<u64>,
     queued: Option<QueueEntry>,
+    /// The client's address, once a stopped service has let it pass.
+    exempt_client: Option<IpAddr>,
 }
 
 /// A request's position in the pending queue.
@@ -69,15 +76,57 @@ impl UpstreamSelector {
             retry: RetryState::new(method, is_sticky, route.retry),
             tried: Vec::new(),
             queued: None,
+            exempt_client: None,
         }
     }
 
     /// Selects the endpoint of the first attempt. The request does not overtake requests that are already queued.
     pub fn first(&mut self, context: &mut RequestContext) -> Selection {
+        if !context.local.table.pauses.is_empty()
+            && let Some(service) = self.paused_target(context, 1)
+        {
+            return hold(context, service);
+        }
         let queue = &context.worker.pending_queue;
         let must_queue = queue.waiting() > 0 && queue.has_waiters(pick::queue_key(context));
         let picked = if must_queue { Err(PickError::Full) } else { pick::endpoint(context, &self.tried) };
         self.start(context, picked)
+    }
+
+    /// Continues after the wait that [`Selection::Paused`] asks for. Returns `None` if the client has left.
+    pub fn after_pause(&mut self, context: &mut RequestContext, verdict: Verdict) -> Option<Selection> {
+        match verdict {
+            // The endpoints that failed before the pause may be the ones that it has repaired.
+            Verdict::Resumed => self.tried.clear(),
+            Verdict::Exempt(client) => self.exempt_client = client,
+            Verdict::Reply(reason, reply) => {
+                reason.into_iter().for_each(|reason| context.reject(reason));
+                return Some(Selection::LocalReply(reply));
+            }
+            Verdict::ClientLeft => return None,
+        }
+        Some(self.first(context))
+    }
+
+    /// Returns a service that the request must wait for, among the first `count` of its targets.
+    #[cold]
+    fn paused_target(&self, context: &RequestContext, count: usize) -> Option<Arc<str>> {
+        let (routes, latest) = (&context.local.table.routes, context.worker.table.latest());
+        let holds = |service: &Arc<str>| {
+            latest.table.pauses.get(service).is_some_and(|pause| !pause.mode.exempts(self.exempt_client))
+        };
+        let targets = context.route().targets(context.target_draw).take(count);
+        let mut services = targets.filter_map(|target| routes.selector(target.selector).service.clone());
+        services.find(holds)
+    }
+
+    /// Whether the request may use its slot at an endpoint that is marked as paused.
+    #[cold]
+    fn is_exempt(&self, context: &RequestContext, endpoint: &Endpoint) -> bool {
+        // Either a stricter pause counts the slot, or its table is visible here.
+        fence(Ordering::SeqCst);
+        let latest = context.worker.table.latest();
+        latest.table.pauses.get(&endpoint.service).is_some_and(|pause| pause.mode.exempts(self.exempt_client))
     }
 
     /// Selects an endpoint to which the client's connection is bound, if the route may use it and it has a free slot.
@@ -171,7 +220,17 @@ impl UpstreamSelector {
 
     /// Starts an attempt at the picked endpoint, or handles the lack of one.
     fn start(&mut self, context: &mut RequestContext, picked: Result<InFlight, PickError>) -> Selection {
+        if picked.is_err()
+            && let Some(service) = self.paused_target(context, usize::MAX)
+        {
+            return hold(context, service);
+        }
         match picked {
+            Ok(in_flight)
+                if in_flight.endpoint().is_paused() && !self.is_exempt(context, in_flight.endpoint()) =>
+            {
+                hold(context, in_flight.endpoint().service.clone())
+            }
             Ok(in_flight) => {
                 if self.tried.is_empty() {
                     context.worker.retry_budget(context.route()).deposit();
@@ -233,6 +292,12 @@ impl UpstreamSelector {
             }
         }
     }
+}
+
+/// Frees the slot of an earlier attempt, for which the pause would otherwise wait.
+fn hold(context: &mut RequestContext, service: Arc<str>) -> Selection {
+    drop(context.metrics.end_attempt());
+    Selection::Paused(service)
 }
 
 /// Rejects the request with a 503.

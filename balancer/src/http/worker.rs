@@ -3,13 +3,14 @@
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::HashMap;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use balancer_http1::{Request, Response};
 use foldhash::fast::RandomState;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
@@ -129,6 +130,10 @@ pub struct Worker {
     pub upstreams: ConnectionPool,
     /// The endpoints that are down or draining.
     pub endpoints: EndpointMonitor,
+    /// The table of the last [`Worker::check_endpoints`].
+    pub table_changes: watch::Sender<Weak<Table>>,
+    /// When the last held request was, or will be, released.
+    pub last_release: Cell<Instant>,
     /// Read buffers.
     pub buffers: Rc<BufferPool>,
     /// Pipes for splicing large responses.
@@ -181,6 +186,8 @@ impl Worker {
             telemetry: Telemetry::new(shared.access.as_ref().map(LogHandle::buffer), shared.tracer.clone()),
             upstreams: ConnectionPool::new(&shared.limits, buffers.clone(), write_batch.clone()),
             endpoints: EndpointMonitor::default(),
+            table_changes: watch::Sender::new(Weak::new()),
+            last_release: Cell::new(Instant::now()),
             buffers,
             write_batch,
             pipes: Rc::default(),
@@ -218,7 +225,10 @@ impl Worker {
 
     /// Wakes the requests in flight if one of their endpoints has gone down or started to drain.
     pub fn check_endpoints(&self) {
-        if self.endpoints.update(&self.table.latest().table, Instant::now()) {
+        let latest = self.table.latest();
+        let table = Arc::downgrade(&latest.table);
+        self.table_changes.send_if_modified(|known| !std::mem::replace(known, table.clone()).ptr_eq(&table));
+        if self.endpoints.update(&latest.table, Instant::now()) {
             self.deadlines.wake_all();
         }
     }

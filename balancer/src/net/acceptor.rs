@@ -1,17 +1,45 @@
-//! The handshakes that precede HTTP on an accepted connection: the PROXY protocol header and TLS, both optional.
+//! The handshakes on an accepted connection: the PROXY protocol header and TLS, both optional. They decide whether the
+//! connection is served as HTTP or forwarded as TCP.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio_rustls::TlsAcceptor;
+use tokio::io::AsyncReadExt;
+use tokio_rustls::{StartHandshake, TlsAcceptor};
 use tokio_util::either::Either;
 
+use super::client_hello::{Hello, HelloReader};
 use super::proxy_protocol;
 use super::socket::Socket;
 use super::stream::Stream;
 use super::tls::automatic::Automatic;
 use super::tls::{CertificateError, Certificates};
 use crate::config::listeners::Listener;
+use crate::route::tcp::TcpTarget;
+
+/// A connection after its handshakes.
+pub enum Established {
+    /// It carries HTTP, from the client with this address.
+    Http(Stream, SocketAddr),
+    /// It is forwarded without being read.
+    Tcp(Box<TcpClient>),
+}
+
+/// A connection that is forwarded without being read.
+pub struct TcpClient {
+    /// The connection.
+    pub socket: Socket,
+    /// Where it goes.
+    pub target: Arc<TcpTarget>,
+    /// The client's address.
+    pub source: SocketAddr,
+    /// The address on which it was accepted.
+    pub destination: SocketAddr,
+    /// The name in the ClientHello, if that was read.
+    pub server_name: Option<String>,
+    /// The bytes that were read to find the name.
+    pub already_read: Vec<u8>,
+}
 
 /// Performs the handshakes of one listener.
 pub struct Acceptor {
@@ -40,18 +68,13 @@ impl Acceptor {
         self.tls.as_ref().map(|(certificates, _)| certificates)
     }
 
-    /// Returns whether the listener uses TLS or the PROXY protocol.
+    /// Returns whether a connection is anything but plain HTTP from its first byte.
     pub fn needs_handshake(&self) -> bool {
-        self.tls.is_some() || self.settings.proxy_protocol.is_some()
+        self.settings.scheme() != "http" || self.settings.proxy_protocol.is_some()
     }
 
-    /// Performs the handshakes with `peer`. Returns the stream and the client's address, or the reason for rejecting the
-    /// connection. The caller applies the timeout.
-    pub async fn handshake(
-        &self,
-        mut socket: Socket,
-        peer: SocketAddr,
-    ) -> Result<(Stream, SocketAddr), String> {
+    /// Performs the handshakes with `peer`. Fails with the reason for rejecting the connection. The caller applies the timeout.
+    pub async fn handshake(&self, mut socket: Socket, peer: SocketAddr) -> Result<Established, String> {
         let mut client = peer;
         if let Some(trust) = &self.settings.proxy_protocol {
             if !proxy_protocol::is_trusted(trust, peer.ip()) {
@@ -60,8 +83,56 @@ impl Acceptor {
             let source = proxy_protocol::read(&mut socket).await.map_err(|e| e.to_string())?;
             client = source.unwrap_or(peer);
         }
-        let Some((_, acceptor)) = &self.tls else { return Ok((Either::Left(socket), client)) };
-        let stream = acceptor.accept(socket).await.map_err(|e| e.to_string())?;
-        Ok((Either::Right(Box::new(stream)), client))
+        let forward =
+            |socket: Socket, target: &Arc<TcpTarget>, server_name: Option<String>, already_read: Vec<u8>| {
+                let destination = socket.tcp().local_addr().unwrap_or(self.settings.address);
+                let target = target.clone();
+                Established::Tcp(Box::new(TcpClient {
+                    socket,
+                    target,
+                    source: client,
+                    destination,
+                    server_name,
+                    already_read,
+                }))
+            };
+        let targets = &self.settings.tcp;
+        if let Some(target) = &targets.all {
+            return Ok(forward(socket, target, None, Vec::new()));
+        }
+        let accept = if targets.passthrough.is_empty() {
+            let Some((_, acceptor)) = &self.tls else {
+                return Ok(Established::Http(Either::Left(socket), client));
+            };
+            acceptor.accept(socket)
+        } else {
+            let Hello { name, bytes, accepted } = *Box::pin(read_hello(&mut socket)).await?;
+            if let Some(target) = name.as_deref().and_then(|name| targets.for_name(name)) {
+                return Ok(forward(socket, target, name, bytes));
+            }
+            let Some((_, acceptor)) = &self.tls else {
+                return Err(format!(
+                    "passthrough has no entry for the server name {:?}",
+                    name.unwrap_or_default()
+                ));
+            };
+            StartHandshake::from_parts(accepted, socket).into_stream(acceptor.config().clone())
+        };
+        let stream = accept.await.map_err(|e| e.to_string())?;
+        Ok(Established::Http(Either::Right(Box::new(stream)), client))
+    }
+}
+
+async fn read_hello(socket: &mut Socket) -> Result<Box<Hello>, String> {
+    let (mut reader, mut buffer) = (HelloReader::default(), [0; 4096]);
+    loop {
+        let room = reader.room().min(buffer.len());
+        let len = socket.read(&mut buffer[..room]).await.map_err(|e| e.to_string())?;
+        if len == 0 {
+            return Err("the connection ended before its ClientHello".into());
+        }
+        if let Some(hello) = reader.push(&buffer[..len])? {
+            return Ok(Box::new(hello));
+        }
     }
 }

@@ -160,6 +160,11 @@ pub struct WriteBuffer {
 }
 
 impl WriteBuffer {
+    /// Creates a buffer in which `waiting` is pending.
+    pub fn holding(waiting: Vec<u8>) -> WriteBuffer {
+        WriteBuffer { waiting, from: 0 }
+    }
+
     /// Whether no output is pending.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()

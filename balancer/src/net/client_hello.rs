@@ -40,7 +40,10 @@ impl HelloReader {
         }
         match self.acceptor.accept() {
             Ok(Some(accepted)) => {
-                let name = accepted.client_hello().server_name().map(|name| name.trim_end_matches('.').to_ascii_lowercase());
+                let name = accepted
+                    .client_hello()
+                    .server_name()
+                    .map(|name| name.trim_end_matches('.').to_ascii_lowercase());
                 Ok(Some(Hello { name, bytes: std::mem::take(&mut self.bytes), accepted }))
             }
             Ok(None) if self.bytes.len() < BYTES_MAX => Ok(None),

@@ -153,12 +153,11 @@ impl Listeners {
         acceptors.into_iter().for_each(|(bound_listener, acceptor)| bound_listener.acceptor.store(acceptor));
         changed.closed = before.iter().map(|bound_listener| bound_listener.url()).collect();
         leaving.extend(before.iter().map(Arc::downgrade));
-        let ports = |has_tls| {
-            let bound =
-                bound_listeners.iter().filter(|it| it.acceptor.load().settings().tls.is_some() == has_tls);
+        let ports = |scheme: &str| {
+            let bound = bound_listeners.iter().filter(|it| it.acceptor.load().settings().scheme() == scheme);
             bound.map(|bound_listener| bound_listener.address.port()).collect()
         };
-        self.automatic.ports.store(Arc::new(Ports { http: ports(false), https: ports(true) }));
+        self.automatic.ports.store(Arc::new(Ports { http: ports("http"), https: ports("https") }));
         self.bound_listeners.send_replace(bound_listeners);
         Ok(changed)
     }

@@ -11,14 +11,16 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
+use futures_util::FutureExt;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tracing::warn;
 
@@ -89,6 +91,19 @@ impl Socket {
     /// Returns the underlying stream. Write to it only while the socket [is flushed](Socket::is_flushed).
     pub fn tcp(&self) -> Ref<'_, TcpStream> {
         Ref::map(self.state.borrow(), |state| &state.tcp)
+    }
+
+    /// Whether the peer has closed its sending side or reset the connection, even if data before that is unread. No task
+    /// is woken when this changes.
+    pub fn has_received_end(&self) -> bool {
+        let tcp = self.tcp();
+        let readiness = tcp.ready(Interest::READABLE).now_or_never();
+        matches!(readiness, Some(Ok(readiness)) if readiness.is_read_closed())
+    }
+
+    /// Whether the kernel has unread data, including data that the runtime has not noticed yet.
+    pub fn has_unread_data(&self) -> bool {
+        matches!(SockRef::from(&*self.tcp()).peek(&mut [MaybeUninit::uninit()]), Ok(1..))
     }
 
     fn poll_write_at_once(

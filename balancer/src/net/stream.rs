@@ -1,8 +1,5 @@
 //! A downstream connection, with or without TLS.
 
-use std::mem::MaybeUninit;
-
-use socket2::SockRef;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
@@ -41,7 +38,7 @@ pub fn is_plain(stream: &Stream) -> bool {
 
 /// Whether the kernel has unread data, including data that the runtime has not noticed yet.
 pub fn has_unread_data(stream: &mut Stream) -> bool {
-    matches!(SockRef::from(&*socket(stream).tcp()).peek(&mut [MaybeUninit::uninit()]), Ok(1..))
+    socket(stream).has_unread_data()
 }
 
 /// Returns the URL scheme of the connection: `http` or `https`.

@@ -52,6 +52,8 @@ pub struct Endpoint {
     version: RwLock<Arc<str>>,
     /// See [`Endpoint::close`].
     closed: AtomicBool,
+    /// See [`Endpoint::set_paused`].
+    paused: AtomicBool,
     /// Receives the id when the endpoint is closed and its last request ends.
     idle: OnceLock<mpsc::Sender<Arc<str>>>,
     load: Load,
@@ -92,6 +94,7 @@ impl Endpoint {
             preferred_address: AtomicUsize::new(0),
             version: RwLock::default(),
             closed: AtomicBool::new(false),
+            paused: AtomicBool::new(false),
             idle: OnceLock::new(),
             load: Load::default(),
             pending_queue: Arc::default(),
@@ -155,6 +158,18 @@ impl Endpoint {
     /// Whether the endpoint takes no new requests. If so, the latest table does not offer it.
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
+    }
+
+    /// Marks whether the service is paused or stopped, and returns the number of requests in flight. That number includes
+    /// every request that has taken its slot and then not seen the mark.
+    pub fn set_paused(&self, is_paused: bool) -> u32 {
+        self.paused.store(is_paused, Ordering::SeqCst);
+        self.load.in_flight.load(Ordering::SeqCst)
+    }
+
+    /// Whether the service is paused or stopped. Ask after taking a slot, and before sending anything.
+    pub fn is_paused(&self) -> bool {
+        self.paused.load(Ordering::SeqCst)
     }
 
     /// Returns the number of requests whose response has not ended, including upgraded connections.

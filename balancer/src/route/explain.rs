@@ -13,6 +13,13 @@ const CREDENTIAL_NAMES: [&str; 7] = ["auth", "cookie", "key", "pass", "secret", 
 impl Routes {
     /// Describes each condition of the route at `index`, without the values that may be credentials.
     pub fn conditions(&self, index: usize) -> Vec<String> {
+        if let Some(target) = self.tcp_target(index) {
+            let names: Vec<String> = target.names.iter().map(ToString::to_string).collect();
+            return vec![match names.is_empty() {
+                true => "every connection to the listener".to_owned(),
+                false => format!("server name {}", names.join(" or ")),
+            }];
+        }
         let Some(rules) = self.rules(index) else { return Vec::new() };
         let path = |rule: &PathRule| match rule {
             PathRule::Exact(path) => format!("= {path}"),

@@ -1,14 +1,17 @@
 //! The optional features of a route, which depend on the balancer's own file.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use flux_config::suggest;
 use flux_routes::compression::Compression;
+use flux_routes::error_pages::ErrorPagesFile;
 use flux_routes::{Error, Spec};
 
 use super::{Action, Route, Selector};
 use crate::cidr::AddressRange;
+use crate::error_pages::{Directory, ErrorPages};
 use crate::policy::Policy;
 
 /// The name in logs of the address lists that a route has itself.
@@ -23,11 +26,16 @@ pub struct Features {
     pub body_bytes_max: Option<u64>,
     /// `compress`, unless it is off.
     pub compression: Option<Arc<Compression>>,
+    /// `errorPages`, unless it is off.
+    pub error_pages: Option<Arc<ErrorPages>>,
+    /// The directories of error pages that the file names.
+    pub page_directories: BTreeMap<PathBuf, Arc<Directory>>,
 }
 
 impl Features {
     /// Gives `route` the top-level values.
     pub(super) fn inherit(&self, route: &mut Route) {
+        route.error_pages.clone_from(&self.error_pages);
         if matches!(route.action, Action::Forward(_)) {
             route.body_bytes_max = self.body_bytes_max.unwrap_or(u64::MAX);
             route.compression.clone_from(&self.compression);
@@ -45,6 +53,10 @@ impl Features {
         route.body_bytes_max = spec.body_bytes_max.unwrap_or(route.body_bytes_max);
         if let Some(compression) = &spec.compression {
             route.compression = compression.clone().enabled();
+        }
+        if let Some(pages) = &spec.error_pages {
+            route.error_pages =
+                self.pages(&pages.value).map_err(|message| Error::new(pages.referenced, message))?;
         }
         if !(spec.allow.is_empty() && spec.deny.is_empty()) {
             let ranges = |list: &[_]| list.iter().copied().map(AddressRange::from).collect::<Vec<_>>();
@@ -65,6 +77,18 @@ impl Features {
             route.policies.push(policy.clone());
         }
         Ok(())
+    }
+
+    /// Returns the pages for a value of `errorPages`.
+    pub fn pages(&self, file: &ErrorPagesFile) -> Result<Option<Arc<ErrorPages>>, String> {
+        let ErrorPagesFile::On(keys) = file else { return Ok(None) };
+        let unknown = "only the balancer's configuration can name a directory of error pages";
+        let directory = keys
+            .dir
+            .as_ref()
+            .map(|dir| self.page_directories.get(dir).cloned().ok_or(unknown))
+            .transpose()?;
+        Ok(Some(Arc::new(ErrorPages { directory, backend_statuses: keys.backend_statuses.clone() })))
     }
 
     /// Returns the policy called `name`.
@@ -89,7 +113,8 @@ impl Features {
             Default::default(),
         );
         self.inherit(&mut route);
-        route.options()
+        let built_in = self.error_pages.iter().filter(|pages| pages.is_plain()).map(ToString::to_string);
+        route.options().into_iter().chain(built_in).collect()
     }
 }
 
@@ -99,6 +124,7 @@ impl Route {
         let options = [
             (self.body_bytes_max < u64::MAX).then(|| format!("body up to {} bytes", self.body_bytes_max)),
             self.compression.as_ref().map(|compression| format!("compress with {compression}")),
+            self.error_pages.as_ref().filter(|pages| !pages.is_plain()).map(ToString::to_string),
         ];
         options.into_iter().flatten().collect()
     }

@@ -243,7 +243,8 @@ impl Routes {
                 subsets = vec![own(NO_INSTANCE)];
                 origin.problem = Some(problem);
                 let nowhere = Action::Forward(vec![Target { selector: first, weight: 1 }]);
-                Route::new(&spec.name, Strategy::RoundRobin, nowhere, defaults.limits.clone())
+                let route = Route::new(&spec.name, Strategy::RoundRobin, nowhere, defaults.limits.clone());
+                Route { error_pages: defaults.features.error_pages.clone(), ..route }
             }
         };
         if origin.declaration.is_some() && subsets.iter().all(|subset| subset.declaration.is_none()) {

@@ -238,8 +238,9 @@ fn build_control(
 
 /// Tells the registry where clients connect, so that it can show the addresses of services.
 fn report_listeners(participant: &flux::Participant, urls: &[String]) {
+    let urls = urls.iter().filter(|url| url.starts_with("http"));
     let listeners =
-        urls.iter().filter_map(|url| Some((url.split_once(':')?.0, url.rsplit_once(':')?.1.parse().ok()?)));
+        urls.filter_map(|url| Some((url.split_once(':')?.0, url.rsplit_once(':')?.1.parse().ok()?)));
     participant.report(|report| report.set_listeners(listeners));
 }
 
@@ -305,7 +306,7 @@ async fn open_when_ready(discovery: DiscoveryStatus, open: CancellationToken) {
     if tokio::time::timeout(FIRST_CATALOG_TIMEOUT, discovery.known()).await.is_err() {
         return warn!(waited = ?FIRST_CATALOG_TIMEOUT, "no catalog yet; requests are rejected until one arrives");
     }
-    let _ = tokio::time::timeout(FIRST_PROBES_TIMEOUT, discovery.probed()).await;
+    let _ = tokio::join!(tokio::time::timeout(FIRST_PROBES_TIMEOUT, discovery.probed()), discovery.pauses());
 }
 
 /// Raises the open file limit to its maximum, and caps client connections at half of the available descriptors, because

@@ -14,14 +14,13 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use crate::clock;
 use crate::http::h1;
 use crate::http::worker::Worker;
-use crate::net::acceptor::Acceptor;
+use crate::net::acceptor::{Acceptor, Established};
 use crate::net::listeners::{Accepted, ClosingListener, Event, WorkerListeners};
 use crate::net::socket::Socket;
-use crate::net::stream::Stream;
 use crate::telemetry::access::reason::Reason;
+use crate::{clock, tcp};
 
 /// Pause after a failed accept. The usual cause is a lack of file descriptors, so other connections must close first.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
@@ -106,10 +105,11 @@ fn spawn_connection(worker: &Rc<Worker>, accepted: Accepted, permit: OwnedSemaph
         let established = match acceptor.needs_handshake() {
             // Boxed, because a task occupies the memory of its largest state for its whole life.
             true => Box::pin(handshake(&worker, &acceptor, socket, peer)).await,
-            false => Ok((Either::Left(socket), peer)),
+            false => Ok(Established::Http(Either::Left(socket), peer)),
         };
         match established {
-            Ok((stream, client)) => {
+            Ok(Established::Tcp(client)) => Box::pin(tcp::serve(worker, *client)).await,
+            Ok(Established::Http(stream, client)) => {
                 h1::serve(worker, stream, client, acceptor.settings().redirect_to_https).await
             }
             Err(why) => {
@@ -129,7 +129,7 @@ async fn handshake(
     acceptor: &Acceptor,
     socket: Socket,
     peer: SocketAddr,
-) -> Result<(Stream, SocketAddr), String> {
+) -> Result<Established, String> {
     let (deadline, since) = (worker.deadlines.add(), clock::now());
     let timeout =
         poll_fn(|cx| worker.poll_client_timeout(cx, &deadline, since, worker.limits.header_timeout));

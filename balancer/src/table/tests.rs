@@ -11,7 +11,7 @@ fn table(leads_to: &str, services: &[&str]) -> Table {
     };
     let services: Services = services.iter().map(pool).collect();
     let pools = vec![services.get(leads_to).cloned().unwrap_or_default()];
-    let selector = Selector { service: Some(leads_to.into()), version: None };
+    let selector = Selector::of(leads_to);
     Table { pools, services, ..Table::without_pools(Arc::new(Routes::over(vec![selector]))) }
 }
 

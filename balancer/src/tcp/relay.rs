@@ -42,7 +42,12 @@ pub struct Relay {
 impl Relay {
     /// Creates a relay that first sends `preface` to the endpoint. Once the endpoint has closed or a connection has broken,
     /// `close_timeout` applies if it is shorter than `idle_timeout`.
-    pub fn new(worker: &Rc<Worker>, preface: Vec<u8>, idle_timeout: Duration, close_timeout: Duration) -> Relay {
+    pub fn new(
+        worker: &Rc<Worker>,
+        preface: Vec<u8>,
+        idle_timeout: Duration,
+        close_timeout: Duration,
+    ) -> Relay {
         worker.metrics.tcp.connections.inc();
         let direction = |output| Direction {
             input: ReadBuffer::new(worker.buffers.clone()),
@@ -71,7 +76,12 @@ impl Relay {
     }
 
     /// Ready when the connection has ended, with the reason unless both sides closed it in order.
-    pub fn poll(&mut self, cx: &mut Context<'_>, client: &mut Socket, endpoint: &mut Socket) -> Poll<Option<Reason>> {
+    pub fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        client: &mut Socket,
+        endpoint: &mut Socket,
+    ) -> Poll<Option<Reason>> {
         let progress = |relay: &Relay| (relay.up.progress(), relay.down.progress());
         let before = progress(self);
         let is_up_done = self.up.poll(cx, &self.worker, client, endpoint).is_ready();
@@ -83,7 +93,9 @@ impl Relay {
             (down.source == Source::Failed || up.sink_failed == Some(true)).then_some(Reason::UpstreamBroke)
         };
         // Nothing more can be sent to a side whose connection is broken.
-        if is_up_done && (is_down_done || up.source == Source::Failed) || is_down_done && down.source == Source::Failed {
+        if is_up_done && (is_down_done || up.source == Source::Failed)
+            || is_down_done && down.source == Source::Failed
+        {
             return Poll::Ready(failure);
         }
         if progress(self) != before {
@@ -136,11 +148,21 @@ struct Direction {
 impl Direction {
     /// Returns a value that changes whenever data moves or the direction ends.
     fn progress(&self) -> (u64, usize, bool) {
-        (self.bytes, self.output.len() + self.pipe.as_ref().map_or(0, PooledPipe::len), self.sink_failed.is_some())
+        (
+            self.bytes,
+            self.output.len() + self.pipe.as_ref().map_or(0, PooledPipe::len),
+            self.sink_failed.is_some(),
+        )
     }
 
     /// Ready when the sink has all of the source's bytes and has been shut down, or when it accepts no more.
-    fn poll(&mut self, cx: &mut Context<'_>, worker: &Worker, source: &mut Socket, sink: &mut Socket) -> Poll<()> {
+    fn poll(
+        &mut self,
+        cx: &mut Context<'_>,
+        worker: &Worker,
+        source: &mut Socket,
+        sink: &mut Socket,
+    ) -> Poll<()> {
         if self.sink_failed.is_none() {
             self.sink_failed = Some(ready!(self.poll_copy(cx, worker, source, sink)).is_err());
         }

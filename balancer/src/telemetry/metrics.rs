@@ -30,7 +30,7 @@ pub const NO_BACKEND: &str = "none";
 pub const RETRY_REASONS: [&str; 5] = ["connect", "unsent", "stale", "broke", "endpoint_down"];
 
 /// The `reason` labels of `balancer_refused_total`.
-pub const REFUSAL_REASONS: [&str; 13] = [
+pub const REFUSAL_REASONS: [&str; 15] = [
     "malformed",
     "method",
     "no_endpoint",
@@ -44,6 +44,8 @@ pub const REFUSAL_REASONS: [&str; 13] = [
     "unauthenticated",
     "auth_failed",
     "too_large",
+    "paused",
+    "stopped",
 ];
 
 /// The `result` labels of `balancer_config_reloads_total`.
@@ -84,6 +86,16 @@ pub struct CompressionMetrics {
     pub output_bytes: IntCounter,
 }
 
+/// The metrics of connections that are forwarded as TCP.
+pub struct TcpMetrics {
+    /// Connections that have reached an endpoint and are open.
+    pub connections: IntGauge,
+    /// Bytes from clients.
+    pub received_bytes: IntCounter,
+    /// Bytes from endpoints.
+    pub sent_bytes: IntCounter,
+}
+
 /// All metrics. Fields that need more than `inc` or `set` are private behind a method.
 pub struct Metrics {
     registry: Registry,
@@ -109,6 +121,14 @@ pub struct Metrics {
     pub authentications: IntCounterVec,
     /// Response compression.
     pub compression: CompressionMetrics,
+    /// Connections that are forwarded as TCP.
+    pub tcp: TcpMetrics,
+    /// Services that are paused or stopped.
+    pub paused_services: IntGauge,
+    /// Requests that wait for their service to resume.
+    pub held: IntGauge,
+    /// Errors that were sent as a page.
+    pub error_pages: IntCounter,
     /// Certificate reloads, by result.
     pub tls_reloads: IntCounterVec,
     /// The expiry time of each certificate in use, by file.
@@ -229,6 +249,26 @@ impl Metrics {
                     "Body bytes after compression",
                 ),
             },
+            tcp: TcpMetrics {
+                connections: gauge(
+                    r,
+                    "balancer_tcp_connections",
+                    "Open connections that are forwarded as TCP",
+                ),
+                received_bytes: counter(
+                    r,
+                    "balancer_tcp_received_bytes_total",
+                    "Bytes from the clients of TCP connections",
+                ),
+                sent_bytes: counter(
+                    r,
+                    "balancer_tcp_sent_bytes_total",
+                    "Bytes to the clients of TCP connections",
+                ),
+            },
+            paused_services: gauge(r, "balancer_paused_services", "Services that are paused or stopped"),
+            held: gauge(r, "balancer_requests_held", "Requests waiting for their service to resume"),
+            error_pages: counter(r, "balancer_error_pages_total", "Errors that were sent as an HTML page"),
             tls_reloads: counters(
                 r,
                 "balancer_tls_reloads_total",

@@ -244,6 +244,11 @@ impl RequestRecord {
         JsonObject::resume(&mut self.line).text(name, text.as_bytes(), TEXT_BYTES_MAX);
     }
 
+    /// Adds how long the request waited for its service to resume.
+    pub fn was_held(&mut self, time: Duration) {
+        JsonObject::resume(&mut self.line).millis("held_ms", Some(time));
+    }
+
     /// Sets the reason code of a failed request. Only the first call has an effect.
     pub fn set_reason(&mut self, reason: Reason) {
         self.reason.get_or_insert(reason);

@@ -192,6 +192,16 @@ impl RequestMetrics {
         self.observe_latency(attempt, Some(failed));
     }
 
+    /// Records that the endpoint has accepted a TCP connection, which stands for a response.
+    pub fn connection_accepted(&self) {
+        let Some(attempt) = &self.attempt else { return };
+        let (endpoint, took) =
+            (attempt.in_flight.endpoint(), clock::refresh().duration_since(attempt.started));
+        self.count(attempt, Some(took), false);
+        endpoint.record_response();
+        endpoint.record_response_time(took);
+    }
+
     /// Records that the client closed while the endpoint had the whole request but had not responded.
     pub fn attempt_abandoned(&self) {
         if let Some(attempt) = &self.attempt {

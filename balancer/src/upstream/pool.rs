@@ -188,6 +188,17 @@ impl ConnectionPool {
         self.open_http1(endpoint, left.min(self.connect_timeout)).await
     }
 
+    /// Connects without TLS, whatever the endpoint's scheme and protocol.
+    pub async fn connect_tcp(&self, endpoint: &Endpoint) -> Result<Socket, ConnectError> {
+        let opened =
+            tokio::time::timeout(self.connect_timeout, dial::connect(endpoint, endpoint.address.port)).await;
+        let tcp = opened.map_err(|_| ConnectError::Timeout(self.connect_timeout))?.map_err(classify)?;
+        // A failure to disable Nagle's algorithm only adds latency.
+        let _ = tcp.set_nodelay(true);
+        endpoint.record_connect();
+        Ok(Socket::new(tcp, self.batch.clone()))
+    }
+
     async fn open_http1(
         &self,
         endpoint: &Endpoint,

@@ -1,6 +1,9 @@
 //! Error pages for browsers.
 
+use serde_json::json;
+
 use crate::balancer::eventually;
+use crate::registry_routes::System;
 use crate::site;
 use crate::tls_backend::replace;
 
@@ -30,7 +33,10 @@ routes:
     let (_registry, _backend, lb) = site::start_in(dir, settings).await;
     let lost = site::get(&lb, "/nowhere", &[BROWSER, ("x-request-id", "<i>")]).await;
     assert_eq!((lost.status, &*lost.text()), (404, "lost {404} &#60;i&#62; {{other}}"));
-    assert_eq!([lost.header("content-type"), lost.header("cache-control")], ["text/html; charset=utf-8", "no-store"]);
+    assert_eq!(
+        [lost.header("content-type"), lost.header("cache-control")],
+        ["text/html; charset=utf-8", "no-store"]
+    );
     let body = async |path: &str, header| site::get(&lb, path, &[header, ("x-status", "503")]).await.text();
     for (path, header, expected) in [
         ("/gone", BROWSER, "broken: Service Unavailable"),
@@ -51,17 +57,25 @@ routes:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backend_errors_are_replaced_for_the_listed_statuses() {
-    let (_registry, _backend, lb) = site::start_in(pages(), "errorPages: { dir: errors, backendStatuses: [503] }").await;
-    let get = async |status| site::get(&lb, "/reply", &[BROWSER, ("x-status", status), ("x-reply-retry-after", "9")]).await;
+    let (_registry, _backend, lb) =
+        site::start_in(pages(), "errorPages: { dir: errors, backendStatuses: [503] }").await;
+    let get = async |status| {
+        site::get(&lb, "/reply", &[BROWSER, ("x-status", status), ("x-reply-retry-after", "9")]).await
+    };
     let replaced = get("503").await;
-    assert_eq!((replaced.status, &*replaced.text(), &*replaced.header("retry-after")), (503, "broken: Service Unavailable", "9"));
+    assert_eq!(
+        (replaced.status, &*replaced.text(), &*replaced.header("retry-after")),
+        (503, "broken: Service Unavailable", "9")
+    );
     assert_eq!(get("500").await.text(), "");
 }
 
 #[test]
 fn check_shows_and_validates_the_pages() {
     let dir = pages();
-    assert!(site::check(dir.path(), "errorPages: errors").unwrap().contains("defaults  error pages from errors"));
+    assert!(
+        site::check(dir.path(), "errorPages: errors").unwrap().contains("defaults  error pages from errors")
+    );
     site::assert_refused(
         dir.path(),
         &[
@@ -70,4 +84,25 @@ fn check_shows_and_validates_the_pages() {
             ("errorPages: { backendStatuses: [200] }", "from 400 to 599"),
         ],
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn routes_from_the_registry_have_the_built_in_page() {
+    let s = System::start("registryRoutes: true\nroutes: [{ match: { host: file.test }, service: absent }]")
+        .await;
+    s.store("web", json!({"match": {"host": "shop.test"}})).await;
+    s.store("web", json!({"match": {"host": "api.test"}, "errorPages": false})).await;
+    s.store("web", json!({"match": {"host": "typo.test"}, "policy": "absent"})).await;
+    let key = s.store("web", json!({"match": {"host": "dir.test"}, "errorPages": "."})).await;
+    assert!(s.problem(&key).is_some_and(|why| why.contains("cannot name a directory")));
+    for (host, status, is_page) in [
+        ("shop", 503, true),
+        ("typo", 503, true),
+        ("other", 404, true),
+        ("api", 503, false),
+        ("file", 503, false),
+    ] {
+        let response = site::get(&s.lb, "/", &[BROWSER, ("host", &format!("{host}.test"))]).await;
+        assert_eq!((response.status, response.text().contains("<h1>")), (status, is_page), "{host}");
+    }
 }

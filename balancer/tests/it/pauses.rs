@@ -70,14 +70,18 @@ async fn pause_waits_for_requests_and_holds_new_ones_across_a_replacement() {
     assert!(problem(&registry, "web").is_some());
     old.release();
     assert_eq!(running.await.unwrap().unwrap().status, 200);
-    let is_quiet = async || problem(&registry, "web").is_none() && registry.deploys().roster().obstacles.is_empty();
+    let is_quiet =
+        async || problem(&registry, "web").is_none() && registry.deploys().roster().obstacles.is_empty();
     eventually("nothing is in flight", is_quiet).await;
     let without_instances = tokio::spawn(client::get(lb.http, "/"));
     wait_for_held(&lb, 3).await;
     assert_eq!(site::get(&lb, "/health", &[]).await.status, 200);
     let why = site::admin(&lb, "/v1/explain?path=/").await["why"].to_string();
     assert!(why.contains("web is paused: requests wait for up to 1m"), "{why}");
-    assert_eq!(site::admin(&lb, "/v1/routes").await["routes"][0]["paused"][0], "web is paused: requests wait for up to 1m");
+    assert_eq!(
+        site::admin(&lb, "/v1/routes").await["routes"][0]["paused"][0],
+        "web is paused: requests wait for up to 1m"
+    );
 
     let new = Backend::start("new");
     registry.register("new", &new.url());
@@ -143,12 +147,19 @@ async fn held_requests_are_released_one_after_another() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_shows_its_message_to_all_but_the_allowed_clients() {
     let (registry, backend, lb) = system("").await;
-    let row = json!({"state": "stopped", "message": "Back at 14:00 <b>{{status}}", "allow": ["127.0.0.2/32"]});
+    let row =
+        json!({"state": "stopped", "message": "Back at 14:00 <b>{{status}}", "allow": ["127.0.0.2/32"]});
     assert_eq!(set(&registry, "web", Some(row)).await, None);
     let plain = site::get(&lb, "/", &[]).await;
-    assert_eq!((plain.status, &*plain.text(), &*plain.header("retry-after")), (503, "Back at 14:00 <b>{{status}}", "60"));
+    assert_eq!(
+        (plain.status, &*plain.text(), &*plain.header("retry-after")),
+        (503, "Back at 14:00 <b>{{status}}", "60")
+    );
     let page = site::get(&lb, "/", &[("accept", "text/html")]).await;
-    assert!(page.status == 503 && page.text().contains("<p>Back at 14:00 &#60;b&#62;{{status}}</p>"), "{page:?}");
+    assert!(
+        page.status == 503 && page.text().contains("<p>Back at 14:00 &#60;b&#62;{{status}}</p>"),
+        "{page:?}"
+    );
     assert_eq!((site::get(&lb, "/health", &[]).await.status, backend.requests()), (200, 0));
     let mut allowed = Client::connect_from([127, 0, 0, 2], lb.http).await.unwrap();
     assert_eq!(allowed.send(request(Method::POST, "/", &[], "x")).await.unwrap().status, 200);
@@ -164,7 +175,11 @@ async fn balancer_is_stopped_from_its_first_request_and_without_the_registry() {
     let (registry, backend, state) = (registry().await, Backend::start("b0"), tempfile::tempdir().unwrap());
     registry.register("b0", &backend.url());
     registry.tables().put("pauses", "web", r#"{"state":"stopped"}"#);
-    let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\nstateDir: {}", registry.url(), state.path().display());
+    let config = format!(
+        "port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\nstateDir: {}",
+        registry.url(),
+        state.path().display()
+    );
     let lb = Balancer::spawn(&[], &config).await;
     assert_eq!(site::get(&lb, "/", &[]).await.text(), "This service is down for maintenance.");
     let saved = || std::fs::read_to_string(state.path().join("endpoints-balancer.json")).unwrap_or_default();
@@ -185,4 +200,21 @@ async fn stream_drain_timeout_ends_the_streams_that_a_pause_waits_for() {
     set(&registry, "web", paused(1_000)).await;
     assert_eq!(events.await.unwrap().unwrap().status, 200);
     eventually("nothing is in flight", async || problem(&registry, "web").is_none()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_that_was_queued_before_a_pause_is_held_when_its_turn_comes() {
+    let (registry, backend, lb) = system("maxRequestsPerEndpoint: 1\nqueue: { size: 4, timeout: 1m }").await;
+    let running = tokio::spawn(client::get(lb.http, "/held"));
+    eventually("the request arrives", async || backend.requests() == 1).await;
+    let queued = tokio::spawn(client::get(lb.http, "/"));
+    eventually("the other is queued", async || lb.metric("balancer_requests_waiting").await == 1.0).await;
+    set(&registry, "web", paused(60_000)).await;
+    backend.release();
+    assert_eq!(running.await.unwrap().unwrap().status, 200);
+    wait_for_held(&lb, 1).await;
+    eventually("nothing is in flight", async || problem(&registry, "web").is_none()).await;
+    assert_eq!(backend.requests(), 1);
+    set(&registry, "web", None).await;
+    assert_eq!(queued.await.unwrap().unwrap().status, 200);
 }

@@ -200,3 +200,35 @@ routes: [{ service: web, policy: office, maxBodyBytes: 10MiB }]";
         ],
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_routes_and_traefik_middlewares_name_policies() {
+    let settings = "registryRoutes: true
+tagRoutes: { formats: [traefik], hosts: ['*.test'] }
+policies: { local: { allow: 127.0.0.1 }, office: { allow: 10.0.0.0/8 } }";
+    let mut s = crate::registry_routes::System::start(settings).await;
+    let tags = |host: &str, middlewares: &str| {
+        let router = format!("traefik.http.routers.{host}");
+        [format!("{router}.rule=Host(`{host}.test`)"), format!("{router}.middlewares={middlewares}")]
+    };
+    s.add(
+        "web-1",
+        serde_json::json!({"tags": ([tags("one", "local@file"), tags("both", "local,office")].concat())}),
+    )
+    .await;
+    s.add("typo-1", serde_json::json!({"tags": tags("unknown", "local,ofice")})).await;
+    for policy in ["local", "office", "absent"] {
+        s.store("web", serde_json::json!({"match": {"host": format!("{policy}.test")}, "policy": policy}))
+            .await;
+    }
+    let cases =
+        [("local", 200), ("office", 403), ("absent", 503), ("one", 200), ("both", 403), ("unknown", 503)];
+    for (host, status) in cases {
+        assert_eq!(
+            site::get(&s.lb, "/", &[("host", &format!("{host}.test"))]).await.status,
+            status,
+            "{host}"
+        );
+    }
+    assert_eq!((s.backends[0].requests(), s.backends[1].requests()), (2, 0));
+}

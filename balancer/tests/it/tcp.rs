@@ -58,7 +58,8 @@ async fn rest(stream: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
 async fn server_may_speak_first_and_respond_after_a_half_close() {
     let registry = Registry::start().await;
     let _server = server(&registry, "one", &[]).await;
-    let settings = "listeners: [{ address: '127.0.0.1:0', tcp: { service: db } }, { address: '127.0.0.1:0' }]";
+    let settings =
+        "listeners: [{ address: '127.0.0.1:0', tcp: { service: db } }, { address: '127.0.0.1:0' }]";
     let lb = balancer(&registry, settings, &["one"]).await;
     let mut rng = fastrand::Rng::with_seed(1);
     for len in [5, 3 << 20] {
@@ -72,10 +73,19 @@ async fn server_may_speak_first_and_respond_after_a_half_close() {
         assert!(echoed == [&data[..], b"bye"].concat(), "{len} bytes came back as {}", echoed.len());
     }
     let line = site::logged(&lb, "protocol", "TCP").await;
-    assert_eq!(json!([line["route"], line["endpoint"], line["bytes_in"], line["bytes_out"], line["reason"]]), json!(["tcp://127.0.0.1:0", "one", 5, 12, null]));
-    eventually("the bytes are counted", async || lb.metric("balancer_tcp_received_bytes_total").await == f64::from(5 + (3 << 20))).await;
+    assert_eq!(
+        json!([line["route"], line["endpoint"], line["bytes_in"], line["bytes_out"], line["reason"]]),
+        json!(["tcp://127.0.0.1:0", "one", 5, 12, null])
+    );
+    eventually("the bytes are counted", async || {
+        lb.metric("balancer_tcp_received_bytes_total").await == f64::from(5 + (3 << 20))
+    })
+    .await;
     // Without routes, HTTP requests go to all services but those of TCP listeners.
-    assert_eq!(crate::client::get(lb.listeners[1], "/").await.unwrap().text(), "No healthy backend available");
+    assert_eq!(
+        crate::client::get(lb.listeners[1], "/").await.unwrap().text(),
+        "No healthy backend available"
+    );
     assert_eq!(site::admin(&lb, "/v1/explain?method=TCP&host=:0").await["picked"], "one");
 }
 
@@ -83,7 +93,9 @@ async fn server_may_speak_first_and_respond_after_a_half_close() {
 async fn connections_go_to_the_least_used_instance_and_only_connects_are_retried() {
     let registry = Registry::start().await;
     let (one, _two) = (server(&registry, "one", &[]).await, server(&registry, "two", &[]).await);
-    let lb = balancer(&registry, "listeners: [{ address: '127.0.0.1:0', tcp: { service: db } }]", &["one", "two"]).await;
+    let lb =
+        balancer(&registry, "listeners: [{ address: '127.0.0.1:0', tcp: { service: db } }]", &["one", "two"])
+            .await;
     let mut open = vec![greeted(lb.http).await, greeted(lb.http).await];
     open.retain(|(_, name)| name == "one");
     for _ in 0..3 {
@@ -101,7 +113,8 @@ async fn connections_go_to_the_least_used_instance_and_only_connects_are_retried
 #[tokio::test(flavor = "multi_thread")]
 async fn failover_closes_the_connections_of_the_former_primary() {
     let registry = Registry::start().await;
-    let (one, two) = (server(&registry, "one", &["primary"]).await, server(&registry, "two", &["replica"]).await);
+    let (one, two) =
+        (server(&registry, "one", &["primary"]).await, server(&registry, "two", &["replica"]).await);
     let settings = "listeners:
 - { address: '127.0.0.1:0', tcp: { service: db, tag: primary, onRemoval: close } }
 - { address: '127.0.0.1:0', tcp: { service: db, tag: primary } }";
@@ -120,10 +133,16 @@ async fn failover_closes_the_connections_of_the_former_primary() {
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_holds_up_a_drain_and_a_pause_until_it_is_ended() {
     let registry = pauses::registry().await;
-    let (one, settings) = (server(&registry, "one", &[]).await, "listeners: [{ address: '127.0.0.1:0', tcp: { service: db } }]");
+    let (one, settings) = (
+        server(&registry, "one", &[]).await,
+        "listeners: [{ address: '127.0.0.1:0', tcp: { service: db } }]",
+    );
     let lb = balancer(&registry, settings, &["one"]).await;
     let open = greeted(lb.http).await;
-    assert_eq!(pauses::set(&registry, "db", pauses::paused(60_000)).await.as_deref(), Some("PENDING: 1 request in flight"));
+    assert_eq!(
+        pauses::set(&registry, "db", pauses::paused(60_000)).await.as_deref(),
+        Some("PENDING: 1 request in flight")
+    );
     let held = tokio::spawn(greeted(lb.http));
     pauses::wait_for_held(&lb, 1).await;
     drop(open);
@@ -132,7 +151,9 @@ async fn connection_holds_up_a_drain_and_a_pause_until_it_is_ended() {
     let _open = held.await.unwrap();
 
     registry.register_as("one", &one.url, &json!({"service": "db", "status": "DRAINING"}));
-    let is_obstacle = async || registry.deploys().roster().obstacles.get("one").is_some_and(|why| why.contains("1 request"));
+    let is_obstacle = async || {
+        registry.deploys().roster().obstacles.get("one").is_some_and(|why| why.contains("1 request"))
+    };
     eventually("the connection is an obstacle", is_obstacle).await;
 }
 
@@ -153,7 +174,10 @@ listeners:
     stranger.bind("127.0.0.2:0".parse().unwrap()).unwrap();
     assert_eq!(rest(&mut stranger.connect(lb.http).await.unwrap()).await, b"");
     assert_eq!(rest(&mut greeted(lb.listeners[1]).await.0).await, b"");
-    assert_eq!((&*greeted(lb.listeners[2]).await.1, lb.endpoint("far", "state").await), ("", json!("unusable")));
+    assert_eq!(
+        (&*greeted(lb.listeners[2]).await.1, lb.endpoint("far", "state").await),
+        ("", json!("unusable"))
+    );
     let (mut open, greeting) = greeted(lb.http).await;
     registry.register_as("one", &one.url, &json!({"service": "db", "status": "DRAINING"}));
     assert_eq!((&*greeting, rest(&mut open).await), ("one", Vec::new()));
@@ -166,7 +190,12 @@ listeners:
 async fn passthrough_shares_a_port_with_https() {
     let (dir, pki) = (tempfile::tempdir().unwrap(), Pki::new());
     let own = listeners::certificate(dir.path(), "shop.example");
-    let vault = TlsBackend::start(pki::server(pki.issue_for("vault", &["a.vault.example"]), None, &[flux_tls::HTTP1])).await;
+    let vault = TlsBackend::start(pki::server(
+        pki.issue_for("vault", &["a.vault.example"]),
+        None,
+        &[flux_tls::HTTP1],
+    ))
+    .await;
     let settings = "routes: [{ service: web }]
 listeners:
 - address: 127.0.0.1:0
@@ -176,7 +205,9 @@ listeners:
     registry.register_as("vault", &vault.url(), &json!({"service": "vault"}));
     site::wait_until_up(&lb, "vault").await;
     let ca = std::fs::read_to_string(pki.ca()).unwrap();
-    for (name, trusted, instance, scheme) in [("a.vault.example", &ca, "tls", ""), ("shop.example", &own, "b0", "https")] {
+    for (name, trusted, instance, scheme) in
+        [("a.vault.example", &ca, "tls", ""), ("shop.example", &own, "b0", "https")]
+    {
         let stream = listeners::connect(lb.http, name, trusted).await.unwrap();
         let response = Client::over(stream).await.unwrap().get("/").await.unwrap();
         assert_eq!([response.header("x-instance"), response.echoed("x-forwarded-proto")], [instance, scheme]);
@@ -199,7 +230,10 @@ listeners:
         let config = Arc::new(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth());
         let mut bytes = Vec::new();
         ClientConnection::new(config, name.try_into().unwrap()).unwrap().write_tls(&mut bytes).unwrap();
-        bytes[5..].chunks(50).flat_map(|part| [&[22, 3, 1, 0, part.len() as u8], part].concat()).collect::<Vec<u8>>()
+        bytes[5..]
+            .chunks(50)
+            .flat_map(|part| [&[22, 3, 1, 0, part.len() as u8], part].concat())
+            .collect::<Vec<u8>>()
     };
     let connect = async |bytes: &[u8]| {
         let mut stream = TcpStream::connect(lb.http).await.unwrap();
@@ -228,9 +262,15 @@ listeners:
 fn check_shows_and_validates_the_listeners() {
     let dir = tempfile::tempdir().unwrap();
     let listener = |keys: &str| format!("listeners: [{{ address: '127.0.0.1:0', {keys} }}]");
-    let report = site::check(dir.path(), &listener("tcp: { service: db, tag: primary, onRemoval: close }")).unwrap();
+    let report =
+        site::check(dir.path(), &listener("tcp: { service: db, tag: primary, onRemoval: close }")).unwrap();
     assert!(report.contains("listen    tcp://127.0.0.1:0"), "{report}");
-    assert!(report.contains("tcp://127.0.0.1:0 -> db with tag primary, least_connections, idle 1h, closed on removal"), "{report}");
+    assert!(
+        report.contains(
+            "tcp://127.0.0.1:0 -> db with tag primary, least_connections, idle 1h, closed on removal"
+        ),
+        "{report}"
+    );
     let sso = "policies: { sso: { forwardAuth: { service: a, path: / } } }\n".to_owned();
     site::assert_refused(
         dir.path(),

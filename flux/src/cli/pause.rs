@@ -56,7 +56,9 @@ pub(super) struct Stop {
 
 fn max_hold(text: &str) -> Result<Duration, String> {
     match duration(text)? {
-        time if time.as_millis() == 0 => Err("must be longer than 0; to refuse requests, use `service stop`".to_owned()),
+        time if time.as_millis() == 0 => {
+            Err("must be longer than 0; to refuse requests, use `service stop`".to_owned())
+        }
         time if time > MAX_HOLD_MAX => Err("the limit is 1h".to_owned()),
         time => Ok(time),
     }

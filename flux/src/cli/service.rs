@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::instance_flags::Reason;
 use super::output::{line, table};
 use super::routes::{self, ChangeFlags};
 use super::values::duration;
-use super::{CliError, Session, barriers, certs};
+use super::{CliError, Session, barriers, certs, pause};
 use crate::{BarrierReport, Code, Error, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
 
 /// The registry's limit for `--min-drain`.
@@ -31,6 +31,14 @@ pub(super) enum Command {
     /// --route and --routes-file replace all routes of the service, and `--route none` removes them. Exits with 6 if a host
     /// belongs to another service, or if with --wait a balancer cannot serve a route.
     Set(Set),
+    /// Make the balancers hold the new requests of a service until it resumes.
+    ///
+    /// With --wait, it returns once no request is in flight. It exits with 6 if a balancer is lost or too old to say so.
+    Pause(pause::Pause),
+    /// Make the balancers answer the requests of a service with 503 and a message, until it resumes.
+    Stop(pause::Stop),
+    /// Make the balancers forward the requests of a paused or stopped service again.
+    Resume(pause::Target),
 }
 
 #[derive(Debug, Args)]
@@ -95,9 +103,14 @@ pub(super) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
             let answer = session.client.service_settings(service).await;
             let answer = answer.map_err(|error| CliError::call(format!("cannot read {service:?}"), error))?;
             let stored = Some(routes::stored(session, service).await?).filter(|stored| !stored.is_empty());
-            print(session, service, &answer.value, stored.as_deref(), None)
+            let pause = pause::read(session, service).await;
+            let pause = pause.map_err(|error| CliError::call(format!("cannot read {service:?}"), error))?;
+            print(session, service, &answer.value, stored.as_deref(), pause, None)
         }
         Command::Set(set) => self::set(session, set).await,
+        Command::Pause(what) => pause::pause(session, what).await,
+        Command::Stop(what) => pause::stop(session, what).await,
+        Command::Resume(target) => pause::resume(session, target).await,
     }
 }
 
@@ -151,6 +164,7 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         service,
         &settings,
         stored.as_deref(),
+        None,
         reports.min_by_key(|report| report.is_confirmed()),
     )?;
     if let Some(report) = &report {
@@ -205,6 +219,7 @@ fn print(
     service: &str,
     settings: &Settings,
     stored: Option<&[RouteInfo]>,
+    pause: Option<Value>,
     report: Option<&BarrierReport>,
 ) -> Result<(), CliError> {
     let ServiceSettings { min_ready, traffic, min_drain, previous_traffic, .. } =
@@ -216,6 +231,9 @@ fn print(
         });
         if let Some(stored) = stored {
             value["routes"] = routes::to_json(stored);
+        }
+        if let Some(pause) = pause {
+            value["pause"] = pause;
         }
         if let Some(report) = report {
             value["barrier"] = json!(report);
@@ -231,6 +249,10 @@ fn print(
     if let Some(stored) = stored {
         header.push("ROUTES");
         row.push(routes::some_of(stored.iter().map(|route| &route.name)));
+    }
+    if let Some(state) = pause.as_ref().and_then(|pause| pause["state"].as_str()) {
+        header.push("STATE");
+        row.push(state.to_owned());
     }
     session.print(&table(&header, vec![row]))
 }

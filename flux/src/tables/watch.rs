@@ -8,6 +8,7 @@ use std::time::Duration;
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
@@ -81,6 +82,7 @@ impl Reader {
 pub struct TableWatch {
     updates: mpsc::Receiver<TableUpdate>,
     is_denied: Arc<AtomicBool>,
+    refusal: CancellationToken,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -100,15 +102,25 @@ impl TableWatch {
         self.is_denied.load(Ordering::Relaxed)
     }
 
+    /// Returns a token that is cancelled once the registry has denied access, or has turned out to be too old.
+    pub fn refusal(&self) -> CancellationToken {
+        self.refusal.child_token()
+    }
+
     pub(super) fn begin(reader: Reader) -> TableWatch {
         let (sender, updates) = mpsc::channel(1);
-        let is_denied = Arc::new(AtomicBool::new(false));
-        let task = tokio::spawn(follow(reader, sender, is_denied.clone()));
-        TableWatch { updates, is_denied, _task: AbortOnDropHandle::new(task) }
+        let (is_denied, refusal) = (Arc::new(AtomicBool::new(false)), CancellationToken::new());
+        let task = tokio::spawn(follow(reader, sender, is_denied.clone(), refusal.clone()));
+        TableWatch { updates, is_denied, refusal, _task: AbortOnDropHandle::new(task) }
     }
 }
 
-async fn follow(mut reader: Reader, updates: mpsc::Sender<TableUpdate>, is_denied: Arc<AtomicBool>) {
+async fn follow(
+    mut reader: Reader,
+    updates: mpsc::Sender<TableUpdate>,
+    is_denied: Arc<AtomicBool>,
+    refusal: CancellationToken,
+) {
     let (table, mut delivered) = (reader.table.as_str(), None);
     let mut access_failures = AccessFailures::default();
     // A slow receiver delays the next poll, which then covers all changes so far.
@@ -127,12 +139,17 @@ async fn follow(mut reader: Reader, updates: mpsc::Sender<TableUpdate>, is_denie
             Err(error) if error.is_access_error() => {
                 access_failures.log(table, &error);
                 is_denied.store(true, Ordering::Relaxed);
+                refusal.cancel();
+                sleep(UNSUPPORTED_PAUSE).await;
+            }
+            Err(error) if error.code() == Code::Unimplemented => {
+                debug!(table, %error, "the registry has no tables");
+                refusal.cancel();
                 sleep(UNSUPPORTED_PAUSE).await;
             }
             Err(error) => {
                 debug!(table, %error, "failed to read a table");
-                sleep(if error.code() == Code::Unimplemented { UNSUPPORTED_PAUSE } else { RETRY_PAUSE })
-                    .await;
+                sleep(RETRY_PAUSE).await;
             }
         }
     }

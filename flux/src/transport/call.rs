@@ -4,6 +4,7 @@ pub(crate) mod auth;
 mod deploys;
 #[cfg(feature = "cli")]
 mod hosts;
+mod pauses;
 mod rollouts;
 mod routes;
 mod tables;

@@ -20,6 +20,7 @@ mod lookups;
 mod overview;
 mod pages;
 mod participants;
+mod pauses;
 mod pipeline;
 mod proposals;
 mod quota;
@@ -47,6 +48,7 @@ pub use self::{
     hosts::HostFiles,
     lookups::{Lookup, RecentChanges, Visibility},
     pages::PageRequest,
+    pauses::ServiceState,
     pipeline::{CallResponse, Done, Pipeline},
     rollouts::{DeployChange, DeployList},
     routes::{RoutesChanged, RoutesQuery, RoutesRequest, SavedRoute},

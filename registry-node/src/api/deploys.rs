@@ -6,6 +6,7 @@ mod client;
 mod convert;
 mod hosts;
 mod overview;
+mod pauses;
 mod rollouts;
 mod routes;
 mod settings;
@@ -47,6 +48,7 @@ pub fn routes(api: &Api) -> Router<Api> {
         .route("/v1/instances/{id}/drain", post(rest!(drain)))
         .route("/v1/settings/wait", post(rest!(wait_settings)))
         .route_service("/registry.v1.Deploys/{*call}", MapRequest::new(service, timed))
+        .merge(pauses::routes(api))
         .merge(rollouts::routes(api))
         .merge(settings::routes(api))
         .merge(routes::routes(api))
@@ -61,6 +63,7 @@ const OTHER_OPERATIONS: &[fn(&http::Method, &str) -> Option<&'static str>] = &[
     // Each is asked in turn.
     |_, path| overview::operation(path),
     routes::operation,
+    pauses::operation,
     rollouts::operation,
     hosts::operation,
     tables::operation,

@@ -23,6 +23,7 @@ pub const SERVICES: &[&str] = &[
     "registry.v1.Deploys",
     "registry.v1.Hosts",
     "registry.v1.Overview",
+    "registry.v1.Pauses",
     "registry.v1.Registry",
     "registry.v1.Routes",
     "registry.v1.Rollouts",

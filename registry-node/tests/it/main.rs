@@ -17,6 +17,7 @@ mod malformed;
 mod mistakes;
 mod node;
 mod offline;
+mod pauses;
 mod registryctl_security;
 mod released;
 mod released_2b64b1d;

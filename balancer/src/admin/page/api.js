@@ -19,7 +19,7 @@
 
 /** @typedef {{instances: string, percent: number, is_mirror: boolean, endpoints: number, in_rotation: number}} Target */
 
-/** @typedef {{name: string, source: string, owner?: string, problem?: string, conditions: string[], takes: string, options: string[], targets: Target[]}} Route */
+/** @typedef {{name: string, source: string, owner?: string, problem?: string, conditions: string[], takes: string, options: string[], paused?: string[], targets: Target[]}} Route */
 
 /**
  * @typedef {object} Traffic

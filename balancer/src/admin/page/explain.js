@@ -13,6 +13,7 @@ const LABELS = {
   answered_here: ["answered by the balancer", ""],
   full: ["all endpoints are full", "warn"],
   nobody_there: ["no endpoint", "bad"],
+  paused: ["paused or stopped", "warn"],
   refused: ["rejected", "bad"],
   picked: ["picked", "good"],
   candidate: ["candidate", ""],

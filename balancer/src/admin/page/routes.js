@@ -13,7 +13,7 @@ const NO_ROUTE = "none";
  * @param {Route} route
  */
 export const hasNoEndpoint = (route) =>
-  !route.problem && route.targets.length > 0 && !route.targets.some((target) => !target.is_mirror && target.percent > 0 && target.in_rotation > 0);
+  !route.problem && !route.paused && route.targets.length > 0 && !route.targets.some((target) => !target.is_mirror && target.percent > 0 && target.in_rotation > 0);
 
 /**
  * Says where a route is defined.
@@ -45,7 +45,7 @@ function targetLines(route) {
 
 /** @param {Route} route */
 function optionLines(route) {
-  return route.options.map((option) => span(option, "dim"));
+  return [...(route.paused ?? []).map((text) => span(text, "pill warn")), ...route.options.map((option) => span(option, "dim"))];
 }
 
 /** @param {Route} route */

@@ -1,4 +1,4 @@
-//! The tags of a record that declare routes, and their effect on its address.
+//! The tags of a record, and the effect on its address of those that declare routes.
 
 use std::sync::Arc;
 
@@ -6,12 +6,15 @@ use flux_routes::tags::{Format, Server, Tags};
 
 use super::Record;
 use crate::pool::{Address, Protocol};
-use crate::route::Subset;
+use crate::route::{Selector, Subset};
 
-/// The tags in the formats of Traefik and Fabio.
+/// The tags of an instance. Those in the formats of Traefik and Fabio are kept apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RouteTags {
     text: Vec<String>,
+    /// The tags in neither format.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    others: Vec<String>,
     /// The record as it was registered, if the tags change its address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     registered: Option<Box<Record>>,
@@ -20,13 +23,18 @@ pub struct RouteTags {
 }
 
 impl RouteTags {
-    /// Keeps those of an instance's `tags` that have one of the formats.
+    /// Sorts an instance's `tags`.
     pub fn of(tags: &[String]) -> RouteTags {
-        let text = tags.iter().filter(|tag| Format::of(tag).is_some()).cloned().collect();
-        RouteTags { text, ..RouteTags::default() }
+        let (text, others) = tags.iter().cloned().partition(|tag| Format::of(tag).is_some());
+        RouteTags { text, others, ..RouteTags::default() }
     }
 
-    /// Whether there are none.
+    /// Whether there is no tag of any kind.
+    pub fn is_blank(&self) -> bool {
+        self.text.is_empty() && self.others.is_empty()
+    }
+
+    /// Whether none declares a route.
     pub fn is_empty(&self) -> bool {
         self.text.is_empty()
     }
@@ -67,6 +75,12 @@ impl Record {
         if port != old.port && !self.health_path.is_empty() && self.probe_port.is_empty() {
             (self.probe_port, self.probe_scheme) = (old.port.to_string(), scheme(&old).to_owned());
         }
+    }
+
+    /// Whether this instance has the service, the version and the tag of `selector`.
+    pub fn is_selected_by(&self, selector: &Selector) -> bool {
+        let has = |wanted: &str| self.tags.others.iter().chain(&self.tags.text).any(|tag| tag == wanted);
+        selector.matches(&self.service, &self.version) && selector.tag.as_deref().is_none_or(has)
     }
 
     /// Whether this instance belongs to `subset`.

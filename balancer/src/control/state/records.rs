@@ -240,6 +240,7 @@ impl State {
             .with_protocol(self.protocol(record))
             .with_queue(self.pending_queue.clone());
         endpoint.set_version(&record.version);
+        endpoint.set_paused(self.pools.pauses().contains_key(&*record.service));
         self.next_key += 1;
         (endpoint, unusable)
     }

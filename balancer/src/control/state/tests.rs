@@ -545,7 +545,7 @@ fn pools_of_replaced_routes_are_updated_for_a_while() {
     let ids = |selector: usize, now: &Table| -> Vec<String> {
         older.pool(selector, now).entries().iter().map(|e| e.endpoint.id.to_string()).collect()
     };
-    let only = Selector { service: Some("s1".into()), version: None };
+    let only = Selector::of("s1");
     state.set_routes(Arc::new(Routes::over(vec![only])), now);
     state.apply(reset(&[1, 4, 8]), now);
     let newer = state.table();
@@ -796,6 +796,7 @@ fn routes() -> Routes {
     let selector = |service: Option<&str>, version: Option<&str>| Selector {
         service: service.map(Into::into),
         version: version.map(Into::into),
+        tag: None,
     };
     let selectors = [(None, None), (Some("s0"), None), (Some("s0"), Some("v0")), (Some("none"), None)];
     Routes::over(selectors.map(|(service, version)| selector(service, version)).to_vec())

@@ -153,7 +153,7 @@ fn pick(worker: &Worker, service: &str, deploy: &DeployState, tried: &mut Vec<u6
         let entry = deploy.steer(&settings, pool, &request, &|_| 0, picked).ok()?;
         match entry.endpoint.try_begin(u32::MAX) {
             None => tried.push(entry.endpoint.key),
-            slot => return slot,
+            slot => return slot.filter(|slot| !slot.endpoint().is_paused()),
         }
     }
 }

@@ -16,7 +16,9 @@ impl<D: Downstream> Exchange<'_, D> {
         let path = self.context.target(request).split('?').next().unwrap_or_default();
         let probed_path = matches!(request.method, Method::GET | Method::HEAD).then(|| path.to_owned());
         let about = (client, probed_path.as_deref());
-        let verdict = pause::wait(&mut self.context, &service, about, |cx| self.downstream.poll_left(cx)).await;
-        self.selector.after_pause(&mut self.context, service, verdict)
+        let verdict =
+            pause::wait(&mut self.context, &service, about, |cx| self.downstream.poll_left(cx)).await;
+        self.context.join_deploy(self.downstream.request());
+        self.selector.after_pause(&mut self.context, verdict)
     }
 }

@@ -185,6 +185,13 @@ impl Downstream for H1Downstream<'_> {
         }
     }
 
+    fn poll_left(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        match stream::socket(&mut self.client.stream).has_received_end() {
+            true => self.poll_half_closed(cx),
+            false => Poll::Pending,
+        }
+    }
+
     fn rewind_body(&mut self, _: &mut Upload) {
         // `body::poll_upload` sends the replay buffer together with the head.
     }

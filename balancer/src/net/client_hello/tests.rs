@@ -1,14 +1,13 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 use super::*;
 
 /// Returns a real ClientHello for `name`, in records of at most `record_bytes`.
 fn hello(name: &'static str, record_bytes: usize) -> Vec<u8> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(flux_tls::provider()));
     let builder = builder.with_safe_default_protocol_versions().unwrap();
     let config = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
     let mut bytes = Vec::new();

@@ -87,6 +87,7 @@ async fn can_serve(admin: &Admin, needs_registry: bool) {
         true => admin.discovery.received().await,
         false => admin.discovery.known().await,
     }
+    admin.discovery.pauses().await;
     let is_probed = || admin.table.load().entries().all(|entry| entry.health != HealthStatus::Unproven);
     let probed = async {
         while !is_probed() {

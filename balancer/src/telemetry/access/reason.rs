@@ -21,6 +21,10 @@ pub enum Reason {
     AuthFailed,
     /// The request body exceeds `maxBodyBytes`. Status: 413, or as sent.
     TooLarge,
+    /// The service is [paused](pauses.md), and the request was held for too long or too many are held. Status: 503.
+    Paused,
+    /// The service is [stopped](pauses.md). Status: 503.
+    Stopped,
     /// The route has no usable instance. Status: 503.
     NoEndpoint,
     /// All endpoints are at their request limit, and the queue is full or absent. Status: 503.
@@ -44,6 +48,8 @@ pub enum Reason {
     EndpointDown,
     /// `streamDrainTimeout` ended the stream. Status: 503, or as sent.
     Drained,
+    /// `onRemoval: close` ended the TCP connection. Status: as sent.
+    Removed,
     /// The client disconnected. Status: 499, or as sent.
     ClientLeft,
     /// The request body stalled. Status: 408, or as sent.
@@ -58,7 +64,7 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Reason; 25] = [
+    pub const ALL: [Reason; 28] = [
         Reason::Malformed,
         Reason::Method,
         Reason::NoRoute,
@@ -68,6 +74,8 @@ impl Reason {
         Reason::Unauthenticated,
         Reason::AuthFailed,
         Reason::TooLarge,
+        Reason::Paused,
+        Reason::Stopped,
         Reason::NoEndpoint,
         Reason::Full,
         Reason::Waited,
@@ -79,6 +87,7 @@ impl Reason {
         Reason::Timeout,
         Reason::EndpointDown,
         Reason::Drained,
+        Reason::Removed,
         Reason::ClientLeft,
         Reason::ClientSilent,
         Reason::UpstreamBroke,
@@ -98,6 +107,8 @@ impl Reason {
             Reason::Unauthenticated => "unauthenticated",
             Reason::AuthFailed => "auth_failed",
             Reason::TooLarge => "too_large",
+            Reason::Paused => "paused",
+            Reason::Stopped => "stopped",
             Reason::NoEndpoint => "no_endpoint",
             Reason::Full => "full",
             Reason::Waited => "waited",
@@ -109,6 +120,7 @@ impl Reason {
             Reason::Timeout => "timeout",
             Reason::EndpointDown => "endpoint_down",
             Reason::Drained => "drained",
+            Reason::Removed => "removed",
             Reason::ClientLeft => "client_left",
             Reason::ClientSilent => "client_silent",
             Reason::UpstreamBroke => "upstream_broke",

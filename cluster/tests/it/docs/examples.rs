@@ -58,6 +58,8 @@ fn check(role: Option<&str>, example: &str, dir: &Path) -> Result<(), String> {
     fs::write(dir.join("token"), "0123456789abcdef".repeat(4)).expect("the directory is writable");
     fs::write(dir.join("users"), format!("alice:$2y$05${}\n", ".".repeat(53)))
         .expect("the directory is writable");
+    fs::create_dir_all(dir.join("errors")).expect("the directory is writable");
+    fs::write(dir.join("errors/5xx.html"), "{{message}}").expect("the directory is writable");
     let mut config = example.replace("/etc/balancer/", "");
     for (pattern, replacement) in [
         (r"[\w/.-]*key[\w.-]*\.pem", "key.PEM"),

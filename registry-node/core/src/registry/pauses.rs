@@ -46,8 +46,12 @@ impl ServiceState {
             }
             ServiceState::Paused { .. } => invalid("max_hold_ms", format!("must be from 1 to {HOLD_MS_MAX}")),
             ServiceState::Stopped { message, allow } => {
-                if message.len() > MESSAGE_BYTES_MAX || message.contains(|c: char| c.is_control() && c != '\n') {
-                    let why = format!("must have at most {MESSAGE_BYTES_MAX} bytes, and no control character but a line feed");
+                if message.len() > MESSAGE_BYTES_MAX
+                    || message.contains(|c: char| c.is_control() && c != '\n')
+                {
+                    let why = format!(
+                        "must have at most {MESSAGE_BYTES_MAX} bytes, and no control character but a line feed"
+                    );
                     return invalid("message", why);
                 }
                 if allow.len() > RANGES_MAX {
@@ -59,12 +63,17 @@ impl ServiceState {
                         Ok(range) => ranges.push(range.to_string()),
                         Err(_) => {
                             let text: String = text.chars().take(64).collect();
- let why = format!("has {text:?}, which is not an address or a range such as 10.0.0.0/8");
+                            let why = format!(
+                                "has {text:?}, which is not an address or a range such as 10.0.0.0/8"
+                            );
                             return invalid("allow", why);
                         }
                     }
                 }
-                Ok(("stop", Some(json!({"state": "stopped", "message": message, "allow": ranges}).to_string())))
+                Ok((
+                    "stop",
+                    Some(json!({"state": "stopped", "message": message, "allow": ranges}).to_string()),
+                ))
             }
         }
     }
@@ -84,7 +93,8 @@ impl Registry {
             Some(row) => RowWrite::put(service.as_str(), row.into_bytes()),
             None => RowWrite::delete(service.as_str()),
         };
-        let Answer { header, value } = self.write_rows(core, operation, Table::Pauses, vec![write], caller).await?;
+        let Answer { header, value } =
+            self.write_rows(core, operation, Table::Pauses, vec![write], caller).await?;
         Ok(Answer { header, value: value.revision })
     }
 }

@@ -102,6 +102,7 @@ const RULES: &[(Allowed, &[&str])] = &[
     (STATUS, &["PUT /v1/instances/{id}/status", "Registry/SetStatus", "POST /v1/instances/{id}/drain", "Deploys/Drain"]),
     (OPERATE, &["PATCH /v1/services/{service}/settings", "Deploys/SetServiceSettings", "Settings/UpdateSettings"]),
     (BALANCE, &["PUT /v1/balancers/{id}", "Deploys/Join", "POST /v1/balancers/{id}/acknowledge", "Deploys/Acknowledge"]),
+    (OPERATE, &["PUT /v1/services/{service}/pause", "Pauses/SetPause"]),
     (AnyToken, &["GET /v1/deploys"]),
     (READ, &["Rollouts/ListDeploys"]),
     (REGISTER, &["PUT /v1/services/{service}/followers/{id}", "Rollouts/Follow"]),
@@ -291,6 +292,7 @@ async fn rest(Target { node, id, peer }: &Target<'_>, token: &str, route: &str) 
         }
         "POST /v1/leader/transfer" | "POST /v1/cluster/leader" => json!({ "to": NO_NODE }),
         "POST /v1/snapshot/restore" => json!({ "mode": "KEEP" }),
+        "PUT /v1/services/{service}/pause" => json!({ "state": "running" }),
         "POST /v1/tokens" => json!({ "name": "spare", "grants": ["read"] }),
         _ if route.ends_with("/wait") || route.ends_with("/drain") => json!({ "deadlineMs": 0 }),
         _ => json!({}),
@@ -352,6 +354,7 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("version", _) if descriptor.name() == "StartDeployRequest" => text("v1"),
             ("known_revision", _) => Value::U64(u64::MAX),
             ("service" | "serviceName" | "instanceName", _) => text("web"),
+            ("state", _) if descriptor.name() == "SetPauseRequest" => text("running"),
             ("clear_routes", _) => Value::Bool(true),
             ("table", _) => text("routes"),
             ("url", _) => text("http://127.0.0.1:1"),

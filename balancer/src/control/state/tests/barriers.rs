@@ -75,7 +75,7 @@ fn instance_is_not_ready_until_its_own_incarnation_passes_a_probe() {
 #[test]
 fn only_instances_that_a_route_selects_can_be_not_ready() {
     let mut r = Reported::new();
-    let to = |service: &str| Routes::over(vec![Selector { service: Some(service.into()), version: None }]);
+    let to = |service: &str| Routes::over(vec![Selector::of(service)]);
     r.set_routes(to("other"));
     assert_eq!(r.after("0 put a"), "");
     r.set_routes(to("web"));

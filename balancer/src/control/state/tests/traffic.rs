@@ -8,8 +8,7 @@ const PICKS: usize = 2000;
 /// Returns healthy instances whose ids are `SERVICE-VERSION-N`, with pools for `web`, all services and `web` `v2`.
 fn system(ids: &[&str], shares: &[(&str, u32)]) -> Script {
     let mut s = Script::new(Policy::default());
-    let web =
-        |version: Option<&str>| Selector { service: Some("web".into()), version: version.map(Into::into) };
+    let web = |version: Option<&str>| Selector { version: version.map(Into::into), ..Selector::of("web") };
     s.state
         .set_routes(Arc::new(Routes::over(vec![web(None), Selector::default(), web(Some("v2"))])), s.start);
     let versioned = |id: &&str| {

@@ -1,0 +1,32 @@
+//! Applies the pauses of services to a [`State`].
+
+use std::collections::BTreeMap;
+
+use super::State;
+use crate::pause::Mode;
+use crate::route::Selector;
+
+impl State {
+    /// Pauses or stops `service` from the next table, or resumes it if `mode` is `None`.
+    pub fn set_pause(&mut self, service: &str, mode: Option<Mode>) {
+        if mode.is_none() {
+            for member in self.endpoints.matching(&Selector::of(service)) {
+                member.endpoint.set_paused(false);
+            }
+        }
+        self.pools.set_pause(service, mode);
+    }
+
+    /// Marks the endpoints of a paused `service`, and counts its requests, also at instances that have left the catalog.
+    /// Call it after [`State::take_obstacles`], which closes those.
+    pub fn enforce_pause(&self, service: &str) -> u32 {
+        let (selector, mut by_key) = (Selector::of(service), BTreeMap::new());
+        for endpoint in self.obstacles.busy().filter(|endpoint| &*endpoint.service == service) {
+            by_key.insert(endpoint.key, endpoint.in_flight());
+        }
+        for member in self.endpoints.matching(&selector) {
+            by_key.insert(member.endpoint.key, member.endpoint.set_paused(true));
+        }
+        by_key.values().sum()
+    }
+}
