@@ -179,8 +179,8 @@ pub struct File {
     pub max_body_bytes: Option<BodyLimit>,
     /// [Compresses responses](compression.md): `true`, `false` or a block. Default: `false`.
     pub compress: Option<Compression>,
-    /// [Error pages](pauses.md#error-pages): a directory, `true`, `false` or a block. Default: the built-in page on routes
-    /// from the registry.
+    /// [Error pages](pauses.md#error-pages): a directory, `true`, `false` or a block. Without it, only routes from the
+    /// registry have a page. Default: none.
     pub error_pages: Option<ErrorPagesFile>,
 
     /// The path of the file, for error messages.

@@ -220,8 +220,10 @@ impl UpstreamSelector {
 
     /// Starts an attempt at the picked endpoint, or handles the lack of one.
     fn start(&mut self, context: &mut RequestContext, picked: Result<InFlight, PickError>) -> Selection {
-        if picked.is_err()
-            && let Some(service) = self.paused_target(context, usize::MAX)
+        // A request for a full target waits in its queue, whatever the state of the route's other targets.
+        if let Err(error) = &picked
+            && let Some(service) =
+                self.paused_target(context, if matches!(error, PickError::Full) { 1 } else { usize::MAX })
         {
             return hold(context, service);
         }
