@@ -12,7 +12,7 @@ use crate::cli::instance_flags::InstanceFlags;
 use crate::cli::values::duration;
 use crate::{DRAIN_MIN, check_version};
 
-/// The default of `--start-timeout` for the first copy, which has no predecessor to fall back on.
+/// The default of `--start-timeout`, except for a reload.
 const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(in crate::cli) const HELP: &str = "Examples:
@@ -64,7 +64,7 @@ pub(in crate::cli) struct Run {
     /// name in $PWD].
     #[arg(long, value_name = "DIRECTORY")]
     pub(super) directory: Option<PathBuf>,
-    /// How long the program may take to start [default: 5m, or --deadline for a replacement].
+    /// How long the program may take to start [default: 5m, or --deadline for a reload].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     start_timeout: Option<Duration>,
     /// How long a drain waits for minReady, and again for the balancers, before the program is stopped anyway.

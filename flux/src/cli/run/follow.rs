@@ -218,7 +218,8 @@ impl Host<'_, '_> {
                 Action::Start { id, version, is_first } => {
                     let (family, events) = (self.family.clone(), self.events.clone());
                     let stop = self.stops.entry(id).or_default().clone();
-                    let life = Life { session: self.session, family, id, is_first, stop, events };
+                    let is_reload = matches!(self.reload, Some(Reload::Starting(..)));
+                    let life = Life { session: self.session, family, id, is_first, is_reload, stop, events };
                     self.lives.push(Box::pin(life.run(self.launch.at(&version, self.follower.id()))));
                 }
             }

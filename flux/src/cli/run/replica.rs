@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use flux_runtime::systemd;
 use nix::sys::signal::Signal;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::address::Claim;
@@ -40,6 +41,7 @@ pub(super) struct Replica<'a, 's> {
     entry: Entry<'a, 's>,
     launch: Rc<Launch>,
     was_healthy: bool,
+    complaint: watch::Sender<String>,
     _claim: Option<Claim>,
 }
 
@@ -86,7 +88,13 @@ impl<'a, 's> Replica<'a, 's> {
         })?;
         session.log(&format!("{}: started process {} for {}", instance.id, child.pid(), instance.url));
         let entry = Entry::new(session, launch.clone(), instance);
-        Ok(Replica { child, container, check, entry, launch, was_healthy: false, _claim: claim })
+        let complaint = watch::Sender::default();
+        Ok(Replica { child, container, check, entry, launch, was_healthy: false, complaint, _claim: claim })
+    }
+
+    /// Follows the reason why a copy that is slow to start fails its health check. It is empty otherwise.
+    pub fn complaints(&self) -> watch::Receiver<String> {
+        self.complaint.subscribe()
     }
 
     pub fn id(&self) -> &str {
@@ -150,7 +158,7 @@ impl<'a, 's> Replica<'a, 's> {
 
     /// Waits until the program's own listener passes the health check.
     async fn become_healthy(&mut self, limit: Duration) -> Result<(), NotReady> {
-        let Replica { child, check, entry, launch, .. } = self;
+        let Replica { child, check, entry, launch, complaint, .. } = self;
         let started = Instant::now();
         let steps = async {
             loop {
@@ -174,12 +182,14 @@ impl<'a, 's> Replica<'a, 's> {
                 }
                 if started.elapsed() >= QUIET_TIME {
                     entry.progress(&format!("waiting for the health check: {reason}"));
+                    complaint.send_replace(reason);
                 }
                 sleep((started.elapsed() / 20).clamp(CHECK_INTERVAL, CHECK_INTERVAL * 10)).await;
             }
         };
         unless_exited(child, steps).await?;
         self.was_healthy = true;
+        self.complaint.send_replace(String::new());
         Ok(())
     }
 

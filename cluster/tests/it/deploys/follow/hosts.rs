@@ -63,7 +63,7 @@ fn host_runs_its_last_version_without_a_registry_and_then_the_recorded_one() {
 #[test]
 fn host_without_a_version_waits_for_the_first_deploy_and_exits_with_its_program() {
     with_cluster(one_node("follow_first"), async |cluster| {
-        let mut site = Site::start(cluster, 0, "--ttl 5s").await;
+        let mut site = Site::start(cluster, 0, "--deadline 2s").await;
         site.hosts.push(site.spawn(0));
         site.logged(0, "no version is recorded").await;
         site.expect(0, "deploy web crash").await;
@@ -72,8 +72,9 @@ fn host_without_a_version_waits_for_the_first_deploy_and_exits_with_its_program(
 
         site.expect(0, "deploy web good1").await;
         site.restart(0).await;
-        let command = site.command("deploy web good2 --hold 1m");
-        site.reach("good2", DeployPhase::Trial).await;
+        // --deadline limits the start of a reload, but not that of a deploy.
+        let command = site.command("deploy web slow --hold 1m");
+        site.reach("slow", DeployPhase::Trial).await;
         site.expect(0, "rollback web").await;
         let output = result(command, 7).await;
         assert!(!output.contains("vanished"), "the host that exited is still expected: {output}");

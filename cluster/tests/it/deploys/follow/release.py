@@ -1,6 +1,7 @@
 """A release with no shutdown handling, which responds with its version. The version, without digits, is its behaviour:
 
 good     works
+slow     works, but takes 3 s to start
 crash    exits with 3 at once
 unready  fails its health check
 errors   passes its health check, and fails every request
@@ -15,6 +16,7 @@ import itertools
 import os
 import random
 import sys
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -58,6 +60,8 @@ class Handler(BaseHTTPRequestHandler):
 
 if BEHAVIOUR == "crash":
     sys.exit(3)
+if BEHAVIOUR == "slow":
+    time.sleep(3)
 assert os.environ["FLUX_VERSION"] == VERSION
 ThreadingHTTPServer.request_queue_size = 128
 ThreadingHTTPServer((os.environ["HOST"], int(os.environ["PORT"])), Handler).serve_forever()

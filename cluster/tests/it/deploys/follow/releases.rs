@@ -43,7 +43,8 @@ fn release_that_fails_some_posts_is_rolled_back_early() {
 fn release_that_never_becomes_ready_or_dies_later_fails_no_request() {
     with_cluster(full_size("follow_unready"), async |cluster| {
         let site = Site::start(cluster, 3, "--version good1 --start-timeout 15s").await;
-        assert_harmless(&site, "unready", "got 503").await;
+        assert_harmless(&site, "unready", "got 503; the limit is the --start-timeout of `run`").await;
+        assert_harmless(&site, "unready --start-timeout 10s", "got 503)").await;
         assert_harmless(&site, "dies", "exited with 4").await;
     });
 }

@@ -1,6 +1,7 @@
 //! The life of one of a follower's copies, as a series of events.
 
 use std::os::unix::process::ExitStatusExt;
+use std::pin::pin;
 use std::process::ExitStatus;
 use std::rc::Rc;
 
@@ -14,7 +15,7 @@ use crate::cli::run::replica::{NotReady, Replica};
 use crate::cli::{CliError, Session};
 
 pub(super) enum Event {
-    /// What a starting copy waits for. Empty once its program has started.
+    /// What a starting copy waits for, or nothing in particular.
     Waiting(String),
     /// With a sentence for `reload`.
     Ready(String),
@@ -30,9 +31,11 @@ pub(super) struct Life<'a, 's> {
     pub id: u64,
     /// Whether there is no other copy to fall back on.
     pub is_first: bool,
+    /// Whether a reload is waiting for it. Any other copy may take as long to start as the first.
+    pub is_reload: bool,
     /// Asks the copy to drain and stop.
     pub stop: CancellationToken,
-    /// A copy sends at most five events.
+    /// A copy sends at most one event for each health check, and five others.
     pub events: mpsc::UnboundedSender<(u64, Event)>,
 }
 
@@ -59,10 +62,7 @@ impl Life<'_, '_> {
         };
         self.send(Event::Waiting(String::new()));
         let until_exit = async {
-            match self.is_first {
-                true => replica.become_ready(flags.first_start_timeout()).await?,
-                false => replica.become_ready_to_replace(flags.replacement_timeout()).await?,
-            }
+            Box::pin(self.bring_up(&mut replica)).await?;
             self.send(Event::Ready(replica.serving()));
             Ok::<_, NotReady>(replica.exited().await)
         };
@@ -76,6 +76,25 @@ impl Life<'_, '_> {
                 let code = self.fail(error);
                 replica.retire().await;
                 code
+            }
+        }
+    }
+
+    /// Waits until the copy is ready, and meanwhile reports why it is not.
+    async fn bring_up(&self, replica: &mut Replica<'_, '_>) -> Result<(), NotReady> {
+        let (flags, mut complaints) = (&replica.launch().flags, replica.complaints());
+        let limit = if self.is_reload { flags.replacement_timeout() } else { flags.first_start_timeout() };
+        let mut ready = pin!(async {
+            match self.is_first {
+                true => replica.become_ready(limit).await,
+                false => replica.become_ready_to_replace(limit).await,
+            }
+        });
+        loop {
+            tokio::select! {
+                biased;
+                Ok(()) = complaints.changed() => self.send(Event::Waiting(complaints.borrow().clone())),
+                result = &mut ready => return result,
             }
         }
     }

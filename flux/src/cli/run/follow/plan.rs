@@ -158,7 +158,7 @@ impl Plan {
     /// Notes that a copy is ready. Returns whether it is the wanted one.
     pub fn ready(&mut self, id: u64) -> bool {
         if let Some(slot) = self.slots.iter_mut().find(|slot| slot.id == id && slot.state == Starting) {
-            slot.state = Ready;
+            (slot.state, slot.detail) = (Ready, String::new());
         }
         let is_wanted = self.wanted_copy() == Some(id);
         if is_wanted {
