@@ -170,7 +170,7 @@ impl Acme {
             match tokio::time::timeout(limit, self.feed.next()).await {
                 Ok(update) => self.apply(update),
                 Err(_) => {
-                    warn!(waited = ?limit, "no certificates yet; the registry needs this release, and the token the grant certificates")
+                    warn!(waited = ?limit, "the registry has not sent the certificates; handshakes fail until it does")
                 }
             }
         }

@@ -16,6 +16,14 @@ async fn resumes(client: &Arc<ClientConfig>, address: Ipv4Addr) -> bool {
     stream.get_ref().1.handshake_kind() == Some(HandshakeKind::Resumed)
 }
 
+/// Upgrades the first balancer in place.
+async fn upgrade(rig: &Rig) {
+    let running = rig.cluster.running().expect("a cluster");
+    let old = running.into_iter().find_map(|(name, pid)| pid.filter(|_| name == "lb-1")).expect("it runs");
+    old.signal(Signal::SIGUSR2);
+    eventually("the old process exits", LIMIT, async || !old.is_running()).await;
+}
+
 #[test]
 fn sessions_resume_after_many_other_clients_and_after_an_upgrade() {
     run(Box::pin(async {
@@ -34,11 +42,7 @@ fn sessions_resume_after_many_other_clients_and_after_an_upgrade() {
         }
         assert!(resumes(&early, address).await);
 
-        let running = rig.cluster.running().expect("a cluster");
-        let old =
-            running.into_iter().find_map(|(name, pid)| pid.filter(|_| name == "lb-1")).expect("it runs");
-        old.signal(Signal::SIGUSR2);
-        eventually("the old process exits", LIMIT, async || !old.is_running()).await;
+        upgrade(&rig).await;
         assert!(resumes(&early, address).await);
     }));
 }
@@ -54,5 +58,11 @@ fn balancers_with_one_sealing_key_resume_each_others_sessions() {
         for (n, address) in rig.balancers.into_iter().enumerate() {
             assert_eq!(resumes(&client, address).await, n > 0);
         }
+        // Without a cache, the new process takes over only once it has the registry's certificates.
+        let cache = rig.path("lb-1/data/certificates-lb-1.json");
+        eventually("the cache is removed", LIMIT, async || std::fs::remove_file(&cache).is_ok()).await;
+        upgrade(&rig).await;
+        assert!(!resumes(&rig.tls(), rig.balancers[0]).await);
+        assert!(resumes(&client, rig.balancers[0]).await);
     }));
 }
