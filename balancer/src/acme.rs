@@ -227,7 +227,8 @@ impl Acme {
             }
         }
         let Context { metrics, participant, .. } = &*self.context;
-        let state = self.view.report(&self.context.account_key(), &self.keys, now_ms);
+        let (account, budget) = (self.context.account_key(), self.context.budget_key());
+        let state = self.view.report(&account, budget.as_deref(), &self.keys, now_ms);
         for (label, count) in STATES.into_iter().zip(state.counts) {
             metrics.certificates.with_label_values(&[label]).set(count);
         }

@@ -2,6 +2,7 @@
 
 use flux::certificates::seal_key_of;
 use flux::tables::{Row, RowWrite, Table};
+use http::Response;
 use http::header::LINK;
 use instant_acme::{Account, AccountCredentials, NewAccount, Order, OrderStatus};
 use serde_json::Value;
@@ -87,6 +88,23 @@ impl<'a> Session<'a> {
         let delete = RowWrite::delete(self.context.account_key()).expecting(self.mod_rev);
         // If this fails, the account has been replaced already, or the next attempt comes here again.
         let _ = Box::pin(self.context.client.write_rows(Table::Certificates, vec![delete])).await;
+    }
+
+    /// Closes the account in `row` at the authority, and replaces it with a new one. Repeating this does no harm.
+    pub async fn replace(context: &Context, sealer: &Sealer, row: &Row) -> Result<(), Stop> {
+        let old = Box::pin(Session::open(context, sealer, "", None)).await?;
+        if old.mod_rev != row.mod_rev {
+            return Ok(());
+        }
+        Box::pin(old.account.clone().deactivate()).await.map_err(|error| old.explain(error))?;
+        // The library ignores the response. The authority also says "deactivated" if an earlier call has done it.
+        let response = old.transport.last().map(Response::into_body).unwrap_or_default();
+        let response = String::from_utf8_lossy(&response);
+        if !response.contains("deactivated") && !response.contains("accountDoesNotExist") {
+            return Err(Stop::transient(format!("the authority has not deactivated it: {response:.200}")));
+        }
+        let sealed = String::from_utf8_lossy(&row.value);
+        Box::pin(Session::open(context, sealer, "", Some(seal_key_of(&sealed)))).await.map(drop)
     }
 
     /// Looks for an unfinished order for the name, which a balancer placed but did not live to store.

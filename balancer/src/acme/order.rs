@@ -213,8 +213,7 @@ impl<'a> Attempt<'a> {
         loop {
             let row = rows::read(client, &key).await?;
             let Some(rest) = rows::budget(row.as_ref()).take(&self.row.status, now_ms()) else {
-                let reason = "waiting, because the authority allows only 300 orders in three hours";
-                return Err(Stop::Failed(Cause::Limited(Budget::INTERVAL), reason.to_owned()));
+                return Err(Stop::Failed(Cause::Limited(Budget::INTERVAL), Budget::EXHAUSTED.to_owned()));
             };
             match rows::replace(
                 client,

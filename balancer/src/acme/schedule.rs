@@ -139,6 +139,8 @@ impl Budget {
     const SIZE: u64 = 100;
     /// The time in which one token returns.
     pub const INTERVAL: u64 = 54 * SECOND;
+    /// Why a name has no certificate while the bucket is empty.
+    pub const EXHAUSTED: &str = "waiting, because the authority allows only 300 orders in three hours";
 
     /// Returns the budget after an order for `status`, if it permits one. Rejected names cannot empty more than half.
     pub fn take(self, status: &Status, now: u64) -> Option<Budget> {

@@ -1,8 +1,10 @@
 //! The jobs that need no lease, because repeating them does no harm: asking for renewal windows, sealing with a new key,
 //! and removing unused rows.
 
+use std::time::Duration;
+
 use flux::tables::{Row, RowWrite, Table};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::account::Session;
 use super::context::Context;
@@ -11,6 +13,9 @@ use super::order::renewal_id;
 use super::rows::{self, RECORD_PREFIX, Record, RowError, StatusRow, name_of, now_ms};
 use super::schedule;
 use super::seal::Sealer;
+
+/// The pause after the authority has failed to replace the account.
+const ACCOUNT_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Moves the renewal into the authority's suggested window (RFC 9773). Without one, the schedule stays as it is.
 pub async fn check(context: &Context, sealer: &Sealer, mut row: StatusRow) -> Result<(), RowError> {
@@ -60,6 +65,9 @@ pub async fn reseal(context: &Context, sealer: &Sealer, mut row: StatusRow) -> R
 }
 
 /// Seals the credentials in the account's row `key` with the current key, or deletes them if they are damaged.
+///
+/// The old sealing key and a backup would still yield the account, which can revoke and obtain certificates. So the account
+/// in use is replaced, unless it has an external binding, which some authorities accept only once.
 pub async fn reseal_account(
     context: &Context,
     sealer: &Sealer,
@@ -67,6 +75,20 @@ pub async fn reseal_account(
     row: &Row,
 ) -> Result<(), RowError> {
     let write = match sealer.keys.open(key, &String::from_utf8_lossy(&row.value)) {
+        Ok(_) if key == context.account_key() && context.settings.external_account.is_none() => {
+            match Box::pin(Session::replace(context, sealer, row)).await {
+                Ok(()) => {}
+                Err(Stop::Row(error)) => return Err(error),
+                Err(stop) => {
+                    warn!(
+                        ?stop,
+                        "cannot replace the ACME account, so the old sealing key stays in use; retrying"
+                    );
+                    tokio::time::sleep(ACCOUNT_RETRY_PAUSE).await;
+                }
+            }
+            return Ok(());
+        }
         Ok(credentials) => RowWrite::put(key, sealer.seal(key, &credentials).into_bytes()),
         Err(_) => RowWrite::delete(key),
     };

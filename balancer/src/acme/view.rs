@@ -7,7 +7,8 @@ use bytes::Bytes;
 use flux::certificates::{ACCOUNT_PREFIX, EXCLUDED_PREFIX, SEAL_KEYS, STATUS_PREFIX, Status, seal_key_of};
 use flux::tables::{Problem, ProblemKind, Row, TableUpdate};
 
-use super::rows::{RECORD_PREFIX, name_of};
+use super::rows::{self, RECORD_PREFIX, name_of};
+use super::schedule::Budget;
 use super::seal::{Keys, lacks};
 use super::served::Served;
 
@@ -101,14 +102,16 @@ impl View {
         self.accounts().find(|(key, _, id)| *key == account && !keys.has(id)).map(|(_, _, id)| id)
     }
 
-    /// Judges each name. `account` is the key of the account's row.
-    pub fn report(&self, account: &str, keys: &Keys, now_ms: u64) -> Report {
+    /// Judges each name. `account` and `budget` are the keys of those rows.
+    pub fn report(&self, account: &str, budget: Option<&str>, keys: &Keys, now_ms: u64) -> Report {
         let notice =
             |key: String, reason: &str| (key, Problem { kind: ProblemKind::Notice, reason: reason.into() });
         let mut report =
             Report { problems: vec![notice(SEAL_KEYS.into(), &keys.ids().join(" "))], ..Report::default() };
         let blocked = self.missing_key(account, keys).map(|id| format!("the ACME account {}", lacks(id)));
         let blocked = self.is_denied.then(|| DENIED.to_owned()).or(blocked);
+        let budget = budget.map(|key| rows::budget(self.shared.get(key)));
+        let is_limited = budget.is_some_and(|budget| budget.take(&Status::default(), now_ms).is_none());
         for id in &self.needed {
             let (name, expiry) = (name_of(id), self.served.expiry(id));
             let is_served = expiry.is_some_and(|expiry| expiry >= now_ms);
@@ -121,6 +124,9 @@ impl View {
                 (true, Some(own), _) => (ProblemKind::Notice, own.to_owned()),
                 (false, Some(own), _) => (ProblemKind::Failed, own.to_owned()),
                 (false, None, Some(error)) => (ProblemKind::Pending, error.to_owned()),
+                (false, None, None) if is_limited && !self.statuses.contains_key(id) => {
+                    (ProblemKind::Pending, Budget::EXHAUSTED.to_owned())
+                }
                 (false, None, None) if self.is_loaded => (ProblemKind::Pending, format!("ordering {name}")),
                 (false, None, None) => (ProblemKind::Pending, NOT_LOADED.to_owned()),
             };

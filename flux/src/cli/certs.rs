@@ -94,8 +94,10 @@ async fn renew(session: &mut Session<'_>, what: &Renew, overview: Overview) -> R
     match (&name, entries.first()) {
         _ if !keys.is_empty() => {}
         (Some(name), Some(Entry { last_error, state, .. })) => {
-            let why =
-                last_error.as_deref().filter(|_| *state != State::Unused).unwrap_or("no route names it");
+            let why = match state {
+                State::Unused => "no route names it",
+                _ => last_error.as_deref().unwrap_or("its first order is about to start"),
+            };
             return Err(CliError::Refused {
                 what: format!("cannot renew {name}: {why}"),
                 hint: LIST_HINT.into(),

@@ -53,7 +53,7 @@ function judge(key, status, balancers) {
   const reporter = balancers.find(({ problems }) => (problems.get(name)?.kind ?? "PENDING") !== "PENDING");
   const overdue = !status.holder && status.next_attempt_ms + OVERDUE_MS < now;
   const lastError = (reporter && `${reporter.name}: ${reporter.problems.get(name)?.reason}`) ?? status.last_error
-    ?? (overdue ? "no balancer has made the attempt; check that one runs, and read its log" : undefined);
+    ?? (overdue ? "no balancer has made the attempt; either none runs, or many names wait for the authority's order limit" : undefined);
   const busy = status.holder || status.forced;
   const held = lastError ? "failing" : "valid";
   const state = busy && !lastError ? "ordering" : expiresMs >= now ? held : "missing";

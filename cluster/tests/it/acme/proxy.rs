@@ -45,6 +45,8 @@ pub struct State {
     /// Where to stall the next order of each name.
     pub traps: BTreeMap<String, Step>,
     pub stalled: BTreeSet<String>,
+    /// The paths of the accounts that Pebble has deactivated.
+    pub deactivated: BTreeSet<String>,
     /// The name that each path belongs to.
     names: BTreeMap<String, String>,
 }
@@ -119,6 +121,9 @@ async fn forward(shared: Arc<Shared>, request: Request<Incoming>) -> anyhow::Res
     let response = http1_over(stream).await?.send_request(Request::from_parts(head, Full::new(body))).await?;
     let (head, body) = response.into_parts();
     let body = body.collect().await?.to_bytes();
+    if serde_json::from_slice::<Value>(&body).is_ok_and(|account| account["status"] == "deactivated") {
+        shared.state().deactivated.insert(path.clone());
+    }
     if !name.is_empty() {
         let mut state = shared.state();
         let location = head.headers.get("location").and_then(|url| url.to_str().ok());

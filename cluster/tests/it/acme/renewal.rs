@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use flux::tables::{RowWrite, Table};
@@ -112,21 +112,24 @@ fn sealing_key_is_rotated_without_an_order_and_a_lost_one_is_replaced() {
             it["seal_keys"] != old && it["seal_keys"][1].is_null()
         })
         .await;
+        assert_eq!(rig.proxy.state().deactivated.len(), 1, "the old key and a backup yield no live account");
         for n in ALL {
             write(n, &[&new]);
         }
         rig.cluster.stop("lb-1").await.expect("the balancer runs");
         fs::remove_dir_all(rig.path("lb-1/data")).expect("the balancer has a cache");
         rig.start_balancer(0).await;
-        assert_eq!((rig.served(SHOP, &ALL).await, rig.proxy.counts()[SHOP]), (second.clone(), 2));
+        assert_eq!((rig.served(SHOP, &ALL).await, rig.proxy.counts()[SHOP]), (second, 2));
+        rig.exits(0, "certs renew --all --wait").await;
+        let third = rig.served(SHOP, &ALL).await;
 
         for n in ALL {
             write(n, &[&"e".repeat(32)]);
         }
         rig.listed(SHOP, "failing", "which acme.sealKeyFile lacks").await;
-        assert_eq!(rig.served(SHOP, &ALL).await, second);
+        assert_eq!(rig.served(SHOP, &ALL).await, third);
         rig.exits(0, "certs renew --all --wait").await;
-        assert_ne!(rig.served(SHOP, &ALL).await, second);
+        assert_ne!(rig.served(SHOP, &ALL).await, third);
         rig.listed(SHOP, "valid", "").await;
     }));
 }
@@ -158,6 +161,47 @@ fn change_of_authority_orders_once_and_keeps_the_old_certificate_meanwhile() {
         })
         .await;
         assert_eq!(rig.proxy.counts()[SHOP], 2);
+    }));
+}
+
+#[test]
+fn balancers_share_the_order_limit_of_lets_encrypt() {
+    const INTERVAL_MS: u64 = 54_000;
+    run(Box::pin(async {
+        // Like Let's Encrypt, Pebble then reuses authorizations and rejects some nonces.
+        let env = [("PEBBLE_AUTHZREUSE", "100"), ("PEBBLE_WFE_NONCEREJECT", "5")];
+        let mut rig = Rig::start("acme_budget", 1, false, &env).await;
+        rig.acme = json!({"directory": format!("{}?like.api.letsencrypt.org/", rig.proxy.directory)});
+        let names = Vec::from_iter((0..9).map(|n| format!("site{n}.example.com")));
+        let names = Vec::from_iter(names.iter().map(String::as_str));
+        for name in &names {
+            rig.resolve(name, rig.balancers[0]).await;
+        }
+        rig.start_balancers(&names[..1]).await;
+        rig.served(names[0], &ALL).await;
+
+        // Two of the 100 tokens are left.
+        let key = rig.status(names[0]).await.0.replace(&format!("name/{}", names[0]), "budget");
+        let now_ms = SystemTime::UNIX_EPOCH.elapsed().expect("a clock").as_millis() as u64;
+        let (client, before) = (rig.client(), now_ms + 98 * INTERVAL_MS);
+        let write = vec![RowWrite::put(key.clone(), before.to_string().into_bytes())];
+        client.write_rows(Table::Certificates, write).await.expect("the registry responds");
+        (0..3).for_each(|n| rig.configure(n, &names));
+        rig.listing("each name has a certificate or waits for the limit", |listing| {
+            let entries = listing["certificates"].as_array().cloned().unwrap_or_default();
+            let valid = entries.iter().filter(|it| it["state"] == "valid").count();
+            let waiting =
+                entries.iter().filter(|it| it["last_error"].to_string().contains("300 orders")).count();
+            valid >= 3 && waiting > 0 && valid + waiting == names.len()
+        })
+        .await;
+        eventually("each order has taken one token", LIMIT, async || {
+            let row = client.read_table(Table::Certificates, &key).await.ok()?.rows.remove(&key)??;
+            let after: u64 = String::from_utf8(row.value).ok()?.parse().ok()?;
+            let orders = rig.proxy.counts().values().sum::<usize>() as u64 - 1;
+            (after == before + orders * INTERVAL_MS).then_some(())
+        })
+        .await;
     }));
 }
 

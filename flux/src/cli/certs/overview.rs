@@ -133,7 +133,7 @@ fn entry(key: String, status: Status, reports: &[BalancerReport], now_ms: u64) -
         Some(format!("{}: {}", report.holder.name, problem.reason))
     });
     let overdue = (holder.is_none() && next_attempt_ms + OVERDUE_MS < now_ms)
-        .then(|| "no balancer has made the attempt; check that one runs, and read its log".to_owned());
+        .then(|| "no balancer has made the attempt; either none runs, or many names wait for the authority's order limit".to_owned());
     let last_error = reported.or(last_error).or(overdue);
     let state = match expires_ms {
         _ if !reports.is_empty() && reports.iter().all(|report| report.problems.contains_key(&key)) => {

@@ -313,7 +313,8 @@ fn certificates(cluster: &Observations, report: &mut Report) -> String {
         }
     }
     let first = all.iter().map(|(_, at_ms)| *at_ms).min();
-    first.map_or("no certificates are in use".to_owned(), |at| format!("the first expires at {}", time(at)))
+    first
+        .map_or("the nodes use no certificates".to_owned(), |at| format!("the first expires at {}", time(at)))
 }
 
 fn balancers(cluster: &Observations, report: &mut Report) -> String {
