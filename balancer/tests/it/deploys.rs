@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use crate::balancer::{Balancer, eventually};
 use crate::client::{self, TestResponse};
-use crate::http2;
 use crate::registry::Registry;
 use crate::scripted::{Connection, ScriptedBackend};
+use crate::{http2, pauses};
 
 mod http2_endpoints;
 
@@ -46,7 +46,8 @@ async fn serve(version: &'static str, mut connection: Connection) {
 }
 
 fn config(registry: &Registry, settings: &str) -> String {
-    format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\n{settings}", registry.url())
+    let listen = if settings.contains("listeners:") { "" } else { "port: 0\nhost: 127.0.0.1\n" };
+    format!("{listen}serviceRegistryURL: {}\n{settings}", registry.url())
 }
 
 /// A balancer with one instance each of `v1` and `v2`.
@@ -70,9 +71,7 @@ impl System {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let registry = Registry::start().await;
-        registry.deploys().enable();
-        registry.tables().enable();
+        let registry = pauses::registry().await;
         // Without this, the balancer would fall back to the older call for settings, which has no deploys.
         registry.deploys().set_deploy(json!({"service": "web"}));
         let lb = Balancer::spawn(&[], &config(&registry, settings)).await;
@@ -217,6 +216,27 @@ async fn safe_requests_that_the_new_version_fails_are_repeated_without_retries()
     system.enter("STEPS", 100, true).await;
     drop(system.backends.pop());
     assert_eq!(system.get("/").await, repaired);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_was_held_before_the_deploy_is_repeated() {
+    let system = System::start("routes: [{ service: web }]").await;
+    pauses::set(&system.registry, "web", pauses::paused(60_000)).await;
+    let held = tokio::spawn(client::get(system.lb.http, "/500"));
+    pauses::wait_for_held(&system.lb, 1).await;
+    system.enter("STEPS", 100, true).await;
+    pauses::set(&system.registry, "web", None).await;
+    assert_eq!(held.await.unwrap().unwrap().text(), "v1");
+    system.expect_counts(&[("v2 safe", (1, 1)), ("v1 repeats", (1, 0))]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tcp_connection_counts_as_an_unsafe_request() {
+    let listeners = "listeners: [{ address: '127.0.0.1:0', tcp: { service: web } }]";
+    let system = System::start(listeners).await;
+    system.enter("TRIAL", 100, true).await;
+    assert_eq!(system.get("/").await, (200, "v1".to_owned()));
+    system.expect_counts(&[("v1 other", (1, 0))]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
