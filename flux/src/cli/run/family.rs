@@ -23,6 +23,10 @@ pub(super) const MARK: &str = "REGISTRYCTL_COPY";
 /// The pause while the exit of a copy has not been collected, which hides the exits of orphans.
 const REAP_PAUSE: Duration = Duration::from_millis(50);
 
+/// How often `/proc` is read before a copy counts as gone. A process that forks and exits during a scan hides both itself
+/// and its child from it, and a daemon does that twice.
+const SCANS_MAX: usize = 3;
+
 /// Unset if `run` is embedded in another program, whose children and signals it must leave alone.
 static OWNS_PROCESS: AtomicBool = AtomicBool::new(false);
 
@@ -101,9 +105,12 @@ impl Family {
 
     /// Returns the processes of the copy that `main` leads.
     pub fn processes(&self, main: Pid) -> Vec<Process> {
-        let all = processes::all();
-        let own = all.iter().filter(|process| self.owner(process) == Some(main));
-        processes::descend(&all, own, |_| false).into_iter().cloned().collect()
+        let scan = |_| -> Vec<Process> {
+            let all = processes::all();
+            let own = all.iter().filter(|process| self.owner(process) == Some(main));
+            processes::descend(&all, own, |_| false).into_iter().cloned().collect()
+        };
+        (0..SCANS_MAX).map(scan).find(|found| !found.is_empty()).unwrap_or_default()
     }
 
     /// Returns the copy that `process` belongs to, if that is evident without a look at its ancestors.
