@@ -167,7 +167,7 @@ impl System {
                 balancers.push(http.trim_start_matches("http://").parse()?);
             }
         }
-        let client = cluster.client_builder()?.build()?;
+        let client = cluster.client_builder()?.call_timeout(SERVED_WITHIN).build()?;
         let instance = Instance::new(SERVICE, backend.ip().to_string(), backend.port()).id(SERVICE);
         client.put(&instance.ttl(Duration::from_secs(3_600)), WriteOptions::default()).await?;
         let system = System { cluster, client, balancers };
