@@ -20,10 +20,13 @@ SERVER = """#!/usr/bin/python3
 import os, sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 class Handler(BaseHTTPRequestHandler):
+    wbufsize = -1
     def do_GET(self):
+        body = " ".join(["VERSION", *sys.argv[1:]]).encode()
         self.send_response(200 if self.path == "/health" else STATUS)
+        self.send_header("Content-Length", len(body))
         self.end_headers()
-        self.wfile.write(" ".join(["VERSION", *sys.argv[1:]]).encode())
+        self.wfile.write(body)
     def log_message(self, *args):
         pass
 ThreadingHTTPServer(("", int(os.environ["PORT"])), Handler).serve_forever()
@@ -106,6 +109,24 @@ def check_failed_init(host: Host, init: str) -> None:
     host.run(f"rm {fault}")
 
 
+def kill_and_repeat(host: Host, command: str) -> str:
+    """Kills `command` at each stage of a new host, repeats it to its end, and returns the last output."""
+    for stage in (
+        "[ -e /etc/flux/host.json ]",
+        "[ -e /etc/flux/registry/node-key.pem ]",
+        "[ -e /var/lib/flux-registry/data ]",
+        "systemctl is-enabled -q flux-balancer",
+    ):
+        wait = f"until {stage} || ! kill -0 $!; do :; done"
+        host.output(f"cd /root; {command} & {wait}; kill -KILL $!")
+    output = host.run(command + " 2>&1")
+    assert "continuing an interrupted" in output, output
+    units = "flux-registry flux-balancer flux-balancer.socket flux-refresh.timer"
+    assert host.output(f"systemctl is-active {units}; systemctl is-enabled {units}").split() == 4 * ["active"] + 4 * ["enabled"]
+    assert host.output("find /etc/flux /var/lib/flux-registry -name '*.partial'") == ""
+    return output
+
+
 def check_services(host: Host) -> None:
     """Arguments arrive as they were given, a failed change keeps the old copy, and a failed first start leaves nothing."""
     flags = """--route other.example.com --meta 'note=two "words"' --version v1"""
@@ -159,7 +180,7 @@ def follow_guide(site: Site, packages: str) -> None:
         print(failure(second, script("any node", "deploy").replace("v2", "v3") + " --hold 5s"))
 
     def replace_a_dead_host() -> None:
-        site.cut("10.0.0.1")
+        site.set_link("10.0.0.1", "down")
         add(fourth, invitation_in(second.run(script("a remaining node", "hosts remove"))))
         assert nodes(fourth) == {"host-2": "voter", "host-3": "voter", "host-4": "voter"}
 
@@ -175,18 +196,43 @@ def follow_guide(site: Site, packages: str) -> None:
     under_load(second, url(3), replace_a_dead_host)
     await_version(second, 4, "v2")
 
+    def return_as_a_new_host() -> None:
+        site.set_link("10.0.0.1", "up")
+        assert "if this host was removed" in failure(first, script("every host", "registryctl install"))
+        add(first, invitation_in(second.run("registryctl invite --roles node,balancer,services")))
+        assert nodes(first)["host-1"] == "learner"
+        await_version(second, 1, "v2")
+        assert len(json.loads(first.run("registryctl instances web -o json"))["instances"]) == 4
+
+    under_load(second, url(3), return_as_a_new_host)
+
     files = "/etc/flux/*.token /etc/flux/*/*.token /etc/flux/balancer/seal.key"
     for host in (first, second, third, fourth):
         journal = host.output("journalctl -o cat")
         assert "flux" in journal and not any(secret in journal for secret in [invitation, *host.run(f"cat {files}").split()])
 
 
+def killed_commands(site: Site, packages: str) -> None:
+    first, second = (Host(site, number, packages) for number in (1, 2))
+    for host in (first, second):
+        host.run(script("every host", "apt-get"))
+    invitation = invitation_in(kill_and_repeat(first, "registryctl init"))
+    kill_and_repeat(second, f"registryctl join {invitation}")
+    assert nodes(second) == {"host-1": "voter", "host-2": "learner"}
+    assert [one["used"] for one in json.loads(first.run("registryctl hosts -o json"))["invitations"]] == [1]
+
+    # The host that is removed is alive, and has the only voter.
+    second.run("registryctl hosts remove host-1")
+    assert nodes(second) == {"host-2": "voter"}
+
+
 def main(base: str, work: str, packages: str) -> None:
-    # The machines need no ssh.
-    (Path(work) / "ssh").mkdir()
-    with Site(base, work) as site:
-        follow_guide(site, packages)
-    print("install: follow_guide passed")
+    for test in (follow_guide, killed_commands):
+        # The machines need no ssh keys.
+        (Path(work) / test.__name__ / "ssh").mkdir(parents=True)
+        with Site(base, Path(work) / test.__name__) as site:
+            test(site, packages)
+        print(f"install: {test.__name__} passed")
 
 
 if __name__ == "__main__":

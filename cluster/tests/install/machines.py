@@ -47,9 +47,9 @@ class Site(contextlib.ExitStack):
         run("ip", "-n", namespace, "link", "set", "eth0", "up")
         return namespace
 
-    def cut(self, address: str) -> None:
-        """Unplugs a machine, so that it is silent, as one without power is."""
-        run("ip", "-n", self.switch, "link", "set", f"port{address.split('.')[-1]}", "down")
+    def set_link(self, address: str, state: str) -> None:
+        """Sets a machine's port `up` or `down`. It is then silent, as a machine without power is."""
+        run("ip", "-n", self.switch, "link", "set", f"port{address.split('.')[-1]}", state)
 
     def root(self, name):
         """Returns a writable copy of the base system."""

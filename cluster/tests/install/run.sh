@@ -23,6 +23,6 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 mkdir "$work/hosts" "$work/guide" "$work/compose"
 ./compose.sh -f ../../deploy/container/compose.yaml config --format json >"$work/compose.json"
 export PYTHONDONTWRITEBYTECODE=1
-timeout --signal INT 900 python3 hosts.py "$base" "$work/hosts" "$packages"
+timeout --signal INT 1200 python3 hosts.py "$base" "$work/hosts" "$packages"
 timeout --signal INT 600 python3 guide.py "$base" "$work/guide" "$packages"
 timeout --signal INT 300 python3 compose.py "$base" "$work/compose" "$packages" "$work/compose.json"

@@ -13,6 +13,7 @@ HEALTH = 503 if os.path.exists(os.environ.get("BROKEN", "")) else 200
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    wbufsize = -1  # One write, so that a kill cannot leave half a response.
 
     def do_GET(self):
         self.respond(HEALTH)
