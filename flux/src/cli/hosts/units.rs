@@ -51,7 +51,7 @@ pub(super) async fn control(session: &Session<'_>, verb: &str, unit: &str) -> Re
     };
     let Err(why) = result else { return Ok(()) };
     show_log(session, unit).await;
-    Err(CliError::Other(format!("cannot {verb} {unit}: {why}")))
+    Err(CliError::Other(format!("cannot {verb} {unit}: {why}; `journalctl -u {unit}` shows its whole log")))
 }
 
 pub(super) async fn is_active(unit: &str) -> bool {
