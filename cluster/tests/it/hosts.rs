@@ -53,7 +53,8 @@ async fn add(machine: &mut Machine, invitation: &str) {
 
 async fn await_instances(machine: &Machine, count: usize) {
     eventually("the instances are registered", TIMEOUT, async || {
-        machine.json("instances").await["instances"].as_array().map_or(0, Vec::len) == count
+        let list = machine.ctl("-o json instances").await;
+        list.code == 0 && list.json()["instances"].as_array().map_or(0, Vec::len) == count
     })
     .await;
 }
