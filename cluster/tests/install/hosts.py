@@ -96,14 +96,14 @@ def failure(host: Host, command: str) -> str:
     return host.run(f"if {command} 2>&1; then false; fi")
 
 
-def check_failed_init(host: Host, init: str) -> None:
-    """A failure after the node has started undoes everything."""
+def check_failure(host: Host, command: str) -> None:
+    """An `init` or a `join` whose balancer does not start undoes everything."""
     state = "find /etc/flux /etc/systemd/system /var/lib/flux-* -type f -o -type l 2>/dev/null | sort | xargs -r md5sum"
     host.run("mkdir -p /run/systemd/system/flux-balancer.service.d")
     fault = "/run/systemd/system/flux-balancer.service.d/fault.conf"
     host.run(f"printf '[Service]\\nExecStartPre=false\\n' >{fault}")
     before = host.output(state)
-    assert "cannot start flux-balancer" in failure(host, init)
+    assert "cannot start flux-balancer" in failure(host, command)
     assert host.output(state) == before
     assert host.output("systemctl list-units --plain --no-legend --state=active,activating 'flux-*'") == ""
     host.run(f"rm {fault}")
@@ -131,7 +131,12 @@ def check_services(host: Host) -> None:
     """Arguments arrive as they were given, a failed change keeps the old copy, and a failed first start leaves nothing."""
     flags = """--route other.example.com --meta 'note=two "words"' --version v1"""
     install = f"registryctl install other {flags} -- /srv/web/v1/server"
-    host.run(install + """ 'a "b"' '$HOME' '%i' 'c\\d' '$PORT'""")
+    # A command that was interrupted while its program was starting is replaced.
+    host.run("registryctl install other -- sleep 600 >/dev/null &")
+    eventually("the unit starts", lambda: host.unit("flux-run@other", "ActiveState") == "activating")
+    host.run("kill $!")
+    output = host.run(install + """ 'a "b"' '$HOME' '%i' 'c\\d' '$PORT' 2>&1""")
+    assert re.search("warning: .*certificate", output), output
     [instance] = json.loads(host.run("registryctl instances other -o json"))["instances"]
     assert instance["metadata"]["note"] == 'two "words"', instance
     assert host.output(f"curl -fs {instance['url']}") == f"""v1 a "b" $HOME %i c\\d {instance["port"]}"""
@@ -159,16 +164,19 @@ def follow_guide(site: Site, packages: str) -> None:
     first, second, third, fourth = (internet.host(site, number, packages) for number in (1, 2, 3, 4))
     first.run(script("every host", "apt-get"))
     init = script("the first host", "init") + f" --acme-directory https://{AUTHORITY}:14000/dir --acme-ca-file pebble-ca.pem"
-    check_failed_init(first, init)
+    check_failure(first, init)
     output = first.run(init)
     print(output)
     invitation = invitation_in(output)
-    first.run(script("every host", "registryctl install"))
+    print(first.run(script("every host", "registryctl install") + " 2>&1"))
     await_version(first, 1, "v1")
     assert invitation_in(first.run(init)) == invitation
 
     def grow_to_three() -> None:
         add(second, invitation)
+        assert nodes(first) == {"host-1": "voter", "host-2": "learner"}
+        third.run(script("every host", "apt-get"))
+        check_failure(third, first.run("registryctl invite"))
         assert nodes(first) == {"host-1": "voter", "host-2": "learner"}
         add(third, invitation)
         assert set(nodes(first).values()) == {"voter"}
@@ -220,6 +228,9 @@ def killed_commands(site: Site, packages: str) -> None:
     kill_and_repeat(second, f"registryctl join {invitation}")
     assert nodes(second) == {"host-1": "voter", "host-2": "learner"}
     assert [one["used"] for one in json.loads(first.run("registryctl hosts -o json"))["invitations"]] == [1]
+
+    second.run("apt-get purge -y flux")
+    second.run(script("every host", "apt-get") + f"; registryctl join {invitation}")
 
     # The host that is removed is alive, and has the only voter.
     second.run("registryctl hosts remove host-1")

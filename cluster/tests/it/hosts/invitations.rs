@@ -173,6 +173,14 @@ fn new_balancer_takes_over_the_settings_of_automatic_certificates() {
             );
             assert_eq!(machine.read("etc/flux/balancer/seal.key"), first.read("etc/flux/balancer/seal.key"));
         }
+        assert!(!first.ctl("invite").await.ok().err.contains("warning"));
+        let edited = first
+            .read("etc/flux/balancer.yaml")
+            .replace("trustedProxies: []", "trustedProxies: [10.0.0.0/8]");
+        fs::write(first.path("etc/flux/balancer.yaml"), edited + "policies: {}\n")
+            .expect("the file is writable");
+        let warning = first.ctl("invite").await.ok().err;
+        assert!(warning.contains("policies") && warning.contains("trustedProxies"), "{warning}");
         // A machine without the sealing key cannot invite a balancer.
         let remote = |line: &str| {
             let mut command =

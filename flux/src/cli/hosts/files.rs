@@ -119,6 +119,7 @@ impl Files<'_> {
         }
         let acme = cluster.shared.as_ref().and_then(|shared| shared.acme.clone());
         let listeners = record.listeners(acme.is_some());
+        let has_hook = acme.as_ref().is_some_and(|acme| acme.contains_key("dnsHook"));
 
         let mut text = format!(
             "# Written by `registryctl {}`. The keys are described in {DOCS}/balancer-configuration.md.\n\
@@ -167,7 +168,9 @@ impl Files<'_> {
         text += "\n# Services bring their own routes.\nregistryRoutes: true\nroutes:\n  \
                  # The admin port serves the metrics. They contain the addresses of instances.\n  \
                  - name: hide-metrics\n    match: { path: /metrics }\n    respond: { status: 404 }\n";
-        changes.write(layout::BALANCER_CONFIG, &text, 0o644, None)?;
+        // The hook's arguments may hold a DNS provider's token.
+        let (mode, owner) = if has_hook { (0o600, user) } else { (0o644, None) };
+        changes.write(layout::BALANCER_CONFIG, &text, mode, owner)?;
 
         let sockets: String = listeners.iter().map(|address| format!("ListenStream={address}\n")).collect();
         for (unit, settings) in [

@@ -1,5 +1,6 @@
 //! The `install` and `uninstall` commands, which manage a service under the unit `flux-run@NAME`.
 
+use flux_routes::StoredRoute;
 use proto::registry::v1 as wire;
 use serde_json::json;
 
@@ -25,6 +26,9 @@ Repeat the command to change the service. The old copy serves until the new one 
 /// The longest name of a service. It is part of the names of files and of a unit.
 const NAME_BYTES_MAX: usize = 200;
 
+/// The state of a service that the command has started or replaced.
+const READY: &str = "ready";
+
 /// The names of one service's files and unit.
 struct Service<'a> {
     layout: &'a Layout,
@@ -46,9 +50,9 @@ pub(super) async fn install(
     if flags.has("version") && !flags.has("follow") {
         session.log("warning: with a fixed port, `registryctl deploy` cannot replace this service");
     }
-    let mut changes = Changes::new(layout);
+    let (wanted, mut changes) = (flags.check()?, Changes::new(layout));
     let mut kept_token = None;
-    let result = Box::pin(service.install(session, &mut changes, &flags, &mut kept_token)).await;
+    let result = Box::pin(service.install(session, &mut changes, &flags, &wanted, &mut kept_token)).await;
     if result.is_err()
         && let Some(kept) = kept_token
         && service.revoke_unused(session, &mut changes, &kept).await.is_err()
@@ -59,6 +63,14 @@ pub(super) async fn install(
         ));
     }
     let state = changes.end(session, result).await?;
+    if state == READY && !wanted.is_empty() {
+        session.client = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
+        let routes = Routes { client: session.client.clone(), service: service.name, wanted: &wanted };
+        if let Err(error) = Box::pin(routes.await_certificates(session)).await {
+            let (_, what, _) = error.explain(&[]);
+            session.log(&format!("warning: {what}; `registryctl certs` on a node shows the attempts"));
+        }
+    }
     service.print(session, state)
 }
 
@@ -109,13 +121,13 @@ impl<'a> Service<'a> {
         session: &Session<'_>,
         changes: &mut Changes<'_>,
         flags: &RunFlags,
+        wanted: &[StoredRoute],
         kept_token: &mut Option<String>,
     ) -> Result<&'static str, CliError> {
-        let wanted = flags.check()?;
         changes.lock(session).await?;
         let own_lines = self.own_lines()?.unwrap_or_default();
         let env = env_file(&flags.command, !flags.has("image"), &flags.options(), &own_lines);
-        let (old_env, hosts) = (self.layout.read(&self.env)?, service_routes::hosts(&wanted));
+        let (old_env, hosts) = (self.layout.read(&self.env)?, service_routes::hosts(wanted));
         let old_token = self.layout.read(&self.token)?.map(|text| text.trim().to_owned());
         let token = match &old_token {
             Some(old) if self.add_token(session, changes, old, &hosts).await?.is_ok() => old.clone(),
@@ -126,15 +138,18 @@ impl<'a> Service<'a> {
                 new
             }
         };
-        let routes =
-            Routes { client: self.layout.client(session, &token)?, service: self.name, wanted: &wanted };
+        let routes = Routes { client: self.layout.client(session, &token)?, service: self.name, wanted };
         if self.seed()?.is_none() {
             routes.check(flags.has("policy") || flags.has("strip-prefix")).await?;
         }
 
         // The unit reads its token, its drop-in and --follow only at startup.
         let interrupted = self.layout.read(&self.marker)?;
-        let is_running = self.layout.is_system && units::is_active(&self.unit).await;
+        let state = match self.layout.is_system {
+            true => units::settled_state(session, &self.unit).await?,
+            false => String::new(),
+        };
+        let is_running = state == "active";
         let needs_token = match self.running_token().filter(|_| is_running) {
             Some(running) => !self.is_valid(session, &running).await?,
             None => Some(&token) != old_token.as_ref(),
@@ -151,6 +166,10 @@ impl<'a> Service<'a> {
         if is_changed {
             if is_running && verb == "restart" {
                 changes.systemctl_on_failure(&["restart", &self.unit]);
+            } else if state == "activating" {
+                // A start would join the one in progress, which has the old files.
+                changes.systemctl_on_failure(&["start", "--no-block", &self.unit]);
+                units::control(session, "stop", &self.unit).await?;
             }
             changes.systemctl_on_failure(&["daemon-reload"]);
             changes.directory(layout::SERVICES, 0o700, None, None)?;
@@ -181,7 +200,7 @@ impl<'a> Service<'a> {
         Ok(match (self.layout.is_system, is_running && !is_changed) {
             (false, _) => "written, not started",
             (true, true) => "unchanged",
-            (true, false) => "ready",
+            (true, false) => READY,
         })
     }
 

@@ -12,7 +12,7 @@ use super::layout::{self, Layout};
 use super::list::{self, call_failed};
 use super::pin::parse_hash;
 use super::record::{BALANCER, NODE, SERVICES};
-use super::shared::Shared;
+use super::shared::{Shared, left_behind};
 use crate::cli::output::{line, table, time};
 use crate::cli::values::duration;
 use crate::cli::{CliError, Session};
@@ -83,6 +83,13 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Invi
         stored.uses,
         time(stored.expires_at_ms)
     ));
+    let lost = if shared.is_some() { left_behind(layout) } else { Vec::new() };
+    if !lost.is_empty() {
+        session.log(&format!(
+            "warning: copy these parts of balancer.yaml to a new balancer, because the invitation lacks them: {}",
+            lost.join(", ")
+        ));
+    }
     if allows(NODE) && !(flags.services.is_empty() && flags.routes.is_empty()) {
         session.log("warning: a node has the root token, so --service and --route do not confine it; add --roles services");
     }

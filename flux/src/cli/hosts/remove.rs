@@ -53,6 +53,11 @@ pub(super) async fn run(session: &mut Session<'_>, name: &str, reason: &Reason) 
     for (secret, docs) in known {
         session.log(&format!("{} knew {secret}. Unless its disk is erased, rotate that: {docs}", host.name));
     }
+    let members = session.client.members().await.map(|answer| answer.value).unwrap_or_default();
+    if host.node_id != 0 && members.len() == 2 && members.iter().all(|node| node.role != Role::Learner) {
+        session
+            .log("warning: the registry now needs both of its voters; add a host with `registryctl invite`");
+    }
     session.log(&format!("if {} is running, take it out of DNS and stop its flux units", host.name));
     Ok(())
 }

@@ -1,10 +1,16 @@
 //! The routes of `install`. A unit adds them only when it starts, and only its log would have a refusal.
 
+use std::time::Duration;
+
 use flux_routes::StoredRoute;
+use tokio::time::Instant;
 
 use super::layout::failed;
-use crate::cli::{CliError, Session};
-use crate::{Client, RoutesChange};
+use crate::cli::{CliError, Session, certs};
+use crate::{Client, RoutesChange, RoutesChanged};
+
+/// How long `install` waits for the certificates of its routes. The balancers keep trying afterwards.
+const CERTIFICATE_WAIT: Duration = Duration::from_secs(20);
 
 /// The routes in a service's flags, and a client with that service's token.
 pub(super) struct Routes<'a> {
@@ -51,23 +57,34 @@ impl Routes<'_> {
 
     /// Adds the routes that the service lacks.
     pub(super) async fn add(&self, session: &Session<'_>) -> Result<(), CliError> {
-        let added = self.send(self.change()).await?;
+        let added = self.send(self.change()).await?.map(|changed| changed.added).unwrap_or_default();
         added.iter().for_each(|name| session.log(&format!("added the route {name}")));
         Ok(())
+    }
+
+    /// Waits briefly until the balancers serve the routes and their certificates. The session needs the service's token.
+    pub(super) async fn await_certificates(&self, session: &Session<'_>) -> Result<(), CliError> {
+        let began = Instant::now();
+        let Some(stored) = self.send(self.change().dry_run()).await? else { return Ok(()) };
+        let served =
+            Box::pin(self.client.wait_for_routes(self.service, stored.revision, CERTIFICATE_WAIT)).await;
+        served.map_err(|error| failed("cannot confirm the routes", &error))?;
+        let names = self.wanted.iter().flat_map(StoredRoute::hosts).map(ToString::to_string).collect();
+        Box::pin(certs::await_hosts(session, &names, began, CERTIFICATE_WAIT)).await
     }
 
     fn change(&self) -> RoutesChange {
         RoutesChange::add_missing(self.wanted.iter().map(StoredRoute::json))
     }
 
-    /// Returns the names of the new routes.
-    async fn send(&self, change: RoutesChange) -> Result<Vec<String>, CliError> {
+    /// Returns `None` if there are no routes.
+    async fn send(&self, change: RoutesChange) -> Result<Option<RoutesChanged>, CliError> {
         if self.wanted.is_empty() {
-            return Ok(Vec::new());
+            return Ok(None);
         }
         let client = self.client.because("added by registryctl install");
         let answer = Box::pin(client.set_routes(self.service, change)).await;
         let what = format!("cannot add the routes of {}", self.service);
-        Ok(answer.map_err(|error| failed(&what, &error))?.value.added)
+        Ok(Some(answer.map_err(|error| failed(&what, &error))?.value))
     }
 }

@@ -13,6 +13,20 @@ use crate::cli::CliError;
 /// The key of `acme` that names the sealing key.
 pub(super) const SEALING_KEY_FILE: &str = "sealKeyFile";
 
+/// The keys of `balancer.yaml` that `join` writes.
+const WRITTEN_KEYS: [&str; 10] = [
+    "name",
+    "serviceRegistryURL",
+    "registryCaFile",
+    "registryTokenFile",
+    "stateDir",
+    "adminTokenFile",
+    "admin",
+    "listeners",
+    "acme",
+    "registryRoutes",
+];
+
 /// It does not implement `Debug`, because it holds keys.
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -47,6 +61,25 @@ impl Shared {
             _ => Err(invalid(format!("acme has no {SEALING_KEY_FILE}"))),
         }
     }
+}
+
+/// Returns the keys of this host's `balancer.yaml` that a new balancer will lack, or that need a program there.
+pub(super) fn left_behind(layout: &Layout) -> Vec<String> {
+    let text = layout.read(BALANCER_CONFIG).ok().flatten().unwrap_or_default();
+    let Some(Value::Object(settings)) = yaml::parse(&text).ok().flatten().as_ref().map(to_json) else {
+        return Vec::new();
+    };
+    let is_lost = |key: &str, value: &Value| match key {
+        "trustedProxies" => value.as_array().is_some_and(|list| !list.is_empty()),
+        "routes" => value.as_array().is_some_and(|list| list.len() > 1),
+        _ => !WRITTEN_KEYS.contains(&key),
+    };
+    let lost = settings.iter().filter(|(key, value)| is_lost(key.as_str(), value));
+    let mut keys: Vec<String> = lost.map(|(key, _)| key.clone()).collect();
+    if settings.get("acme").and_then(|acme| acme.get("dnsHook")).is_some() {
+        keys.push("the program of acme.dnsHook, which `join` needs".to_owned());
+    }
+    keys
 }
 
 /// Passes each key that names a file to `replace`, with its value, and stores the result in its place.

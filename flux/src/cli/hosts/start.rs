@@ -6,10 +6,10 @@ use tokio::time::{Instant, sleep};
 
 use super::changes::Changes;
 use super::layout::{self, Layout};
-use super::record::{BALANCER, NODE, Record};
+use super::record::{BALANCER, NODE, Origin, Record};
 use super::units;
 use crate::cli::{CliError, Session};
-use crate::{Client, Error, ParticipantState, Role};
+use crate::{Client, Error, ParticipantState, Role, RouteState};
 
 const NODE_UNIT: &str = "flux-registry";
 const BALANCER_UNIT: &str = "flux-balancer";
@@ -20,6 +20,9 @@ const TIMER_UNIT: &str = "flux-refresh.timer";
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the command waits for a promotion. The leader makes it later too.
 const PROMOTION_WAIT: Duration = Duration::from_secs(30);
+/// How long a new balancer may take to report on the stored routes, and how many failed ones are named.
+const ROUTES_WAIT: Duration = Duration::from_secs(10);
+const ROUTES_NAMED_MAX: usize = 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn start(
@@ -33,36 +36,81 @@ pub(super) async fn start(
     }
     layout.connect(session, &layout.endpoints()?)?;
     reload_units().await?;
-    if record.has(NODE) {
-        changes.remove_on_failure(layout::NODE_DATA);
-        enable(session, changes, NODE_UNIT).await?;
-        let is_member = async |client: &Client| {
-            Ok(client.members().await?.value.iter().any(|node| node.id == record.node_id))
-        };
-        let hint = format!(
-            "check that a firewall lets the nodes reach each other at port 7091, as in {}",
-            record.at(7091)
-        );
-        wait(session, NODE_UNIT, hint, is_member).await?;
-        await_promotion(session, record.node_id).await;
+    // A joining node starts last. It may make others voters, which a later failure could not undo.
+    let is_joining = record.pending.is_some() && matches!(record.origin, Origin::Join { .. });
+    if record.has(NODE) && !is_joining {
+        Box::pin(start_node(session, changes, record)).await?;
     }
     if record.has(BALANCER) {
-        changes.remove_on_failure(layout::BALANCER_STATE);
-        changes.systemctl_on_failure(&["stop", SOCKET_UNIT]);
-        enable(session, changes, BALANCER_UNIT).await?;
-        let is_connected = async |client: &Client| {
-            let roster = client.participants().await?.value;
-            Ok(roster.iter().any(|one| one.name == record.name && one.state == ParticipantState::Connected))
-        };
-        wait(
-            session,
-            BALANCER_UNIT,
-            "check that this host reaches the nodes at port 8081".to_owned(),
-            is_connected,
-        )
-        .await?;
+        Box::pin(start_balancer(session, changes, record)).await?;
     }
-    enable(session, changes, TIMER_UNIT).await
+    enable(session, changes, TIMER_UNIT).await?;
+    if record.has(NODE) && is_joining {
+        Box::pin(start_node(session, changes, record)).await?;
+    }
+    Ok(())
+}
+
+async fn start_node(
+    session: &Session<'_>,
+    changes: &mut Changes<'_>,
+    record: &Record,
+) -> Result<(), CliError> {
+    changes.remove_on_failure(layout::NODE_DATA);
+    enable(session, changes, NODE_UNIT).await?;
+    let is_member = async |client: &Client| {
+        Ok(client.members().await?.value.iter().any(|node| node.id == record.node_id))
+    };
+    let hint = format!(
+        "check that a firewall lets the nodes reach each other at port 7091, as in {}",
+        record.at(7091)
+    );
+    wait(session, NODE_UNIT, hint, is_member).await?;
+    await_promotion(session, record.node_id).await;
+    Ok(())
+}
+
+async fn start_balancer(
+    session: &Session<'_>,
+    changes: &mut Changes<'_>,
+    record: &Record,
+) -> Result<(), CliError> {
+    changes.remove_on_failure(layout::BALANCER_STATE);
+    changes.systemctl_on_failure(&["stop", SOCKET_UNIT]);
+    enable(session, changes, BALANCER_UNIT).await?;
+    let is_connected = async |client: &Client| {
+        let roster = client.participants().await?.value;
+        Ok(roster.iter().any(|one| one.name == record.name && one.state == ParticipantState::Connected))
+    };
+    let hint = "check that this host reaches the nodes at port 8081".to_owned();
+    wait(session, BALANCER_UNIT, hint, is_connected).await?;
+    warn_about_routes(session, &record.name).await;
+    Ok(())
+}
+
+/// Names the stored routes that the balancer cannot serve, such as those with a policy that its file lacks.
+async fn warn_about_routes(session: &Session<'_>, balancer: &str) {
+    let deadline = Instant::now() + ROUTES_WAIT;
+    while let Ok(list) = Box::pin(session.client.routes(None)).await {
+        let own: Vec<_> = list
+            .value
+            .routes
+            .iter()
+            .filter_map(|route| Some((&route.name, route.balancers.iter().find(|at| at.name == balancer)?)))
+            .collect();
+        if Instant::now() >= deadline || own.iter().all(|(_, at)| at.state != RouteState::Pending) {
+            for (name, at) in
+                own.iter().filter(|(_, at)| at.state == RouteState::Failed).take(ROUTES_NAMED_MAX)
+            {
+                session.log(&format!(
+                    "warning: this balancer cannot serve the route {name}: {}; correct its balancer.yaml before it gets requests",
+                    at.reason
+                ));
+            }
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Stops the servers of a host that is about to join again.

@@ -4,12 +4,14 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use tokio::process::Command;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::cli::{CliError, Session};
 
 /// The limit for a query. systemd itself limits how long a unit takes to start, reload and stop.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a command waits for an earlier reload.
+const RELOAD_TIMEOUT: Duration = Duration::from_mins(10);
 /// The interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// The number of log lines that a failure shows.
@@ -52,6 +54,22 @@ pub(super) async fn control(session: &Session<'_>, verb: &str, unit: &str) -> Re
     let Err(why) = result else { return Ok(()) };
     show_log(session, unit).await;
     Err(CliError::Other(format!("cannot {verb} {unit}: {why}; `journalctl -u {unit}` shows its whole log")))
+}
+
+/// Waits for the end of a reload, which another would only join, and returns the unit's `ActiveState`.
+pub(super) async fn settled_state(session: &Session<'_>, unit: &str) -> Result<String, CliError> {
+    let deadline = Instant::now() + RELOAD_TIMEOUT;
+    loop {
+        let state = query("systemctl", &["show", "--value", "--property=ActiveState", unit]).await;
+        if state != "reloading" {
+            return Ok(state);
+        } else if Instant::now() >= deadline {
+            let hint = "repeat the command when that has ended".to_owned();
+            return Err(CliError::TimedOut { what: format!("{unit} is still reloading"), hint });
+        }
+        session.console.progress(&format!("waiting for an earlier reload of {unit}"));
+        sleep(Duration::from_secs(1)).await;
+    }
 }
 
 pub(super) async fn is_active(unit: &str) -> bool {
