@@ -22,6 +22,8 @@ pub(super) struct Plan {
     before_reload: Option<Target>,
     candidate: Option<String>,
     deploy_id: u64,
+    /// Whether the wanted version had been started when the deploy began. The candidate then does not wait for it.
+    predates_deploy: bool,
     slots: Vec<Slot>,
     /// The candidate that has failed in this deploy, and how. It is not started again.
     rejected: Option<(String, String)>,
@@ -83,6 +85,9 @@ impl Plan {
         if deploy_id != self.deploy_id || self.rejected.as_ref().is_some_and(|it| it.0 == version) {
             self.rejected = None;
         }
+        if deploy_id != self.deploy_id {
+            self.predates_deploy = self.wanted_copy().is_some();
+        }
         (self.candidate, self.deploy_id) = (candidate.map(str::to_owned), deploy_id);
         if version.is_empty() {
             return;
@@ -123,9 +128,10 @@ impl Plan {
         if self.wanted_copy().is_none() && !self.wanted.version.is_empty() && is_due {
             actions.push(self.start(self.wanted.version.clone(), false));
         }
-        // The candidate may be the fix for a version that no longer starts.
+        // The candidate may be the fix for a version that no longer starts, or never becomes ready.
+        let may_be_fix = self.setback.is_some() || self.predates_deploy;
         if let Some(candidate) = self.candidate.clone()
-            && (is_serving || self.setback.is_some() || self.wanted.version.is_empty())
+            && (is_serving || may_be_fix || self.wanted.version.is_empty())
             && self.rejected.is_none()
             && !self.live().any(|slot| slot.target.version == candidate)
         {

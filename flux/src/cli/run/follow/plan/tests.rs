@@ -53,6 +53,19 @@ fn end_of_a_deploy_stops_the_losing_version() {
 }
 
 #[test]
+fn candidate_does_not_wait_for_a_version_that_was_unready_before_the_deploy() {
+    let mut plan = Plan::default();
+    plan.assign("v1", None, 0);
+    assert_eq!(act(&mut plan), "first 1 v1");
+    plan.assign("v1", None, 7);
+    plan.assign("v1", Some("v2"), 7);
+    assert_eq!(act(&mut plan), "start 2 v2");
+    plan.ready(2);
+    plan.assign("v2", None, 7);
+    assert_eq!(act(&mut plan), "stop 1");
+}
+
+#[test]
 fn host_without_a_version_starts_the_candidate() {
     let mut plan = Plan::default();
     plan.assign("", Some("v2"), 7);
