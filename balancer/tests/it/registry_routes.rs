@@ -155,6 +155,7 @@ async fn stored_route_cannot_take_traffic_from_the_file() {
             "{problem}"
         );
     }
+    assert_eq!(s.get("own.test/").await, "thief-1 /");
     // These are served, but not on the file's hosts and paths.
     for conditions in [
         json!({"host": "*.test", "path": ["/", "/app/login", "/private/x"]}),

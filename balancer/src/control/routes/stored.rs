@@ -101,15 +101,21 @@ impl Stored {
         if !merged.routes.sources().is_some_and(|sources| sources.stored) {
             return;
         }
-        let mut hosts = row.spec.iter().flat_map(|spec| &spec.rules.hosts);
-        let taken = hosts.find(|host| merged.routes.covers(Source::File, host));
-        let reason = match (&row.spec, taken) {
-            (None, _) => row.invalid.as_ref().map(|why| format!("a route is ignored: {why}")),
-            (Some(spec), Some(host)) => Some(format!(
-                "route {} is ignored, because the balancer's file names the host {host}; remove it from one of them",
+        let hosts = row.spec.iter().flat_map(|spec| &spec.rules.hosts);
+        let (taken, free): (Vec<&Host>, Vec<&Host>) =
+            hosts.partition(|host| merged.routes.covers(Source::File, host));
+        let ignored = row.spec.as_ref().zip(taken.first()).map(|(spec, host)| {
+            let extent = if free.is_empty() { "" } else { " in part" };
+            format!(
+                "route {} is ignored{extent}, because the balancer's file names the host {host}; remove it from one of them",
                 spec.name
-            )),
-            (Some(spec), None) => {
+            )
+        });
+        let broken = match &row.spec {
+            None => row.invalid.as_ref().map(|why| format!("a route is ignored: {why}")),
+            Some(_) if ignored.is_some() && free.is_empty() => None,
+            // On its other hosts, a broader route would otherwise get its requests without its policy.
+            Some(spec) => {
                 let (service, problem) = (row.service.clone(), row.invalid.clone());
                 let origin =
                     Origin { source: Source::Stored, service, declaration: None, share: 0.0, problem };
@@ -122,7 +128,8 @@ impl Stored {
                 problem.map(|why| format!("route {} responds with 503: {why}", spec.name))
             }
         };
-        let is_harmless = taken.is_some() && merged.file_serves(&row.service);
+        let is_harmless = broken.is_none() && merged.file_serves(&row.service);
+        let reason = broken.or(ignored);
         let old = self.rejections.remove(key);
         if let Some(reason) = &reason {
             warn!(service = &*row.service, reason, "cannot serve a stored route");
