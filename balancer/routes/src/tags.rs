@@ -19,6 +19,7 @@ use crate::spec::{Action, Selector, Spec};
 use crate::stored::check_host;
 
 mod fabio;
+mod protection;
 mod rule;
 mod traefik;
 
@@ -129,8 +130,10 @@ pub struct Options {
     pub problem: Option<String>,
     /// Fabio's fixed share for each instance, in millionths, or 0 for an equal part of the rest.
     pub share: u32,
-    /// Whether the declaration only applies `stripprefix` to a part of a broader one. It yields to any other.
+    /// Whether the declaration only carries options of a broader one to a part of it. It yields to any other.
     pub is_implied: bool,
+    /// The entry points of each other declaration of the instance that has the same match and other access rules.
+    pub rivals: Vec<Vec<String>>,
     rewrite: Rewrite,
     redirect: Option<Redirect>,
     policies: Vec<String>,
@@ -148,20 +151,32 @@ impl Tags {
         let mut read = Reader::default();
         traefik::read(service, of(Format::Traefik), &mut read);
         of(Format::Fabio).for_each(|tag| fabio::read(tag, &mut read));
-        Tags { server: read.server.unwrap_or_default(), ..read.tags }
+        let server = read.server.unwrap_or_default();
+        for implied in protection::for_narrower_hosts(&read.routes) {
+            read.declare(implied, server);
+        }
+        protection::close_gaps(&mut read.routes, read.lost.as_deref());
+        let routes = read.routes.into_iter().map(|declaration| (declaration.id(), declaration)).collect();
+        Tags { routes, rejected: read.rejected, server }
     }
 }
 
 #[derive(Default)]
 struct Reader {
-    tags: Tags,
+    routes: Vec<Declaration>,
+    rejected: Vec<Rejected>,
+    /// A tag that restricts access but gives no route.
+    lost: Option<String>,
     /// The address that the first working route asked for.
     server: Option<Server>,
 }
 
 impl Reader {
     fn declare(&mut self, mut declaration: Declaration, server: Server) {
-        if self.tags.routes.len() >= ROUTES_MAX {
+        if self.routes.len() >= ROUTES_MAX {
+            if declaration.options.restricts() {
+                self.lost.get_or_insert_with(|| declaration.tag.clone());
+            }
             let reason = format!("an instance can declare at most {ROUTES_MAX} hosts and paths");
             return self.reject(declaration.format, &declaration.tag, reason);
         }
@@ -174,13 +189,11 @@ impl Reader {
                 "another route of the instance has a different port or scheme; register one service for each";
             options.problem = Some(problem.to_owned());
         }
-        let Declaration { when, options, entry_points, .. } = &declaration;
-        let id = hash(format!("{when:?}{options:?}{entry_points:?}").as_bytes()).max(1);
-        self.tags.routes.insert(id, declaration);
+        self.routes.push(declaration);
     }
 
     fn reject(&mut self, format: Format, tag: &str, reason: impl Into<String>) {
-        self.tags.rejected.push(Rejected {
+        self.rejected.push(Rejected {
             format,
             tag: tag.to_owned(),
             reason: reason.into(),
@@ -189,7 +202,7 @@ impl Reader {
     }
 
     fn ignore(&mut self, format: Format, tag: &str, reason: impl Into<String>) {
-        self.tags.rejected.push(Rejected {
+        self.rejected.push(Rejected {
             format,
             tag: tag.to_owned(),
             reason: reason.into(),
@@ -199,6 +212,11 @@ impl Reader {
 }
 
 impl Declaration {
+    fn id(&self) -> u64 {
+        let Declaration { when, options, entry_points, .. } = self;
+        hash(format!("{when:?}{options:?}{entry_points:?}").as_bytes()).max(1)
+    }
+
     /// Returns the route to `service`, without regard to [`Options::problem`].
     pub fn spec(&self, service: &str) -> Spec {
         let (rules, options) = (self.when.rules(), self.options.clone());

@@ -130,3 +130,20 @@ async fn router_with_tls_entry_points_or_a_port_is_limited_to_them() {
     s.registry.register_as("moved", &format!("http://{registered}"), &fields);
     eventually("the tag's port gets requests", async || s.get("any/p").await == "other /p").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn routers_that_differ_only_in_entry_points_and_access_rules_form_no_split() {
+    let keys =
+        ["r.entrypoints=public", "r.middlewares=nobody", "i.rule=Host(`a.test`)", "i.entrypoints=inner"];
+    let mut tags = Vec::from(keys.map(|key| format!("traefik.http.routers.{key}")));
+    tags.push(rule("Host(`a.test`)"));
+    for (chosen, want) in [("", "503"), (", entryPoints: public", "403"), (", entryPoints: inner", "web-1 /")]
+    {
+        let policies = "policies: { nobody: { allow: [192.0.2.0/24] } }";
+        let mut s =
+            System::start(&format!("tagRoutes: {{ formats: traefik, hosts: '*'{chosen} }}\n{policies}"))
+                .await;
+        s.add("web-1", json!({"tags": tags})).await;
+        assert_eq!(answers(&s, "a.test/").await, [want], "{chosen}");
+    }
+}

@@ -23,7 +23,14 @@ pub fn read(tag: &str, out: &mut Reader) {
             let tag = tag.to_owned();
             out.declare(Declaration { format: Fabio, tag, when, options, entry_points: Vec::new() }, server);
         }
-        Err(why) => out.reject(Fabio, tag, why),
+        Err(why) => {
+            out.reject(Fabio, tag, why);
+            let restricts = |word: &str| ["auth=", "allow=", "deny="].iter().any(|key| word.starts_with(key));
+            // A TCP route shares no request with the others.
+            if words.any(restricts) && !tag[PREFIX.len()..].starts_with(':') {
+                out.lost.get_or_insert_with(|| tag.to_owned());
+            }
+        }
     }
 }
 

@@ -192,6 +192,33 @@ fn fabio_options_are_honoured_or_give_503() {
 }
 
 #[test]
+fn restricted_path_is_not_reached_through_another_route() {
+    check(
+        &[
+            "R.a.rule=Host(`a.com`);R.b.rule=!Path(`/`);R.b.middlewares=sso",
+            "R.a.rule=Host(`a.com`);R.b.rule=!Path(`/`);R.b.middlewares=s;M.s.stripprefix.prefixes=/b",
+            "urlprefix-/;urlprefix-/b* auth=sso",
+            "R.a.rule=Host(`a.com`);R.b.rule=PathPrefix(`/b`);R.b.middlewares=sso",
+        ],
+        expect![[r#"
+            R.a.rule=Host(`a.com`);R.b.rule=!Path(`/`);R.b.middlewares=sso
+                a.com/, 503: traefik.http.routers.b.middlewares=sso restricts access but gives no route; correct or remove it
+                rejected traefik.http.routers.b.rule=!Path(`/`): ! is not supported; a more specific route takes its requests without it
+            R.a.rule=Host(`a.com`);R.b.rule=!Path(`/`);R.b.middlewares=s;M.s.stripprefix.prefixes=/b
+                a.com/
+                rejected traefik.http.routers.b.rule=!Path(`/`): ! is not supported; a more specific route takes its requests without it
+            urlprefix-/;urlprefix-/b* auth=sso
+                /, 503: urlprefix-/b* auth=sso restricts access but gives no route; correct or remove it
+                rejected urlprefix-/b* auth=sso: path "/b*": patterns are not supported; store a route with a regex instead
+            R.a.rule=Host(`a.com`);R.b.rule=PathPrefix(`/b`);R.b.middlewares=sso
+                /b, policies ["sso"]
+                a.com/
+                a.com/b, policies ["sso"]
+        "#]],
+    );
+}
+
+#[test]
 fn only_the_chosen_formats_are_read() {
     let tags = ["urlprefix-/a".to_owned(), "traefik.http.routers.b.rule=Path(`/b`)".to_owned()];
     let paths = |formats| {

@@ -60,11 +60,15 @@ pub fn read<'a>(service: &str, tags: impl Iterator<Item = &'a str>, out: &mut Re
         let Some(rule) = router.get("rule") else {
             let reason = format!("the router has no rule; add traefik.http.routers.{name}.rule");
             router.values().for_each(|setting| out.reject(Traefik, setting.tag, &reason));
+            blocks.note_loss(router, out);
             continue;
         };
         match rule::parse(rule.value) {
             Ok(matches) => blocks.declare(service, router, rule.tag, matches, out),
-            Err(why) => out.reject(Traefik, rule.tag, why),
+            Err(why) => {
+                out.reject(Traefik, rule.tag, why);
+                blocks.note_loss(router, out);
+            }
         }
     }
 }
@@ -97,6 +101,17 @@ impl<'a> Blocks<'a> {
         let earlier = blocks.entry(name).or_default().insert(key.to_ascii_lowercase(), setting);
         if earlier.is_some_and(|earlier| earlier.value != setting.value) {
             self.problem.get_or_insert_with(|| format!("{} has two values; remove one", setting.key));
+        }
+    }
+
+    /// Notes a router that gives no route, if it may have restricted access.
+    fn note_loss(&self, router: &Block<'_>, out: &mut Reader) {
+        let strips = |reference: &str| {
+            local(reference).and_then(|name| self.middlewares.get(name)).and_then(stripped).is_some()
+        };
+        let middlewares = router.get("middlewares").filter(|setting| !list(Some(*setting)).all(strips));
+        if let Some(setting) = middlewares.or(router.get("tls.options")) {
+            out.lost.get_or_insert_with(|| setting.tag.to_owned());
         }
     }
 

@@ -15,6 +15,8 @@ use super::merged::{Merged, list_key};
 use super::stored::Stored;
 use crate::route::{Origin, Source, Sources};
 
+const RIVAL: &str = "another route of the instance has the same match and other access rules; remove one, or select one with tagRoutes.entryPoints";
+
 #[derive(Default)]
 pub struct Tagged {
     services: HashMap<Arc<str>, Service>,
@@ -86,12 +88,12 @@ impl Tagged {
         for (record, tags) in records.iter().filter_map(|record| Some((record, record.tags.read()?))) {
             let Some(sources) = &sources else { break };
             let mut refusals = Vec::new();
-            for (&id, declaration) in tags.routes.iter().filter(|(_, of)| is_for(sources, of)) {
+            for (&id, declaration) in tags.routes.iter().filter(|(_, of)| is_for(sources, &of.entry_points)) {
                 let verdict = verdicts.entry(id).or_insert_with(|| {
                     new.hosts.extend(declaration.when.host.as_ref().map(reversed));
                     host_refusal(sources, name, declaration, stored, merged).or_else(|| {
                         new.routes.insert(id, declaration.when.clone());
-                        self.install(name, id, declaration, merged)
+                        self.install(name, id, declaration, sources, merged)
                     })
                 });
                 let source = Source::Tag(declaration.format);
@@ -138,16 +140,20 @@ impl Tagged {
         service: &Arc<str>,
         id: u64,
         of: &Declaration,
+        sources: &Sources,
         merged: &mut Merged,
     ) -> Option<Refusal> {
         let (group, key) = (self.groups.entry(of.when.clone()).or_default(), (service.clone(), id));
         if !group.members.contains_key(&key) {
+            // In a split, some requests would avoid the stricter one.
+            let rival =
+                of.options.rivals.iter().any(|wanted| is_for(sources, wanted)).then(|| RIVAL.to_owned());
             let origin = Origin {
                 source: Source::Tag(of.format),
                 service: service.clone(),
                 declaration: Some(id),
                 share: f64::from(of.options.share) / 1e6,
-                problem: of.options.problem.clone(),
+                problem: of.options.problem.clone().or(rival),
             };
             let (routes, changes) = merged.change();
             let index = routes.add(Arc::new(of.spec(service)), origin, None, changes);
@@ -187,9 +193,8 @@ impl Group {
     }
 }
 
-/// Whether the declaration is meant for an entry point that this balancer stands for.
-fn is_for(sources: &Sources, declaration: &Declaration) -> bool {
-    let wanted = &declaration.entry_points;
+/// Whether a declaration for the entry points `wanted` is meant for this balancer.
+fn is_for(sources: &Sources, wanted: &[String]) -> bool {
     wanted.is_empty()
         || sources.entry_points.as_ref().is_none_or(|own| wanted.iter().any(|name| own.contains(name)))
 }
