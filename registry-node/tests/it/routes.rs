@@ -180,6 +180,11 @@ async fn run_adds_only_missing_routes() {
     assert!(added.err.contains("added the route c.com/\n"), "{added:?}");
     assert_eq!(listed(node).await, ["web a.com/", "web b.com/", "web c.com/"]);
     assert_eq!(run(node, "routes -o json").await.json()["routes"][0]["definition"]["policy"], "office");
+    run(node, "run web --port auto --route c.com --policy office -- true")
+        .await
+        .expect(6, "without a policy");
+    let other = run(node, "run web --port auto --route a.com --policy sso -- true").await;
+    assert!(other.err.contains("a.com/ keeps its stored options (web, policy office)"), "{other:?}");
 }
 
 #[tokio::test]

@@ -34,7 +34,8 @@ pub(in crate::cli) async fn add_missing<'a>(
     let mut is_missing = false;
     if !routes.is_empty() {
         match session.stop.run_until_cancelled(add(session, service, change.clone())).await {
-            None | Some(Ok(())) => {}
+            None => {}
+            Some(Ok(())) => require_options(session, service, &routes).await?,
             Some(Err(error)) if error.is_retryable() => {
                 session.log(&format!("warning: cannot add the routes yet, and will keep trying: {error}"));
                 is_missing = true;
@@ -48,7 +49,14 @@ pub(in crate::cli) async fn add_missing<'a>(
         while is_missing {
             sleep(RETRY_PAUSE).await;
             match add(session, service, change.clone()).await {
-                Ok(()) => is_missing = false,
+                Ok(()) => {
+                    is_missing = false;
+                    if let Err(CliError::Refused { what, hint }) =
+                        require_options(session, service, &routes).await
+                    {
+                        session.log(&format!("warning: {what}; {hint}"));
+                    }
+                }
                 Err(error) if error.is_retryable() => {}
                 Err(error) => {
                     session.log(&format!("warning: cannot add the routes: {error}"));
@@ -66,6 +74,48 @@ async fn add(session: &Session<'_>, service: &str, change: RoutesChange) -> Resu
         session.log(&format!("added the route {}", some_of(result.added.iter())));
     }
     result.warnings.iter().for_each(|warning| session.log(&format!("warning: {warning}")));
+    Ok(())
+}
+
+/// Fails if a route that the service already had is public although `wanted` names a policy for it. Warns of the other
+/// options that have no effect.
+async fn require_options(
+    session: &Session<'_>,
+    service: &str,
+    wanted: &[StoredRoute],
+) -> Result<(), CliError> {
+    let policies =
+        |route: &StoredRoute| Vec::from_iter(route.spec().policies.iter().map(|name| name.value.clone()));
+    let strips = |route: &StoredRoute| route.spec().rewrite.prefix.is_some();
+    if !wanted.iter().any(|route| strips(route) || !policies(route).is_empty()) {
+        return Ok(());
+    }
+    let listed = match session.client.routes(Some(service)).await {
+        Ok(answer) => answer.value.routes,
+        Err(error) => {
+            session.log(&format!("warning: cannot check the options of the stored routes: {error}"));
+            return Ok(());
+        }
+    };
+    let hint = format!("change it with `registryctl service set {service}`, or remove the flag");
+    for stored in listed.iter().filter_map(|info| StoredRoute::from_json(service, &info.definition).ok()) {
+        let (matches, has) = (stored.matches(), policies(&stored));
+        for route in wanted.iter().filter(|route| route.matches().iter().any(|id| matches.contains(id))) {
+            let (name, asked) = (stored.name(), policies(route));
+            if has.is_empty() && !asked.is_empty() {
+                let what = format!(
+                    "the route {name} is already stored without a policy, so --policy would not protect it"
+                );
+                return Err(CliError::Refused { what, hint });
+            }
+            if (!asked.is_empty() && has != asked) || (strips(route) && !strips(&stored)) {
+                session.log(&format!(
+                    "warning: the route {name} keeps its stored options ({}); {hint}",
+                    stored.action()
+                ));
+            }
+        }
+    }
     Ok(())
 }
 
