@@ -104,7 +104,7 @@ pub(super) fn resolve(
     if automatic.is_none() {
         warnings
             .push("acme: no listener has tls: { auto: true }, so this balancer orders no certificate".into());
-    } else if keys.dns_hook.is_none() && listeners.iter().all(|listener| listener.tls.is_some()) {
+    } else if keys.dns_hook.is_none() && listeners.iter().all(|listener| listener.scheme() != "http") {
         warnings.push(
             "acme: the authority validates names on port 80; add a plain listener, or set dnsHook".into(),
         );

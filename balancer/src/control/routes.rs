@@ -1,5 +1,6 @@
 //! Follows the sources of routes for the control task: the file, the registry's table and the tags of instances.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use flux::tables::{Table, TableUpdate};
 use tracing::{info, warn};
 
 use super::Control;
-use super::record::{Change, Event};
+use super::record::{Change, Event, Record};
 use super::store::Store;
 use crate::route::Routes;
 
@@ -36,6 +37,8 @@ pub struct RouteSources {
     merged: Merged,
     stored: Stored,
     tagged: Tagged,
+    /// The last instances with route tags of each paused service. Their routes outlast them until it resumes.
+    last_tagged: HashMap<Arc<str>, Vec<Record>>,
     cache: Option<Cache>,
     /// Whether the stored routes are followed, but have not arrived.
     is_waiting: bool,
@@ -55,6 +58,7 @@ impl RouteSources {
             merged: Merged::default(),
             stored: Stored::default(),
             tagged: Tagged::default(),
+            last_tagged: HashMap::new(),
             cache: store.map(Cache::start),
             is_waiting: false,
             wait_until: None,
@@ -199,11 +203,19 @@ impl Control {
 
     /// Brings the routes from tags up to date, and passes all changes on to the next table and its acknowledgement.
     pub(super) fn merge_routes(&mut self, now: Instant) {
-        let RouteSources { stored, tagged, merged, .. } = &mut self.sources;
+        let RouteSources { stored, tagged, last_tagged, merged, .. } = &mut self.sources;
         let mut services = self.state.take_retagged();
         services.extend(tagged.take_affected(&stored.take_changed_hosts()));
         for service in services {
-            tagged.update(&service, self.state.records_of(&service), stored, merged);
+            let mut records = self.state.records_of(&service);
+            if !self.state.is_paused(&service) {
+                last_tagged.remove(&service);
+            } else if records.iter().any(|record| record.tags.read().is_some()) {
+                last_tagged.insert(service.clone(), records.iter().copied().cloned().collect());
+            } else if let Some(last) = last_tagged.get(&service).filter(|_| records.is_empty()) {
+                records = last.iter().collect();
+            }
+            tagged.update(&service, records, stored, merged);
         }
         for service in std::mem::take(&mut merged.notes.rejecting) {
             self.state.set_rejections(&service, stored.rejection(&service), tagged.rejections(&service));

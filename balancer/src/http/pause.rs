@@ -3,6 +3,7 @@
 
 use std::future::poll_fn;
 use std::net::IpAddr;
+use std::sync::atomic::{Ordering, fence};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ use super::local_reply::{LocalReply, ReplyKind};
 use super::worker::Worker;
 use crate::clock;
 use crate::pause::Mode;
+use crate::pool::Endpoint;
 use crate::telemetry::access::reason::Reason;
 
 /// How often a held request looks at its service and its client.
@@ -36,6 +38,19 @@ pub enum Verdict {
     Reply(Option<Reason>, LocalReply),
     /// The client has gone.
     ClientLeft,
+}
+
+/// Whether a request of `client` may use the slot that it has taken at `endpoint`.
+#[inline]
+pub fn admits(worker: &Worker, endpoint: &Endpoint, client: Option<IpAddr>) -> bool {
+    !endpoint.is_paused() || is_exempt(worker, &endpoint.service, client)
+}
+
+#[cold]
+fn is_exempt(worker: &Worker, service: &str, client: Option<IpAddr>) -> bool {
+    // Either a stricter pause counts the slot, or its table is visible here.
+    fence(Ordering::SeqCst);
+    worker.table.latest().table.pauses.get(service).is_some_and(|pause| pause.mode.exempts(client))
 }
 
 /// Waits until `service` resumes. `probed_path` is the path of a request that may be a health check.

@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{Ordering, fence};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
@@ -12,7 +11,7 @@ use tracing::debug;
 
 use super::context::RequestContext;
 use super::local_reply::LocalReply;
-use super::pause::Verdict;
+use super::pause::{self, Verdict};
 use super::pick;
 use crate::net::deadline::Deadline;
 use crate::picker::{PickError, Strategy};
@@ -83,7 +82,7 @@ impl UpstreamSelector {
     /// Selects the endpoint of the first attempt. The request does not overtake requests that are already queued.
     pub fn first(&mut self, context: &mut RequestContext) -> Selection {
         if !context.local.table.pauses.is_empty()
-            && let Some(service) = self.paused_target(context, 1)
+            && let Some(service) = self.paused_target(context, false)
         {
             return hold(context, service);
         }
@@ -108,25 +107,24 @@ impl UpstreamSelector {
         Some(self.first(context))
     }
 
-    /// Returns a service that the request must wait for, among the first `count` of its targets.
+    /// Returns a service that the request must wait for: that of its drawn target or, if the route `has_no_endpoint`, any
+    /// that could give it one by resuming.
     #[cold]
-    fn paused_target(&self, context: &RequestContext, count: usize) -> Option<Arc<str>> {
+    fn paused_target(&self, context: &RequestContext, has_no_endpoint: bool) -> Option<Arc<str>> {
         let (routes, latest) = (&context.local.table.routes, context.worker.table.latest());
-        let holds = |service: &Arc<str>| {
-            latest.table.pauses.get(service).is_some_and(|pause| !pause.mode.exempts(self.exempt_client))
+        let pauses = &latest.table.pauses;
+        let holds = |service: &&Arc<str>| {
+            pauses.get(*service).is_some_and(|pause| !pause.mode.exempts(self.exempt_client))
         };
-        let targets = context.route().targets(context.target_draw).take(count);
-        let mut services = targets.filter_map(|target| routes.selector(target.selector).service.clone());
-        services.find(holds)
-    }
-
-    /// Whether the request may use its slot at an endpoint that is marked as paused.
-    #[cold]
-    fn is_exempt(&self, context: &RequestContext, endpoint: &Endpoint) -> bool {
-        // Either a stricter pause counts the slot, or its table is visible here.
-        fence(Ordering::SeqCst);
-        let latest = context.worker.table.latest();
-        latest.table.pauses.get(&endpoint.service).is_some_and(|pause| pause.mode.exempts(self.exempt_client))
+        let mut targets =
+            context.route().targets(context.target_draw).take(if has_no_endpoint { usize::MAX } else { 1 });
+        targets.find_map(|target| match &routes.selector(target.selector).service {
+            Some(service) => Some(service).filter(holds).cloned(),
+            None if has_no_endpoint => {
+                pauses.keys().filter(|service| !routes.is_tcp_service(service)).find(holds).cloned()
+            }
+            None => None,
+        })
     }
 
     /// Selects an endpoint to which the client's connection is bound, if the route may use it and it has a free slot.
@@ -222,15 +220,12 @@ impl UpstreamSelector {
     fn start(&mut self, context: &mut RequestContext, picked: Result<InFlight, PickError>) -> Selection {
         // A request for a full target waits in its queue, whatever the state of the route's other targets.
         if let Err(error) = &picked
-            && let Some(service) =
-                self.paused_target(context, if matches!(error, PickError::Full) { 1 } else { usize::MAX })
+            && let Some(service) = self.paused_target(context, matches!(error, PickError::NoEndpoint))
         {
             return hold(context, service);
         }
         match picked {
-            Ok(in_flight)
-                if in_flight.endpoint().is_paused() && !self.is_exempt(context, in_flight.endpoint()) =>
-            {
+            Ok(in_flight) if !pause::admits(&context.worker, in_flight.endpoint(), self.exempt_client) => {
                 hold(context, in_flight.endpoint().service.clone())
             }
             Ok(in_flight) => {

@@ -218,3 +218,39 @@ async fn request_that_was_queued_before_a_pause_is_held_when_its_turn_comes() {
     set(&registry, "web", None).await;
     assert_eq!(queued.await.unwrap().unwrap().status, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn implicit_and_tag_routes_hold_requests_without_any_instance() {
+    for settings in ["", "tagRoutes: { formats: [fabio], hosts: ['*'] }"] {
+        let (registry, backend) = (registry().await, Backend::start("b0"));
+        let fields = json!({"service": "web", "tags": ["urlprefix-/"]});
+        registry.register_as("b0", &backend.url(), &fields);
+        let lb = site::balancer_in(tempfile::tempdir().unwrap(), &registry, settings).await;
+        site::wait_until_up(&lb, "b0").await;
+        set(&registry, "web", paused(60_000)).await;
+        registry.deregister("b0");
+        eventually("b0 is gone", async || lb.endpoint("b0", "state").await.is_null()).await;
+        let held = tokio::spawn(client::get(lb.http, "/"));
+        wait_for_held(&lb, 1).await;
+        assert_eq!(site::get(&lb, "/health", &[]).await.status, 200);
+        registry.register_as("b0", &backend.url(), &fields);
+        site::wait_until_up(&lb, "b0").await;
+        set(&registry, "web", None).await;
+        assert_eq!(held.await.unwrap().unwrap().status, 200, "{settings}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pause_of_an_authentication_service_holds_the_requests_that_need_it() {
+    let settings = "policies: { sso: { forwardAuth: { service: auth, path: /, timeout: 10s } } }
+routes: [{ service: web, policy: sso }]";
+    let ((registry, _backend, lb), auth) = (system(settings).await, Backend::start("auth"));
+    registry.register_as("auth", &auth.url(), &json!({"service": "auth"}));
+    site::wait_until_up(&lb, "auth").await;
+    set(&registry, "auth", paused(60_000)).await;
+    let held = tokio::spawn(client::get(lb.http, "/"));
+    wait_for_held(&lb, 1).await;
+    assert_eq!(auth.requests(), 0);
+    set(&registry, "auth", None).await;
+    assert_eq!((held.await.unwrap().unwrap().status, auth.requests()), (200, 1));
+}

@@ -15,6 +15,12 @@ impl State {
             }
         }
         self.pools.set_pause(service, mode);
+        self.retagged.insert(service.into());
+    }
+
+    /// Whether `service` is paused or stopped.
+    pub fn is_paused(&self, service: &str) -> bool {
+        self.pools.pauses().contains_key(service)
     }
 
     /// Marks the endpoints of a paused `service`, and counts its requests, also at instances that have left the catalog.

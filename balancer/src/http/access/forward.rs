@@ -1,5 +1,7 @@
 //! Forward authentication: asks another service whether a request may pass.
 
+use std::net::IpAddr;
+use std::task::Poll;
 use std::time::Instant;
 
 use balancer_http1::{Field, Fields, Name, Request, Response};
@@ -12,6 +14,7 @@ use crate::http::deploy::DeployState;
 use crate::http::forwarded::{is_forwarding_header, is_spelling_of};
 use crate::http::headers;
 use crate::http::local_reply::{LocalReply, ReplyKind};
+use crate::http::pause::{self, Verdict};
 use crate::http::subrequest::{Subrequest, SubrequestError};
 use crate::http::worker::Worker;
 use crate::message::{FieldSink, Http2Fields, Trailers};
@@ -31,6 +34,9 @@ const BODY_BYTES_MAX: usize = 256 * 1024;
 /// The maximum number of attempts for one request.
 const ATTEMPTS_MAX: usize = 3;
 
+/// The error of a call that has met a pause.
+const PAUSED: &str = "is paused";
+
 /// Asks the service of `auth` about `request`, and records what it adds to an admitted request.
 pub async fn ask(
     context: &mut RequestContext,
@@ -39,7 +45,22 @@ pub async fn ask(
     client: &ClientInfo<'_>,
 ) -> Result<(), Refusal> {
     let fields = question(auth, request, client, context.request_id(request));
-    let why = match send(context, auth, request, &fields).await {
+    let address: Option<IpAddr> = client.address.parse().ok();
+    let answer = loop {
+        let answer = send(context, auth, request, &fields, address).await;
+        let latest = context.worker.table.latest();
+        let is_held =
+            latest.table.pauses.get(&auth.service).is_some_and(|pause| !pause.mode.exempts(address));
+        if !answer.as_ref().is_err_and(|why| is_held || why == PAUSED) {
+            break answer;
+        }
+        drop(latest);
+        let verdict = pause::wait(context, &auth.service, (address, None), |_| Poll::Pending).await;
+        if let Verdict::Reply(reason, reply) = verdict {
+            return Err((reason.unwrap_or(Reason::Paused), reply));
+        }
+    };
+    let why = match answer {
         Ok((response, _)) if response.status.is_success() => {
             context.identity.get_or_insert_default().record(&auth.copy_headers, &response);
             return Ok(());
@@ -89,6 +110,7 @@ async fn send(
     auth: &ForwardAuth,
     request: &Request,
     fields: &Fields,
+    client: Option<IpAddr>,
 ) -> Result<(Response, Option<Vec<u8>>), String> {
     let (worker, mut deploy) = (&*context.worker, DeployState::of_subrequest());
     let (mut tried, mut why) = (Vec::new(), "has no usable instance".to_owned());
@@ -97,6 +119,9 @@ async fn send(
         let Some(slot) = pick(worker, &auth.service, &deploy, &mut tried) else { break };
         let (endpoint, began) = (slot.endpoint(), Instant::now());
         let kind = if deploy.repeats_at.is_some() { RequestKind::Repeated } else { RequestKind::Safe };
+        if !pause::admits(worker, endpoint, client) {
+            return Err(PAUSED.to_owned());
+        }
         let count = |latency, failed| worker.local_metrics.attempts.attempt(endpoint, kind, latency, failed);
         let sent =
             subrequest(auth, request, fields, endpoint).send(worker, endpoint, attempt == 0, BODY_BYTES_MAX);
@@ -153,7 +178,7 @@ fn pick(worker: &Worker, service: &str, deploy: &DeployState, tried: &mut Vec<u6
         let entry = deploy.steer(&settings, pool, &request, &|_| 0, picked).ok()?;
         match entry.endpoint.try_begin(u32::MAX) {
             None => tried.push(entry.endpoint.key),
-            slot => return slot.filter(|slot| !slot.endpoint().is_paused()),
+            slot => return slot,
         }
     }
 }
