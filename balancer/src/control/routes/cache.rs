@@ -1,14 +1,17 @@
 //! Saves the stored routes in the background.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::super::SAVE_RETRY_DELAY;
 use super::super::store::{RouteRows, Store};
-use super::super::{SAVE_PAUSE_FACTOR, SAVE_RETRY_DELAY};
+
+/// The pause after a save, for each byte. It limits the writes to 1 MB a second, and a small table is saved again at once.
+const PAUSE_PER_BYTE: Duration = Duration::from_micros(1);
 
 /// The task that writes the latest routes.
 pub struct Cache {
@@ -39,7 +42,7 @@ async fn run(store: Store, mut latest: watch::Receiver<RouteRows>, hurry: Cancel
     while latest.changed().await.is_ok() {
         let (store, rows) = (store.clone(), latest.borrow_and_update().clone());
         let pause = match tokio::task::spawn_blocking(move || save(&store, &rows)).await {
-            Ok(Some(encoding)) => (encoding * SAVE_PAUSE_FACTOR).min(SAVE_RETRY_DELAY),
+            Ok(Some(bytes)) => PAUSE_PER_BYTE.saturating_mul(bytes as u32).min(SAVE_RETRY_DELAY),
             _ if hurry.is_cancelled() => return,
             _ => {
                 latest.mark_changed();
@@ -50,15 +53,12 @@ async fn run(store: Store, mut latest: watch::Receiver<RouteRows>, hurry: Cancel
     }
 }
 
-/// Returns the time that encoding took, or `None` on failure. The wait for the disk is left out, so that a small table
-/// is saved again at once.
-fn save(store: &Store, rows: &RouteRows) -> Option<Duration> {
-    let begun = Instant::now();
+/// Returns the size of the file, or `None` on failure.
+fn save(store: &Store, rows: &RouteRows) -> Option<usize> {
     let bytes = Store::encode_routes(rows);
-    let encoding = begun.elapsed();
     if let Err(error) = store.save_routes(&bytes) {
         warn!(%error, "cannot save the stored routes; they will be outdated after a restart without a registry");
         return None;
     }
-    Some(encoding)
+    Some(bytes.len())
 }

@@ -64,9 +64,11 @@ impl Stored {
         }
         let (key, mut row): (Arc<str>, _) = (key.into(), Row::parse(key, json));
         self.json.insert_mut(key.clone(), json.into());
-        let (old, before) = (self.rows.remove(&key), merged.routes.clone());
+        let old = self.rows.remove(&key);
+        // While a clone exists, a change copies parts of the collections, which would slow down the first load.
+        let before = old.as_ref().and_then(|old| Some((merged.routes.clone(), old.index?)));
         // The new route comes first, so that what both use is never without a route.
-        let replaced = old.as_ref().and_then(|old| old.index).map(|index| before.get(index));
+        let replaced = before.as_ref().map(|(routes, index)| routes.get(*index));
         self.install(&key, &mut row, replaced, merged);
         old.iter().for_each(|old| self.uninstall(old, merged));
         self.rows.insert(key, row);
