@@ -34,8 +34,11 @@ impl Prober {
     /// Runs the probe that `order` describes.
     pub async fn probe(&self, order: &ProbeOrder) -> ProbeResult {
         let (endpoint, address) = (&*order.endpoint, &order.endpoint.address);
-        let port =
-            Port { number: address.port, is_tls: address.is_tls, is_http2: endpoint.protocol.is_http2() };
+        let port = Port {
+            number: address.port,
+            is_tls: address.is_tls && !order.is_plain,
+            is_http2: endpoint.protocol.is_http2(),
+        };
         let target = flux_probe::Endpoint { host: &address.host, port, health_path: &order.path };
         let statuses = self.statuses.iter().copied().collect();
         let defaults = Defaults { kind: self.method, timeout: self.timeout, statuses, agent: AGENT };

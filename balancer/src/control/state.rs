@@ -62,6 +62,8 @@ pub struct ProbeOrder {
     pub path: String,
     /// See [`Record::is_consul_check`].
     pub is_consul_check: bool,
+    /// Whether the probe uses no TLS, whatever the URL. The certificate of a passed-through service is for its clients.
+    pub is_plain: bool,
 }
 
 /// Identifies the probe that a result belongs to.
@@ -281,6 +283,9 @@ impl State {
                     definition: Definition { kind: member.probe().or(tcp), ..member.record.definition() },
                     path: member.probe_path(&self.policy.health_path),
                     is_consul_check: member.record.is_consul_check,
+                    is_plain: tcp.is_some()
+                        && member.probe().is_none_or(|kind| kind == Kind::Tcp)
+                        && member.record.probe_scheme.is_empty(),
                 }
             })
         });

@@ -15,7 +15,7 @@ need python3:python3 curl:curl chromium:chromium htpasswd:apache2-utils pg_ctlcl
   redis-benchmark:redis-tools
 oauth2_dir=$(need --conda oauth2-proxy=7.15.1)
 postgres_dirs=(/usr/lib/postgresql/*/bin)
-export PATH=$oauth2_dir:${postgres_dirs[-1]}:$PATH
+export PATH=$oauth2_dir:${postgres_dirs[-1]}:$PATH PGDATABASE=postgres
 
 unset_proxies
 make_work
