@@ -43,9 +43,13 @@ impl DiscoveryStatus {
         self.probed.wait().await;
     }
 
-    /// Waits until the published table has the registry's pauses, but for at most a second, because it may be down.
+    /// Waits until the published table has the registry's pauses, for at most a second. Without a registry, the
+    /// saved ones apply at once.
     pub async fn pauses(&self) {
-        let _ = tokio::time::timeout(Duration::from_secs(1), self.pauses_known.cancelled()).await;
+        let is_connected = self.status.borrow().connected;
+        if is_connected || self.received.initialized() {
+            let _ = tokio::time::timeout(Duration::from_secs(1), self.pauses_known.cancelled()).await;
+        }
     }
 
     /// Returns the time since the last contact with the registry or, for a restored catalog, since it was saved.

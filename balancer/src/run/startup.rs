@@ -306,7 +306,8 @@ async fn open_when_ready(discovery: DiscoveryStatus, open: CancellationToken) {
     if tokio::time::timeout(FIRST_CATALOG_TIMEOUT, discovery.known()).await.is_err() {
         return warn!(waited = ?FIRST_CATALOG_TIMEOUT, "no catalog yet; requests are rejected until one arrives");
     }
-    let _ = tokio::join!(tokio::time::timeout(FIRST_PROBES_TIMEOUT, discovery.probed()), discovery.pauses());
+    let _ = tokio::time::timeout(FIRST_PROBES_TIMEOUT, discovery.probed()).await;
+    discovery.pauses().await;
 }
 
 /// Raises the open file limit to its maximum, and caps client connections at half of the available descriptors, because
