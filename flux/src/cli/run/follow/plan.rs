@@ -86,7 +86,7 @@ impl Plan {
             self.rejected = None;
         }
         if deploy_id != self.deploy_id {
-            self.predates_deploy = self.wanted_copy().is_some();
+            self.predates_deploy = self.wanted_copy().is_some() && self.before_reload.is_none();
         }
         (self.candidate, self.deploy_id) = (candidate.map(str::to_owned), deploy_id);
         if version.is_empty() {
