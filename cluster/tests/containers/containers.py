@@ -191,7 +191,7 @@ def own_image() -> None:
             f"http://127.0.0.1:{admin}/readyz",
         ),
     }
-    confined = "--network host --read-only --cap-drop ALL --volume /var/lib/flux --env HEALTH_CA=".split()
+    confined = ["--network=host", "--read-only", "--cap-drop=ALL", "--volume=/var/lib/flux", "--env=HEALTH_CA="]
     for name, (command, health) in services.items():
         options = ["--detach", "--name", name, *confined, "--env", f"HEALTH_URL={health}"]
         run("docker", "run", *options, "localhost/flux", *command.split())
