@@ -104,12 +104,12 @@ pub fn is_retry(status: &Status) -> bool {
 }
 
 /// Returns the jobs to start among those that are `due`. `running` has [`is_retry`] of each job in progress.
-pub fn select<'a, T>(
-    mut due: Vec<(T, &'a Status, Job)>,
+pub fn select<T>(
+    mut due: Vec<(T, &Status, Job)>,
     mut running: Vec<bool>,
     mut budget: Option<Budget>,
     now: u64,
-) -> Vec<(T, &'a Status, Job)> {
+) -> Vec<(T, &Status, Job)> {
     // A renewal precedes a first order, because its name already has users.
     due.sort_by_key(|(_, status, job)| {
         (is_retry(status), *job, status.certificate.is_none(), status.next_attempt_ms)

@@ -117,7 +117,7 @@ impl<'a, 's> Supervisor<'a, 's> {
         };
         let (old, reason) = match ready {
             Ok(()) => {
-                return while_serving(new, old.retire())
+                return while_serving(new, Box::pin(old.retire()))
                     .await
                     .map_or_else(Replacement::Exited, |(new, _)| Replacement::Done(new));
             }
@@ -132,7 +132,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                 (old, reason)
             }
         };
-        while_serving(old, new.retire())
+        while_serving(old, Box::pin(new.retire()))
             .await
             .map_or_else(Replacement::Exited, |(old, _)| Replacement::Failed(old, reason))
     }
