@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use crate::fields::is_token;
 use crate::malformed::Malformed;
-use crate::trailer::check_trailer;
+use crate::trailer::{TRAILER_BYTES_MAX, check_trailer};
 
 /// How a body is delimited (RFC 9112 §6.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,9 +28,6 @@ const SIZE_DIGITS_MAX: u8 = 15;
 
 /// Maximum bytes of chunk extensions per body. Extensions are rarely used, and many of them only waste CPU time.
 const EXTENSION_BYTES_MAX: u16 = 4096;
-
-/// Maximum size of a trailer section, equal to the default head limit. gRPC puts long error details in trailers.
-pub const TRAILER_BYTES_MAX: usize = 64 * 1024;
 
 /// Maximum data ranges per call. A body with many tiny chunks takes several calls.
 pub const PIECES_MAX: usize = 16;

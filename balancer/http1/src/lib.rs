@@ -35,11 +35,11 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-pub use body::{BodyDecoder, BodyRanges, Framing, PIECES_MAX, TRAILER_BYTES_MAX, chunk_header};
+pub use body::{BodyDecoder, BodyRanges, Framing, PIECES_MAX, chunk_header};
 pub use fields::{FIELDS_MAX, Field, Fields, Name, list_items};
 pub use head::{Request, Response};
 pub use lines::HeadScanner;
 pub use malformed::Malformed;
 pub use requests::{Event, RequestDecoder};
-pub use trailer::{check_parsed_trailer, is_request_trailer, is_response_trailer};
+pub use trailer::{TRAILER_BYTES_MAX, check_parsed_trailer, is_request_trailer, is_response_trailer};
 pub use write::{write_field, write_status_line};

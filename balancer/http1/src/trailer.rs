@@ -1,8 +1,10 @@
 //! Validation of trailer sections (RFC 9110 §6.5).
 
-use crate::body::TRAILER_BYTES_MAX;
 use crate::fields::{FIELDS_MAX, Name, hyphenated, is_token};
 use crate::malformed::Malformed;
+
+/// Maximum size of a trailer section, equal to the default head limit. gRPC puts long error details in trailers.
+pub const TRAILER_BYTES_MAX: usize = 64 * 1024;
 
 /// Whether a response may have a trailer called `name`. X-Request-Id is allowed because services send it there.
 pub fn is_response_trailer(name: &[u8]) -> bool {
