@@ -9,7 +9,7 @@ const ALLOWED_PATHS: [(&str, &[&str]); 6] = [
     ("axum", &["src/api", "src/adapters"]),
     ("tonic", &["src/api", "core/src/consensus"]),
     ("bincode", &["envelope/"]),
-    ("prometheus", &["core/src/metrics.rs", "src/api"]),
+    ("prometheus", &["core/src/metrics", "src/api"]),
 ];
 
 /// The source directories of the server and of the packages that it is built from.
@@ -81,7 +81,7 @@ fn every_invariant_lists_its_checks() {
     let page = fs::read_to_string(package.join("../docs/internals/invariants.md")).expect("readable");
     let mut checkers = String::new();
     visit(&package.join("../jepsen-tests/src"), &mut |_, text| checkers += text);
-    let ids = [("S", 9), ("D", 5), ("E", 9), ("K", 4), ("W", 12), ("P", 2), ("C", 6), ("B", 9)];
+    let ids = [("S", 9), ("D", 5), ("E", 9), ("K", 4), ("W", 12), ("P", 4), ("C", 6), ("B", 9)];
     for id in
         ids.iter().flat_map(|(letter, count)| (1..=*count).map(move |number| format!("{letter}{number}")))
     {
