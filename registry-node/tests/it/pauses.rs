@@ -38,8 +38,8 @@ async fn pause_is_confirmed_only_by_idle_balancers_that_understand_it() {
     assert_ne!(wait().await.code, 0);
 
     run("service stop web --message soon --allow 10.0.0.0/8").await.expect(0, "");
-    let shown = run("--json service get web").await.json();
+    let shown = run("-o json service get web").await.json();
     assert_eq!([&shown["pause"]["state"], &shown["pause"]["message"]], ["stopped", "soon"]);
     run("service resume web").await.expect(0, "");
-    assert!(run("--json service get web").await.json()["pause"].is_null());
+    assert!(run("-o json service get web").await.json()["pause"].is_null());
 }
