@@ -295,7 +295,8 @@ def the_page_for_people(admin, profile):
                            part('<tbody id="rows">(.*?)</tbody>'), re.S)
     check(endpoints == [(e["id"], e["state"]) for e in said["endpoints"]], endpoints, said["endpoints"])
     routes = re.findall(r'<td class="id"><span>(.*?)</span>', part('<tbody id="route-rows">(.*?)</tbody>'))
-    check("canary" in routes and routes == list(said["traffic"]["by_route"]), routes, said["traffic"])
+    check("canary" in routes and sorted(routes) == list(said["traffic"]["by_route"]), routes, said["traffic"])
+    check(routes == [route["name"] for route in said["routes"] if route["name"] in routes], routes, said["routes"])
     # A line from point to point: each is a rate between two answers.
     part(r'id="all" d="(M[^L"]+L[^"]+)"')
 
