@@ -39,11 +39,15 @@ document:
       bearer: { type: http, scheme: bearer, description: "A root token, or a token from `POST /v1/tokens`." }
     schemas:
       # These keys are added to the generated schemas.
+      AcknowledgeRequest: { required: [id, seq] }
       FollowerCopy: { required: [version, state] }
       Instance: { required: [id, service, url] }
       Obstacle: { required: [instanceId, kind] }
+      RowWrite: { required: [key] }
       StoredToken: { required: [info, sha256] }
+      TableRow: { required: [key] }
       TokenInfo: { required: [name, grants] }
+      TrafficSample: { required: [service, instanceId] }
 
       Warnings:
         description: Input that was ignored or is probably a mistake.
@@ -127,7 +131,7 @@ fields:
   DrainRequest.id: *name
   StartDeployRequest.service: *name
   StartDeployRequest.version: { minLength: 1, maxLength: 128, pattern: '^[A-Za-z0-9]\.?([A-Za-z0-9_-]\.?)*$', examples: [v2] }
-  StartDeployRequest.steps: { maxItems: 10, items: { minimum: 1, maximum: 100 }, examples: [[10, 50, 100]] }
+  StartDeployRequest.steps: { maxItems: 10, uniqueItems: true, items: { minimum: 1, maximum: 100 }, examples: [[10, 50, 100]] }
   StartDeployRequest.hold_ms: &day { maximum: 86400000 }
   StartDeployRequest.max_latency_ms: *day
   StartDeployRequest.start_timeout_ms: { minimum: 1000, maximum: 86400000 }
@@ -195,9 +199,40 @@ fields:
   DrainRequest.deadline_ms: *deadline
   WaitSettingsRequest.deadline_ms: *deadline
   WaitTableRequest.deadline_ms: *deadline
-  SetRoutesRequest.routes: { examples: [[shop.example.com]] }
-  ListRoutesRequest.page_size: { maximum: 500 }
+  SetRoutesRequest.service: *name
+  SetRoutesRequest.routes: { items: { minLength: 1 }, examples: [[shop.example.com]] }
+  SetRoutesRequest.by: *short
+  SetRoutesRequest.why: *short
+  ListRoutesRequest.service: *label
+  ListRoutesRequest.search: *label
+  SetPauseRequest.service: *name
   SetPauseRequest.state: { enum: [paused, stopped, running] }
+  SetPauseRequest.max_hold_ms: { minimum: 1, maximum: 3600000 }
+  SetPauseRequest.message: { maxLength: 1024, pattern: '^[^\x00-\x09\x0b-\x1f\x7f-\x9f]*$' }
+  SetPauseRequest.allow: { maxItems: 64 }
+  SetPauseRequest.by: *short
+  SetPauseRequest.why: *short
+  SetPauseRequest.client: *short
+  TableRow.value: &base64
+    pattern: '^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$'
+  RowWrite.key: &rowKey { minLength: 1, maxLength: 1024 }
+  TableRow.key: *rowKey
+  RowWrite.value: *base64
+  WriteRowsRequest.writes: { maxItems: 256 }
+  WriteRowsRequest.by: *short
+  WriteRowsRequest.why: *short
+  WriteRowsRequest.client: *short
+  RestoreRowsRequest.rows: { maxItems: 256 }
+  WaitTableRequest.feature: &feature { maxLength: 64 }
+  WaitTableRequest.keys: { maxItems: 256, items: &key { maxLength: 1024 } }
+  ListReportsRequest.prefix: *key
+  ReportRequest.features: &features { maxItems: 32, items: *feature }
+  ReportRequest.listeners: *features
+  TableProblem.key: *key
+  TableProblem.reason: { maxLength: 512 }
+  TrafficBatch.samples: { maxItems: 1000 }
+  TrafficSample.service: *name
+  TrafficSample.instance_id: *name
   ReadRowsRequest.table: &table { enum: [routes, deploys, certificates, hosts, pauses] }
   WriteRowsRequest.table: *table
   RestoreRowsRequest.table: *table
@@ -212,14 +247,23 @@ fields:
   CreateTokenRequest.name: &token { pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$", examples: [web] }
   CreateTokenRequest.grants: &grants
     minItems: 1
-    maxItems: 32
-    items: { pattern: '^((read|register|balance|operate|deploy|admin)(:(\*|[^,*\x00-\x1f\x7f-\x9f]{1,256}\*?))?|route(:(\*\.)?[\w-]+(\.[\w-]+)*)?|certificates)$' }
+    items:
+      anyOf:
+        - pattern: '^((read|register|balance|operate|deploy|admin)(:(\*|[^,*\x00-\x1f\x7f-\x9f]{1,256}\*?))?|certificates(:\*)?)$'
+        - { pattern: '^route(:(\*|(\*\.)?[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*\.?))?$', maxLength: 259 }
     examples: [["register:web"]]
   RevokeTokenRequest.name: *token
   TokenInfo.name: *token
   TokenInfo.grants: *grants
-  StoredToken.sha256: { pattern: "^[0-9a-fA-F]{64}$" }
+  StoredToken.sha256: &sha256 { pattern: "^[0-9a-fA-F]{64}$" }
   RestoreTokensRequest.tokens: { maxItems: 256 }
+  CreateInvitationRequest.secret_sha256: *sha256
+  CreateInvitationRequest.roles: { items: { enum: [node, balancer, services] } }
+  CreateInvitationRequest.services: { maxItems: 32 }
+  CreateInvitationRequest.routes: { maxItems: 32 }
+  CreateInvitationRequest.uses: { minimum: 1, maximum: 1000 }
+  CreateInvitationRequest.ttl_ms: { examples: ["3600000"] }
+  CreateInvitationRequest.sealed: *base64
   CreateInvitationRequest.by: *short
   CreateInvitationRequest.why: *short
   RevokeInvitationRequest.id: *name
@@ -229,7 +273,12 @@ fields:
   RemoveHostRequest.by: *short
   RemoveHostRequest.why: *short
   AddServiceTokenRequest.service: *name
+  AddServiceTokenRequest.token_sha256: *sha256
   RevokeServiceTokensRequest.service: *name
+  JoinHostRequest.name: { pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,47}$" }
+  JoinHostRequest.host_token: { minLength: 32 }
+  JoinHostRequest.balancer_token_sha256: *sha256
+  JoinHostResponse.sealed: *base64
 
 # The methods of `registry.v1` that have no route of their own.
 grpcOnly:

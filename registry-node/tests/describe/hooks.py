@@ -15,15 +15,29 @@ RULES_BEYOND_SCHEMA = (
     "sequence numbers start at 1 when client is set",
     "must start at 1 and be greater than base_seq",
     "the shares must add up to 100",
-    "is set together with traffic",
+    "is set together with (traffic|previous_traffic|value|routes|add)",
+    "^routes: is empty; to remove all routes",
+    "^history: is set without service",
+    "^state: must be (paused|stopped) if there is",
+    "^writes: has an entry without value, delete or expected",
+    "^key: .* (it must start with the name of a service|in two writes)",
+    "^routes: .* have an identical match",
+    "^steps: (must be increasing|has 11 steps, with the one to 100)",
+    "^traffic: has a sample whose failures exceed its attempts",
+    # The limit applies to the grants that differ in meaning.
+    r"grants: has \d+ entries; at most 32",
     # Rules that depend on the catalog.
     "the precondition does not hold",
     "^at_revision: .* the catalog is at revision",
     "^page_token: ",
     "^seq: was used for another request",
-    "^settings_revision: .* but the cluster is at",
+    "^(settings_)?revision: .* but the cluster is at",
     # A schema counts characters, and has no ranges for the 64-bit integers that JSON carries as strings.
     r"has \d+ bytes; at most",
+    r"entries of up to \d+ bytes",
+    r"^key: has \d{4} bytes; use 1 to",
+    r"^problems: has a key above \d+ bytes",
+    r"^message: must have at most \d+ bytes",
     r'is "\d{20}"; expected a smaller number',
     "the maximum is 100 years",
     "node ids start at 1",
@@ -32,11 +46,15 @@ RULES_BEYOND_SCHEMA = (
     "contains white space",
     "surrounding spaces",
     "which is reserved",
+    # The syntax of routes, which are text with a grammar of their own, and of addresses.
+    r"^routes\[\d+\]: ",
+    "^rows: has an invalid route ",
+    "^allow: .* is not an address or a range",
 )
 
 # Parameters that make a node wait for this many milliseconds, or until this revision exists.
 WAITS = ("wait_ms", "min_revision", "after_revision")
-BARRIERS = ("waitReady", "drain", "waitSettings")
+BARRIERS = ("waitReady", "drain", "waitSettings", "waitTable")
 
 
 def close_objects(schema: Any) -> None:
@@ -67,7 +85,7 @@ def is_within(value: Any, maximum: int) -> bool:
 @schemathesis.hook
 def before_call(_context: schemathesis.HookContext, case: schemathesis.Case, **_arguments: Any) -> None:
     operation = case.operation.definition.raw.get("operationId")
-    if case.operation.definition.raw.get("tags", [""])[0] not in ("Registry", "Deploys"):
+    if case.operation.definition.raw.get("tags", [""])[0] not in ("Registry", "Deploys", "Tables"):
         return
     query = dict(case.query or {})
     for name in WAITS:

@@ -49,6 +49,10 @@ def canonical(value: Any, schema: dict[str, Any], document: dict[str, Any], *, i
         return number
     if number is not None and schema.get("format") == "uint64":
         return str(number)
+    if schema.get("contentEncoding") == "base64" and isinstance(value, str):
+        # The URL-safe alphabet is accepted too, and the padding is optional.
+        text = value.replace("-", "+").replace("_", "/")
+        return text + "=" * (-len(text) % 4)
     # The original API read a number or a boolean as a string.
     if is_legacy and "string" in types and isinstance(value, bool | int | float):
         return word
