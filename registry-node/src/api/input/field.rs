@@ -133,7 +133,13 @@ impl<'de> Deserializer<'de> for Field<'_> {
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Failure> {
         match self.value {
-            Value::Text(_) | Value::Flag => visitor.visit_str(self.value.text()),
+            // Only a field of bytes rejects a string.
+            Value::Text(_) | Value::Flag => {
+                visitor.visit_str::<Failure>(self.value.text()).map_err(|failure| match failure {
+                    Failure::Rejected => self.expected("base64"),
+                    other => other,
+                })
+            }
             Value::Literal(text) if self.context.legacy => visitor.visit_str(text),
             // The client's JSON library may already have changed the text, such as version 1.10 to 1.1.
             Value::Literal(text) => Err(self.expected(&format!("a string: write \"{}\"", shorten(text)))),

@@ -45,6 +45,12 @@ fn ordinary_spellings_are_accepted() {
 }
 
 #[test]
+fn a_field_of_bytes_asks_for_base64() {
+    let error = describe(from_body::<pb::RowWrite>(r#"{"value":"a b"}"#));
+    assert_eq!(error, "MALFORMED value: is \"a b\"; expected base64\n");
+}
+
+#[test]
 fn errors_name_the_field_the_value_and_the_fix() {
     let bodies: [&[u8]; _] = [
         br#"{"ttlMs":"30s"}"#,
