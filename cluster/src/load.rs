@@ -103,7 +103,10 @@ pub struct Client(legacy::Client<HttpConnector, Full<Bytes>>);
 
 impl Default for Client {
     fn default() -> Client {
-        Client(legacy::Client::builder(TokioExecutor::new()).build_http())
+        // The pool also holds connections that were never used. A balancer closes those after its header timeout of 10 s,
+        // and a request that is sent at that moment fails.
+        let idle_max = Duration::from_secs(5);
+        Client(legacy::Client::builder(TokioExecutor::new()).pool_idle_timeout(idle_max).build_http())
     }
 }
 
