@@ -51,6 +51,7 @@ benchmark_smoke_tests() {
     PATH=$(.ci/need --conda consul=1.7.3):$PATH
     "$bin/cluster" bench registry --quick --require-etcd --require-consul
     "$bin/cluster" bench balancer --rounds 1 --window-ms 100 --resting 1000 --require-peers
+    "$bin/cluster" bench routes --changes 10 --rounds 1
 }
 
 step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests -p registry-node -p balancer \
@@ -65,18 +66,23 @@ in_background simulation
 # The steps that depend on other programs come first, because they fail most often.
 step "all adapter clients, and the comparison with Consul" registry-node/tests/clients/run.sh "$bin/cluster" --all
 step "benchmark smoke tests" benchmark_smoke_tests
+step "two-minute certificates renew under load" cargo system-test --test it -- --ignored acme::
+step "2,000 certificates" "$bin/cluster" bench certificates --check
 step "Schemathesis, 100 cases for each operation" registry-node/tests/describe/run.sh "$bin/cluster" "$day" 100
-step "fuzzing the HTTP/1 codec" balancer/fuzz/run 60
+step "fuzzing the HTTP/1, ClientHello and htpasswd readers" balancer/fuzz/run 60
 step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20
 step "installation from a git URL" cluster/tests/install/from-git.sh
 step "packages" cluster/deploy/package --no-build "$logs/package"
-step "docs/guides/install.md and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
+step "both installation procedures and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
+step "containers and the image, with a Docker daemon" cluster/tests/containers/run.sh "$bin/cluster"
 step "dashboard queries against Prometheus" cluster/tests/dashboard/run.sh "$bin/cluster"
 step "fault runs of 60 s" long_fault_runs
 for script in isolated-leader lost-responses; do
     step "scripted fault $script" "$bin/jepsen" run --script "$script" --tries 3
 done
 step "deploy barriers under faults" "$bin/jepsen" deploys --seed 2 --time-limit-s 60 --tries 3
+step "deploys of good and broken releases, with kills in every phase" \
+    cargo system-test --test it -- --ignored --test-threads 2 deploys::follow
 step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
 for release in "${releases[@]}"; do
     step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"

@@ -32,6 +32,8 @@ no-dedupe S5,S8 run --script lost-responses
 post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
 early-drain-ack P1 deploys --time-limit-s 1
 drain-ignores-budget P2 deploys --time-limit-s 1
+stop-before-record P3 deploys --time-limit-s 1
+deploy-ends-early P4 deploys --time-limit-s 1
 END
 }
 
@@ -54,6 +56,7 @@ step "ruff and mypy" .ci/lint-python
 step "dependency policy" dependency_policy
 step "systemd units, alert rules and compose file" cluster/tests/install/validate.sh
 step "the manual" .ci/book
+step "Pebble" cluster/testkit/scripts/pebble.sh --install
 step "test build" cargo system-test --no-run
 
 in_background cpu_bound_steps
@@ -63,6 +66,7 @@ step "tests" env CORRUPTION_CASES=1500 cargo system-test
 step "injected bugs in real processes" injected_bugs
 step "Python gRPC client and curl against the registry" registry-node/tests/lifecycle/run.sh "$bin/cluster"
 step "curl, h2load, gRPC and Chromium through a balancer" balancer/tests/interop/run.sh "$bin/cluster"
+step "oauth2-proxy, PostgreSQL, Redis and Chromium through two balancers" balancer/tests/edge/run.sh "$bin/cluster"
 step "web interfaces in Chromium, ESLint and tsc" registry-node/tests/ui/run.sh "$bin/cluster"
 step "Schemathesis and grpcurl" registry-node/tests/describe/run.sh "$bin/cluster"
 step "Prometheus, DNS, Consul and Eureka clients" registry-node/tests/clients/run.sh "$bin/cluster"

@@ -24,9 +24,14 @@ document:
   tags:
     - { name: Registry, description: "Registrations, heartbeats, reads and watches." }
     - { name: Deploys, description: Deploy barriers and service settings. }
+    - { name: Routes, description: The routes of services. }
+    - { name: Tables, description: Replicated records and the reports of balancers. }
+    - { name: Rollouts, description: Deploys of a version. }
+    - { name: Pauses, description: Holding or refusing the requests of a service. }
     - { name: Overview, description: Views of the whole cluster. }
     - { name: Admin, description: "Members, leadership and backups." }
     - { name: Auth, description: Tokens and the caller's identity. }
+    - { name: Hosts, description: "Hosts, their invitations and the tokens of their services." }
     - { name: Node, description: "Probes, metrics and this document." }
     - { name: Legacy, description: The API of the original registry. }
   components:
@@ -34,10 +39,15 @@ document:
       bearer: { type: http, scheme: bearer, description: "A root token, or a token from `POST /v1/tokens`." }
     schemas:
       # These keys are added to the generated schemas.
+      AcknowledgeRequest: { required: [id, seq] }
+      FollowerCopy: { required: [version, state] }
       Instance: { required: [id, service, url] }
       Obstacle: { required: [instanceId, kind] }
+      RowWrite: { required: [key] }
       StoredToken: { required: [info, sha256] }
+      TableRow: { required: [key] }
       TokenInfo: { required: [name, grants] }
+      TrafficSample: { required: [service, instanceId] }
 
       Warnings:
         description: Input that was ignored or is probably a mistake.
@@ -119,16 +129,34 @@ fields:
   Obstacle.instance_id: *name
   WaitReadyRequest.id: *name
   DrainRequest.id: *name
+  StartDeployRequest.service: *name
+  StartDeployRequest.version: { minLength: 1, maxLength: 128, pattern: '^[A-Za-z0-9]\.?([A-Za-z0-9_-]\.?)*$', examples: [v2] }
+  StartDeployRequest.steps: { maxItems: 10, uniqueItems: true, items: { minimum: 1, maximum: 100 }, examples: [[10, 50, 100]] }
+  StartDeployRequest.hold_ms: &day { maximum: 86400000 }
+  StartDeployRequest.max_latency_ms: *day
+  StartDeployRequest.start_timeout_ms: { minimum: 1000, maximum: 86400000 }
+  StartDeployRequest.max_errors_ppm: { maximum: 1000000 }
+  PromoteDeployRequest.service: *name
+  RollBackDeployRequest.service: *name
+  FollowRequest.service: *name
+  FollowRequest.id: *name
+  FollowRequest.copies: { maxItems: 8 }
+  FollowerCopy.version: *name
   GetSettingsRequest.service: *name
   UpdateSettingsRequest.service: *name
   GetRotationRequest.id: *name
   JoinRequest.name: &label { maxLength: 256, pattern: *printable }
   JoinRequest.service: *label
+  StartDeployRequest.request_id: *label
+  RollBackDeployRequest.to: *label
+  ListDeploysRequest.service: *label
+  FollowRequest.host: *label
   ListInstancesRequest.service: *label
   WatchOpen.service: *label
   Selector.service: *label
   Selector.version: *label
   ListRotationRequest.service: *label
+  ListTrafficRequest.service: *label
   ListBarriersRequest.service: *label
   ListBarriersRequest.instance_id: *label
   Member.name: *label
@@ -142,6 +170,12 @@ fields:
   DeregisterRequest.client: *short
   Obstacle.reason: *short
   RegisterRequest.by: *short
+  StartDeployRequest.by: *short
+  StartDeployRequest.why: *short
+  PromoteDeployRequest.by: *short
+  PromoteDeployRequest.why: *short
+  RollBackDeployRequest.by: *short
+  RollBackDeployRequest.why: *short
   RegisterRequest.why: *short
   SetStatusRequest.by: *short
   SetStatusRequest.why: *short
@@ -164,6 +198,46 @@ fields:
   WaitReadyRequest.deadline_ms: &deadline { maximum: 3600000 }
   DrainRequest.deadline_ms: *deadline
   WaitSettingsRequest.deadline_ms: *deadline
+  WaitTableRequest.deadline_ms: *deadline
+  SetRoutesRequest.service: *name
+  SetRoutesRequest.routes: { items: { minLength: 1 }, examples: [[shop.example.com]] }
+  SetRoutesRequest.by: *short
+  SetRoutesRequest.why: *short
+  ListRoutesRequest.service: *label
+  ListRoutesRequest.search: *label
+  SetPauseRequest.service: *name
+  SetPauseRequest.state: { enum: [paused, stopped, running] }
+  SetPauseRequest.max_hold_ms: { minimum: 1, maximum: 3600000 }
+  SetPauseRequest.message: { maxLength: 1024, pattern: '^[^\x00-\x09\x0b-\x1f\x7f-\x9f]*$' }
+  SetPauseRequest.allow: { maxItems: 64 }
+  SetPauseRequest.by: *short
+  SetPauseRequest.why: *short
+  SetPauseRequest.client: *short
+  TableRow.value: &base64
+    pattern: '^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$'
+  RowWrite.key: &rowKey { minLength: 1, maxLength: 1024 }
+  TableRow.key: *rowKey
+  RowWrite.value: *base64
+  WriteRowsRequest.writes: { maxItems: 256 }
+  WriteRowsRequest.by: *short
+  WriteRowsRequest.why: *short
+  WriteRowsRequest.client: *short
+  RestoreRowsRequest.rows: { maxItems: 256 }
+  WaitTableRequest.feature: &feature { maxLength: 64 }
+  WaitTableRequest.keys: { maxItems: 256, items: &key { maxLength: 1024 } }
+  ListReportsRequest.prefix: *key
+  ReportRequest.features: &features { maxItems: 32, items: *feature }
+  ReportRequest.listeners: *features
+  TableProblem.key: *key
+  TableProblem.reason: { maxLength: 512 }
+  TrafficBatch.samples: { maxItems: 1000 }
+  TrafficSample.service: *name
+  TrafficSample.instance_id: *name
+  ReadRowsRequest.table: &table { enum: [routes, deploys, certificates, hosts, pauses] }
+  WriteRowsRequest.table: *table
+  RestoreRowsRequest.table: *table
+  WaitTableRequest.table: *table
+  ListReportsRequest.table: *table
   UpdateSettingsRequest.min_ready: { maximum: 3000 }
   UpdateSettingsRequest.traffic: &shares { maxProperties: 32, propertyNames: *name, additionalProperties: { maximum: 100 }, examples: [{ v1: 90, v2: 10 }] }
   TrafficShares.shares: *shares
@@ -173,14 +247,38 @@ fields:
   CreateTokenRequest.name: &token { pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$", examples: [web] }
   CreateTokenRequest.grants: &grants
     minItems: 1
-    maxItems: 32
-    items: { pattern: '^(read|register|balance|operate|admin)(:(\*|[^,*\x00-\x1f\x7f-\x9f]{1,256}\*?))?$' }
+    items:
+      anyOf:
+        - pattern: '^((read|register|balance|operate|deploy|admin)(:(\*|[^,*\x00-\x1f\x7f-\x9f]{1,256}\*?))?|certificates(:\*)?)$'
+        - { pattern: '^route(:(\*|(\*\.)?[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*\.?))?$', maxLength: 259 }
     examples: [["register:web"]]
   RevokeTokenRequest.name: *token
   TokenInfo.name: *token
   TokenInfo.grants: *grants
-  StoredToken.sha256: { pattern: "^[0-9a-fA-F]{64}$" }
+  StoredToken.sha256: &sha256 { pattern: "^[0-9a-fA-F]{64}$" }
   RestoreTokensRequest.tokens: { maxItems: 256 }
+  CreateInvitationRequest.secret_sha256: *sha256
+  CreateInvitationRequest.roles: { items: { enum: [node, balancer, services] } }
+  CreateInvitationRequest.services: { maxItems: 32 }
+  CreateInvitationRequest.routes: { maxItems: 32 }
+  CreateInvitationRequest.uses: { minimum: 1, maximum: 1000 }
+  CreateInvitationRequest.ttl_ms: { examples: ["3600000"] }
+  CreateInvitationRequest.sealed: *base64
+  CreateInvitationRequest.by: *short
+  CreateInvitationRequest.why: *short
+  RevokeInvitationRequest.id: *name
+  RevokeInvitationRequest.by: *short
+  RevokeInvitationRequest.why: *short
+  RemoveHostRequest.name: *name
+  RemoveHostRequest.by: *short
+  RemoveHostRequest.why: *short
+  AddServiceTokenRequest.service: *name
+  AddServiceTokenRequest.token_sha256: *sha256
+  RevokeServiceTokensRequest.service: *name
+  JoinHostRequest.name: { pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,47}$" }
+  JoinHostRequest.host_token: { minLength: 32 }
+  JoinHostRequest.balancer_token_sha256: *sha256
+  JoinHostResponse.sealed: *base64
 
 # The methods of `registry.v1` that have no route of their own.
 grpcOnly:
@@ -296,9 +394,29 @@ routes:
     { id: listServiceSettings, summary: List the settings of all services, rpc: Settings.ListSettings, tag: Deploys, errors: [409] }
   POST /v1/settings/wait: { id: waitSettings, summary: Wait until settings are applied, rpc: Deploys.WaitSettings, errors: [409] }
 
+  PUT /v1/services/{service}/routes: { id: setRoutes, summary: Change a service's routes, rpc: Routes.SetRoutes, errors: [409] }
+  GET /v1/routes: { id: listRoutes, summary: List the routes, rpc: Routes.ListRoutes, errors: [409] }
+
+  GET /v1/tables/{table}/rows: { id: readRows, summary: Read or follow a table, rpc: Tables.ReadRows, errors: [409] }
+  POST /v1/tables/{table}/rows: { id: writeRows, summary: Change rows of a table, rpc: Tables.WriteRows, errors: [409, 412] }
+  POST /v1/tables/{table}/restore: { id: restoreRows, summary: Add rows from a backup, rpc: Tables.RestoreRows, errors: [409] }
+  POST /v1/tables/{table}/wait: { id: waitTable, summary: Wait until a table is served, rpc: Tables.WaitTable, errors: [409] }
+  POST /v1/reports: { id: report, summary: Report a balancer's state, rpc: Tables.Report, required: [acknowledgement], errors: [409] }
+  GET /v1/reports: { id: listReports, summary: List the reports of the balancers, rpc: Tables.ListReports, errors: [409] }
+
+  POST /v1/services/{service}/deploys:
+    { id: startDeploy, summary: Start a deploy, rpc: Rollouts.StartDeploy, required: [version], errors: [409] }
+  POST /v1/services/{service}/promote: { id: promoteDeploy, summary: Promote a deploy, rpc: Rollouts.PromoteDeploy, errors: [409] }
+  POST /v1/services/{service}/rollback: { id: rollBackDeploy, summary: Roll back a deploy, rpc: Rollouts.RollBackDeploy, errors: [409] }
+  PUT /v1/services/{service}/pause:
+    { id: setPause, summary: "Pause, stop or resume a service", rpc: Pauses.SetPause, required: [state], errors: [409] }
+  GET /v1/deploys: { id: listDeploys, summary: List versions and deploys, rpc: Rollouts.ListDeploys, errors: [409] }
+  PUT /v1/services/{service}/followers/{id}: { id: follow, summary: Follow a service's deploys, rpc: Rollouts.Follow, errors: [409] }
+
   GET /v1/instances/{id}/rotation:
     { id: getRotation, summary: Get an instance's state at each balancer, rpc: Overview.GetRotation, errors: [409] }
   GET /v1/rotation: { id: listRotation, summary: Summarise the states at the balancers, rpc: Overview.ListRotation, errors: [409] }
+  GET /v1/traffic: { id: listTraffic, summary: Get the rate and failures of services, rpc: Traffic.ListTraffic, errors: [409] }
   GET /v1/barriers: { id: listBarriers, summary: List current and recent barriers, rpc: Overview.ListBarriers, errors: [409] }
   GET /v1/cluster: { id: listNodes, summary: Get the status of every node, rpc: Overview.ListNodes }
   POST /v1/cluster/leader: { id: moveLeader, summary: Transfer leadership through any node, rpc: Overview.MoveLeader, errors: [409] }
@@ -340,6 +458,24 @@ routes:
   POST /v1/admin/restore-tokens:
     { id: restoreTokens, summary: Restore tokens from a backup, rpc: Auth.RestoreTokens, required: [tokens], errors: [409] }
   GET /v1/whoami: { id: whoAmI, summary: Get the caller's identity, rpc: Auth.WhoAmI }
+
+  GET /v1/hosts: { id: listHosts, summary: List the hosts and invitations, rpc: Hosts.ListHosts, errors: [409] }
+  DELETE /v1/hosts/{name}: { id: removeHost, summary: Remove a host, rpc: Hosts.RemoveHost, errors: [409] }
+  POST /v1/invitations:
+    { id: createInvitation, summary: Store an invitation, rpc: Hosts.CreateInvitation, required: [secretSha256, uses, ttlMs], errors: [409] }
+  DELETE /v1/invitations/{id}: { id: revokeInvitation, summary: Revoke an invitation, rpc: Hosts.RevokeInvitation, errors: [409] }
+  POST /v1/service-tokens/{service}:
+    { id: addServiceToken, summary: Add a token for a host's service, rpc: Hosts.AddServiceToken, required: [tokenSha256], errors: [409] }
+  DELETE /v1/service-tokens/{service}:
+    { id: revokeServiceTokens, summary: Revoke the tokens of a host's service, rpc: Hosts.RevokeServiceTokens, errors: [409] }
+  POST /v1/join:
+    id: joinHost
+    summary: Add a host with an invitation
+    rpc: Admission.JoinHost
+    tag: Hosts
+    open: true
+    required: [secret, name, address, hostToken, balancerTokenSha256, nowMs]
+    errors: [400, 409, 413, 429, 500, 503, 504, 507]
 
   GET /livez: { id: livez, summary: Check that the process runs, tag: Node, open: true, content: &text { text/plain: { type: string } } }
   GET /healthz: { id: healthz, summary: The same as /livez, tag: Node, open: true, content: *text }

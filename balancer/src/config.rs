@@ -15,25 +15,29 @@ use crate::control::record::Probe;
 use crate::control::state;
 use crate::picker;
 use crate::pool::{AllowedNetworks, TlsSettings};
-use crate::route::Routes;
+use crate::route::{Features, Routes};
 use crate::telemetry::access::Sink;
 use crate::telemetry::trace;
 
+pub mod acme;
 mod args;
 mod error;
+mod features;
 mod file;
 mod forwarding;
 pub mod listeners;
 mod load_balancing;
 mod paths;
+mod policies;
 mod registry;
 mod resolve;
+mod route_sources;
 mod routes;
-mod schema;
 mod secret;
 mod security;
 mod source;
 mod summary;
+mod tcp;
 mod values;
 
 pub use flux_input::duration;
@@ -66,6 +70,8 @@ pub struct Config {
     pub name: String,
     /// The client listeners. Never empty.
     pub listeners: Vec<Listener>,
+    /// The settings for automatic certificates, if they are enabled.
+    pub acme: Option<acme::Settings>,
     /// The address of the admin server.
     pub admin: SocketAddr,
     /// The file with the tokens of the admin API, if it requires one.
@@ -112,6 +118,8 @@ pub struct Config {
     pub tracing: Option<trace::Settings>,
     /// The compiled routes and the upstream protocol of each service.
     pub routes: Arc<Routes>,
+    /// The policies, and the top-level values of the optional features of routes.
+    pub features: Features,
     /// A human-readable summary line for each configured route.
     pub route_lines: Vec<String>,
     /// Settings that are valid but probably unintended.

@@ -11,14 +11,18 @@ mod hosts;
 mod obstacles;
 mod occupancy;
 pub mod outlier;
+mod pauses;
 mod pools;
 pub mod probe;
 pub mod record;
 pub mod resolver;
+mod routes;
 mod sessions;
 pub mod state;
 mod status;
 pub mod store;
+pub mod tables;
+pub mod traffic;
 
 pub use status::DiscoveryStatus;
 
@@ -39,11 +43,14 @@ use crate::route::Routes;
 use crate::table::Table;
 use crate::telemetry::metrics::Metrics;
 use obstacles::Obstacle;
+use pauses::PauseTracker;
 use probe::Prober;
 use record::Change;
 use resolver::{AddressChange, Resolver};
+use routes::RouteSources;
 use state::{Policy, ProbeResult, ProbeTicket, State};
 use store::{Saved, Store};
+use tables::Tables;
 
 #[cfg(test)]
 mod tests;
@@ -78,6 +85,9 @@ pub struct Control {
     participant: flux::Participant,
     watch: flux::Watch,
     settings: flux::SettingsWatch,
+    tables: Tables,
+    sources: RouteSources,
+    pauses: PauseTracker,
     /// The last revision from the watch, until it is acknowledged. That of a restored catalog is never acknowledged,
     /// because it may belong to another cluster.
     unacknowledged: Option<u64>,
@@ -99,6 +109,8 @@ pub struct Control {
     next_tls_check: Instant,
     table: Arc<ArcSwap<Table>>,
     routes: watch::Receiver<Arc<Routes>>,
+    /// The routes of the published table.
+    published_routes: watch::Sender<Arc<Routes>>,
     metrics: Arc<Metrics>,
     rng: fastrand::Rng,
     pending_queue: Arc<PendingQueue>,
@@ -110,6 +122,8 @@ pub struct Parts {
     pub policy: Policy,
     /// This balancer on the roster of deploy barriers. It provides the watch on the catalog.
     pub participant: flux::Participant,
+    /// The client that follows the registry's tables.
+    pub client: flux::Client,
     /// The watch on the service settings.
     pub settings: flux::SettingsWatch,
     /// Failure reports from the workers.
@@ -137,6 +151,7 @@ pub struct Parts {
 enum Input {
     Update(flux::Update),
     Settings(flux::Settings),
+    Table(flux::tables::TableUpdate),
     Report(Report),
     Routes(Arc<Routes>),
     Probed(ProbeTicket, ProbeResult),
@@ -151,7 +166,10 @@ impl Control {
     pub fn new(parts: Parts) -> Control {
         let now = Instant::now();
         let watch = parts.participant.watch();
+        let mut tables = Tables::new(parts.client, parts.participant.clone());
+        tables.follow(flux::tables::Table::Pauses);
         let discovery = DiscoveryStatus {
+            pauses_known: tables.refusal(flux::tables::Table::Pauses),
             received: Arc::default(),
             restored: Arc::default(),
             probed: Arc::default(),
@@ -160,6 +178,7 @@ impl Control {
         };
         let (idle_sender, idle) = mpsc::channel(IDLE_SIGNALS_MAX);
         let mut control = Control {
+            sources: RouteSources::new(parts.store.clone(), parts.policy.hold),
             state: State::new(parts.policy)
                 .with_queue(parts.pending_queue.clone())
                 .with_upstream_security(parts.networks, parts.tls)
@@ -167,6 +186,8 @@ impl Control {
             idle,
             resolver: parts.resolver,
             pending_queue: parts.pending_queue,
+            tables,
+            pauses: PauseTracker::default(),
             participant: parts.participant,
             watch,
             settings: parts.settings,
@@ -181,6 +202,7 @@ impl Control {
             next_save: now,
             next_table: now,
             next_tls_check: now,
+            published_routes: watch::Sender::new(parts.table.load().routes.clone()),
             table: parts.table,
             routes: parts.routes,
             metrics: parts.metrics,
@@ -188,6 +210,7 @@ impl Control {
         };
         let routes = control.routes.borrow_and_update().clone();
         control.set_routes(routes, now);
+        control.restore_routes(now);
         control.restore();
         control
     }
@@ -200,6 +223,11 @@ impl Control {
     /// Returns this balancer's handle on the roster, with which it leaves.
     pub fn participant(&self) -> flux::Participant {
         self.participant.clone()
+    }
+
+    /// Returns the routes that the workers have, from all sources. A change arrives before it is acknowledged.
+    pub fn routes(&self) -> watch::Receiver<Arc<Routes>> {
+        self.published_routes.subscribe()
     }
 
     /// Runs until `stop` is cancelled, then saves any unsaved changes.
@@ -218,17 +246,21 @@ impl Control {
         self.next_save = Instant::now();
         self.save();
         self.saving.join_next().await;
+        self.sources.finish().await;
     }
 
     async fn next(&mut self) -> Input {
-        let publish_at =
-            if self.state.has_changes() { Some(self.next_table) } else { self.state.next_recount() };
+        let publish_at = match self.state.has_changes() {
+            true => Some(self.next_table),
+            false => self.state.next_recount().into_iter().chain(self.pauses.next_recount()).min(),
+        };
         // At the probe limit, a finishing probe wakes the loop, so the deadline is not needed.
         let due = self.state.next_deadline().filter(|_| self.probes.len() < PROBES_MAX);
         let until = publish_at.into_iter().chain(due).min();
         tokio::select! {
             update = self.watch.next() => Input::Update(update),
             settings = self.settings.next() => Input::Settings(settings),
+            update = self.tables.next() => Input::Table(update),
             Some(report) = self.reports.recv() => Input::Report(report),
             Ok(()) = self.routes.changed() => Input::Routes(self.routes.borrow_and_update().clone()),
             Some(Ok((ticket, result))) = self.probes.join_next() => Input::Probed(ticket, result),
@@ -244,6 +276,7 @@ impl Control {
         match input {
             Input::Update(update) => self.apply_update(update, now),
             Input::Settings(settings) => self.apply_settings(settings),
+            Input::Table(update) => self.apply_table(update, now),
             Input::Report(report) => {
                 self.state.report(report, now);
                 for _ in 1..REPORTS_PER_STEP {
@@ -263,13 +296,6 @@ impl Control {
         }
     }
 
-    /// Applies new routes, and tells the registry which instances they select.
-    fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
-        let selectors = routes.selectors().iter().map(|s| (s.service.as_deref(), s.version.as_deref()));
-        self.participant.report(|report| report.set_selectors(selectors));
-        self.state.set_routes(routes, now);
-    }
-
     fn apply_update(&mut self, update: flux::Update, now: Instant) {
         let change = discovery::change(update);
         match &change {
@@ -280,9 +306,21 @@ impl Control {
             Change::Progress { .. } => {}
         }
         self.unsaved |= !matches!(change, Change::Progress { .. });
-        self.state.apply(change, now);
+        self.apply_change(change, now);
         self.unacknowledged = Some(self.state.revision());
-        if !self.discovery.received.initialized() {
+        self.announce_catalog(now);
+    }
+
+    fn apply_change(&mut self, mut change: Change, now: Instant) {
+        self.sources.prepare(&mut change);
+        self.state.apply(change, now);
+        self.merge_routes(now);
+    }
+
+    /// Publishes the first catalog from the registry, once the stored routes are there too.
+    fn announce_catalog(&mut self, now: Instant) {
+        let is_first = self.unacknowledged.is_some() && !self.discovery.received.initialized();
+        if is_first && !self.sources.is_awaited(now) {
             self.publish();
             let _ = self.discovery.received.set(());
             self.update_probed();
@@ -290,7 +328,12 @@ impl Control {
     }
 
     fn apply_settings(&mut self, settings: flux::Settings) {
-        let revision = settings.revision;
+        let (revision, deploys) = (settings.revision, discovery::deploys(&settings));
+        if deploys != *self.state.deploys() {
+            info!(revision, running = deploys.len(), "deploys changed");
+            self.unsaved = true;
+            self.state.set_deploys(deploys);
+        }
         let (previous, traffic) = (discovery::previous_traffic(&settings), discovery::traffic(settings));
         if traffic != *self.state.traffic() || previous != *self.state.previous_traffic() {
             info!(revision, services = traffic.len(), "traffic shares changed");
@@ -300,10 +343,26 @@ impl Control {
         self.state.set_previous_traffic(previous);
     }
 
+    /// Passes the changes of a table of the registry to the feature that follows it.
+    fn apply_table(&mut self, update: flux::tables::TableUpdate, now: Instant) {
+        use flux::tables::Table::{Certificates, Deploys, Hosts, Pauses, Routes};
+        match update.position.table {
+            Routes => self.apply_routes(update, now),
+            Pauses => self.unsaved |= self.pauses.apply(update, &mut self.state, &mut self.tables),
+            Certificates | Deploys | Hosts => {}
+        }
+    }
+
     /// Reports the published table and its obstacles to the registry. Does nothing while a newer table is pending.
     fn acknowledge(&mut self, now: Instant) {
         let Some(obstacles) = self.state.take_obstacles(now) else { return };
-        let (revision, settings_revision) = (self.unacknowledged.take(), self.table.load().settings_revision);
+        self.pauses.count(&self.state, &mut self.tables);
+        if self.pauses.has_arrived {
+            self.discovery.pauses_known.cancel();
+        }
+        // Without the stored routes, their instances would count as ready.
+        let revision = self.unacknowledged.take_if(|_| self.discovery.received.initialized());
+        let settings_revision = self.table.load().settings_revision;
         self.participant.report(|report| {
             for (id, obstacle) in obstacles {
                 match obstacle {
@@ -316,6 +375,7 @@ impl Control {
                 report.set_revision(revision);
             }
             report.set_settings_revision(settings_revision);
+            self.tables.acknowledge(report);
         });
     }
 
@@ -327,7 +387,11 @@ impl Control {
             self.next_tls_check = now + TLS_CHECK_INTERVAL;
             self.state.reload_tls(now);
         }
+        self.check_route_timers(now);
+        self.announce_catalog(now);
         self.state.tick(now);
+        // The tick may have removed instances with tags.
+        self.merge_routes(now);
         let orders = self.state.due(now, PROBES_MAX.saturating_sub(self.probes.len()));
         for health_change in self.state.take_health_changes() {
             let (instance, upstream, why) = (&health_change.id, &health_change.authority, &health_change.why);
@@ -366,7 +430,15 @@ impl Control {
         let Some(table) = self.state.take_table() else { return };
         // Update the metrics first, so that a worker that sees a new endpoint finds its series.
         self.metrics.follow(&table);
+        self.metrics.paused_services.set(table.pauses.len() as i64);
+        let routes = table.routes.clone();
         self.table.store(Arc::new(table));
+        if !Arc::ptr_eq(&routes, &self.published_routes.borrow()) {
+            self.published_routes.send_replace(routes);
+            if !self.published_routes.is_closed() {
+                self.tables.await_certificates();
+            }
+        }
         self.pending_queue.changed();
         self.update_probed();
         self.next_table = Instant::now() + (begun.elapsed() * BUILD_PAUSE_FACTOR).min(BUILD_PAUSE_MAX);
@@ -383,6 +455,8 @@ impl Control {
         let mut saved = Saved::new(self.state.revision(), self.state.records().cloned().collect());
         saved.traffic = self.state.traffic().clone();
         saved.previous_traffic = self.state.previous_traffic().clone();
+        saved.deploys = self.state.deploys().clone();
+        saved.pauses = self.pauses.rows().clone();
         saved.addresses = self.state.hosts().known();
         let store = store.clone();
         self.saving.spawn_blocking(move || {
@@ -402,7 +476,10 @@ impl Control {
     }
 
     fn restore(&mut self) {
-        let loaded = self.store.as_ref().map(Store::load);
+        let mut loaded = self.store.as_ref().map(Store::load);
+        if let Some(Ok(Some(saved))) = &mut loaded {
+            self.pauses.restore(std::mem::take(&mut saved.pauses), &mut self.state);
+        }
         match loaded {
             Some(Ok(Some(saved))) if !saved.records.is_empty() => {
                 info!(
@@ -412,9 +489,10 @@ impl Control {
                 );
                 let age = saved.age();
                 let reset = Change::Reset { revision: saved.revision, records: saved.records };
-                self.state.apply(reset, Instant::now());
+                self.apply_change(reset, Instant::now());
                 self.state.set_traffic(saved.traffic, 0);
                 self.state.set_previous_traffic(saved.previous_traffic);
+                self.state.set_deploys(saved.deploys);
                 self.state.hosts().restore(saved.addresses);
                 self.publish();
                 let _ = self.discovery.restored.set((Instant::now(), age));

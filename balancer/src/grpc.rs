@@ -3,10 +3,14 @@
 //!
 //! The format is `Trailers-Only` in "gRPC over HTTP2": a head with status 200 that ends the stream.
 
+use std::time::Duration;
+
 use http::header::{self, HeaderName, HeaderValue};
 use http::{Response, StatusCode};
 
 use balancer_http1::{Fields, Name};
+
+use crate::message::Trailers;
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
@@ -40,6 +44,22 @@ pub fn has_deadline(fields: &Fields) -> bool {
     fields.get_all(b"grpc-timeout").next().is_some()
 }
 
+/// Returns the `grpc-timeout` of a call, if it is valid.
+pub fn timeout(fields: &Fields) -> Option<Duration> {
+    let (unit, digits) = fields.get_all(b"grpc-timeout").next()?.split_last()?;
+    let count: u32 = str::from_utf8(digits).ok()?.parse().ok()?;
+    let unit = match unit {
+        b'H' => Duration::from_secs(3600),
+        b'M' => Duration::from_secs(60),
+        b'S' => Duration::from_secs(1),
+        b'm' => Duration::from_millis(1),
+        b'u' => Duration::from_micros(1),
+        b'n' => Duration::from_nanos(1),
+        _ => return None,
+    };
+    Some(unit * count)
+}
+
 /// Returns the HTTP equivalent of UNAVAILABLE or RESOURCE_EXHAUSTED in a response head. Servers also send the latter to
 /// clients that exceed a quota.
 pub fn overload_status(fields: &Fields) -> Option<StatusCode> {
@@ -51,6 +71,29 @@ pub fn overload_status(fields: &Fields) -> Option<StatusCode> {
         b"8" => Some(StatusCode::TOO_MANY_REQUESTS),
         _ => None,
     }
+}
+
+/// Whether the head of a response ends its call with an error of the server.
+pub fn head_has_server_error(fields: &Fields) -> bool {
+    is_call(fields) && fields.get_all(b"grpc-status").next().is_some_and(is_server_error)
+}
+
+/// Whether the `trailers` of a response end its call with an error of the server.
+pub fn trailers_have_server_error(trailers: &Trailers<'_>) -> bool {
+    let status = match trailers {
+        Trailers::Map(map) => map.get(STATUS).map(HeaderValue::as_bytes),
+        Trailers::Lines(lines) => lines.split(|&b| b == b'\n').find_map(|line| {
+            let (name, value) = line.split_at_checked("grpc-status:".len())?;
+            name.eq_ignore_ascii_case(b"grpc-status:").then(|| value.trim_ascii())
+        }),
+    };
+    status.is_some_and(is_server_error)
+}
+
+/// Whether a status is UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE or DATA_LOSS, which are those
+/// that map to a 5xx.
+fn is_server_error(status: &[u8]) -> bool {
+    matches!(status, b"2" | b"4" | b"12" | b"13" | b"14" | b"15")
 }
 
 /// Converts the head of a local reply to a `Trailers-Only` response, with the body `text` as its message.
@@ -66,7 +109,7 @@ pub fn trailers_only(mut response: Response<()>, text: &[u8]) -> Response<()> {
 }
 
 /// Maps the status of a local reply as gRPC's "HTTP to gRPC Status Code Mapping" does. The balancer knows more in two cases:
-/// timeouts get DEADLINE_EXCEEDED, and oversized heads RESOURCE_EXHAUSTED.
+/// timeouts get DEADLINE_EXCEEDED, and oversized requests RESOURCE_EXHAUSTED.
 fn status(status: StatusCode) -> u16 {
     const DEADLINE_EXCEEDED: u16 = 4;
     const PERMISSION_DENIED: u16 = 7;
@@ -81,7 +124,7 @@ fn status(status: StatusCode) -> u16 {
         StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
             UNAVAILABLE
         }
-        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => RESOURCE_EXHAUSTED,
+        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE | StatusCode::PAYLOAD_TOO_LARGE => RESOURCE_EXHAUSTED,
         StatusCode::UNAUTHORIZED => UNAUTHENTICATED,
         StatusCode::FORBIDDEN => PERMISSION_DENIED,
         StatusCode::NOT_FOUND => UNIMPLEMENTED,

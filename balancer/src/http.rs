@@ -5,41 +5,50 @@
 //!   ├─▶ forwarded, response_head      the real client of a request; cookies and `Location` in a response
 //!   └─▶ exchange      the phases of a request and the attempt loop; start reading here
 //!         ├─▶ local_reply, select (pick), failure, mirror      the decisions of each phase
+//!         ├─▶ access ─▶ subrequest                             passwords and forward authentication
+//!         ├─▶ pause, pages                                     paused services, and error pages
 //!         ├─▶ failover, stream_drain                           reactions to an endpoint that goes down or drains
-//!         ├─▶ relay                                            the state of both body transfers
-//!         └─▶ context ─▶ headers, affinity, worker             the state of a request and of its thread
+//!         ├─▶ relay                                            both body transfers, as parts that suit either protocol
+//!         └─▶ context ─▶ headers, affinity, deploy, worker     the state of a request and of its thread
 //! ```
 //!
 //! One task serves an HTTP/1 connection or an HTTP/2 stream and also drives the upstream connection. A request between
 //! HTTP/1 peers therefore needs no channel or extra task, and it reuses its buffers.
 
+mod access;
 mod affinity;
 mod cache_control;
-mod context;
+mod compression;
+pub(crate) mod context;
 mod date;
 mod debug_headers;
+mod deploy;
 mod downstream;
 mod endpoint_monitor;
 mod exchange;
 pub mod explain;
 mod failover;
-mod failure;
+pub(crate) mod failure;
 mod forwarded;
 pub(crate) mod h1;
 mod h2;
-mod head_lines;
 mod headers;
-mod local_reply;
+mod https;
+mod identity;
+pub(crate) mod local_reply;
 mod location;
 mod max_forwards;
 mod message_boundary;
 mod mirror;
+mod pages;
+pub(crate) mod pause;
 mod pick;
 mod prefix;
 mod relay;
 mod response_head;
-mod select;
-mod stream_drain;
+pub(crate) mod select;
+pub(crate) mod stream_drain;
+mod subrequest;
 mod tunnel;
 pub(crate) mod worker;
 

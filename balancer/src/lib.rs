@@ -1,9 +1,9 @@
 //! An HTTP load balancer that follows the service registry through `flux`.
 //!
 //! ```text
-//!                     run (startup) ── config, admin
+//!                     run (startup) ── config, admin, acme
 //!                      │           │
-//!    control plane:  control      server ─▶ http ─▶ upstream ─▶ net       :data path
+//!    control plane:  control      server ─▶ http, tcp ─▶ upstream ─▶ net  :data path
 //!                      │                     ├─▶ route, picker, pool
 //!                      ├─────── table ──────▶┼─▶ telemetry
 //!                      ◀─────── report ──────┘
@@ -14,9 +14,12 @@
 //!
 //! Only [`main`] and [`Args`] are a stable API. Other public modules exist for this package's tests and benchmarks.
 
+mod acme;
 #[doc(hidden)]
 pub mod admin;
 mod admin_tokens;
+#[doc(hidden)]
+pub mod attempts;
 #[doc(hidden)]
 pub mod cidr;
 mod clock;
@@ -25,15 +28,19 @@ pub mod config;
 #[doc(hidden)]
 pub mod control;
 mod dial;
+mod error_pages;
 mod free_list;
 mod grpc;
-mod header_map;
 #[doc(hidden)]
 pub mod http;
+mod message;
 #[doc(hidden)]
 pub mod net;
+mod pause;
 #[doc(hidden)]
 pub mod picker;
+#[doc(hidden)]
+pub mod policy;
 #[doc(hidden)]
 pub mod pool;
 mod preflight;
@@ -47,6 +54,7 @@ mod server;
 #[doc(hidden)]
 pub mod table;
 mod tasks;
+mod tcp;
 #[doc(hidden)]
 pub mod telemetry;
 mod upstream;

@@ -1,51 +1,53 @@
 //! Compiled, immutable routes: which requests each one matches, and how it handles them. Only the rate limiters hold
 //! state.
 //!
-//! ```text
-//! path (normalisation) ─────┐
-//! rules (match conditions) ─┴─▶ matcher (route lookup) ─▶ Route ─▶ rewrite, limit
-//! ```
+//! The `flux-routes` package has the schema, the validation and the matcher.
 //!
 //! Without configured routes there is no matching: one route sends all requests to a pool of all instances, as the
 //! legacy balancer did.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use rpds::RedBlackTreeMapSync;
+
+use flux_routes::compression::Compression;
+
+use crate::error_pages::ErrorPages;
 use crate::picker::{Settings, Strategy, hash, mix};
+use crate::policy::Policy;
 use crate::pool::Protocol;
 
+mod build;
 mod explain;
+mod features;
 pub mod forwarding;
 pub mod limit;
-pub mod matcher;
-pub mod path;
-pub mod pattern;
-pub mod rewrite;
-pub mod rules;
+mod registered;
+pub mod tcp;
 
+pub use build::Defaults;
+pub use features::Features;
+pub use flux_routes::spec::{ALL_SERVICES, NONE, Retry, Selector};
+pub use flux_routes::{matcher, path, pattern, rewrite, rules};
 pub use limit::Limiter;
 pub use matcher::MatchError;
+pub use registered::{Origin, RouteChanges, Source, Sources, Subset};
 pub use rules::MatchInput;
 
 use forwarding::Forwarding;
-use matcher::Matcher;
+use matcher::{Index, Matcher};
+use registered::Registered;
 use rewrite::{DirectResponse, HeaderEdits, Redirect, Rewrite};
-use rules::{PathRule, Rules};
+use rules::Rules;
 
 #[cfg(test)]
 mod tests;
 
 /// The name of the default catch-all route in metrics and logs.
 pub const ALL: &str = "/";
-
-/// The service name that means all services in the configuration.
-pub const ALL_SERVICES: &str = "*";
-
-/// The route name of unmatched requests in metrics and logs.
-pub const NONE: &str = "none";
 
 /// The name of the signed session cookie for routes to all services. It is not `SESSIONID`, which applications may use
 /// themselves.
@@ -54,17 +56,23 @@ const SESSION: &str = "LBSESSION";
 /// The upgrade protocol that routes allow by default.
 const UPGRADE: &str = "websocket";
 
-/// All routes, and the selectors of the instances that they use.
-#[derive(Debug)]
+/// All routes, and the selectors of the instances that they use. Cheap to clone.
+#[derive(Clone, Debug)]
 pub struct Routes {
-    /// If there is a matcher, the last route handles unmatched requests.
-    routes: Vec<Route>,
-    selectors: Vec<Selector>,
+    /// The routes of the file. If there is a matcher, one for unmatched requests follows them. Those for TCP are last.
+    routes: Arc<Vec<Route>>,
+    selectors: Arc<Vec<Selector>>,
     /// `None` if there is only the catch-all route.
-    matcher: Option<Matcher>,
+    matcher: Option<Arc<Matcher>>,
+    /// `None` if the registry is not a source of routes.
+    sources: Option<Arc<Sources>>,
+    registered: Registered,
+    /// The number of routes by the hash of their name and by their strategy.
+    names: RedBlackTreeMapSync<(u64, &'static str), usize>,
     /// The upstream protocol by service. [`ALL_SERVICES`] is the default for the rest.
-    protocols: BTreeMap<String, Protocol>,
+    protocols: Arc<BTreeMap<String, Protocol>>,
     forwarding: Forwarding,
+    tcp: Arc<tcp::TcpRoutes>,
 }
 
 /// The handling of the requests that match one set of rules.
@@ -97,6 +105,14 @@ pub struct Route {
     /// The name of the signed session cookie, which is the same on every balancer. Routes to the same services share a
     /// cookie, and other routes do not overwrite it.
     pub session: Arc<str>,
+    /// The policies that must all admit a request.
+    pub policies: Vec<Arc<Policy>>,
+    /// The largest request body, or `u64::MAX`.
+    pub body_bytes_max: u64,
+    /// Present if responses are compressed.
+    pub compression: Option<Arc<Compression>>,
+    /// Present if browsers get pages in place of errors.
+    pub error_pages: Option<Arc<ErrorPages>>,
 }
 
 /// The action that a route takes for a request.
@@ -115,7 +131,7 @@ pub enum Action {
 /// One of the weighted destinations of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// An index into [`Routes::selectors`].
+    /// The index for [`Routes::selector`].
     pub selector: usize,
     /// The share of requests, relative to the other targets.
     pub weight: u32,
@@ -124,7 +140,7 @@ pub struct Target {
 /// Instances that receive copies of a route's requests. Their responses are discarded.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Mirror {
-    /// An index into [`Routes::selectors`].
+    /// The index for [`Routes::selector`].
     pub selector: usize,
     /// The percentage of requests to copy, from 0 to 100.
     pub percent: f64,
@@ -161,55 +177,6 @@ impl Default for Limits {
     }
 }
 
-/// The retry policy. It never causes a request to be repeated when that would be unsafe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retry {
-    /// Maximum attempts, including the first.
-    pub attempts: u8,
-    /// Retry after a failed connection attempt.
-    pub connect: bool,
-    /// Retry after a reused connection turns out to be closed.
-    pub stale: bool,
-    /// Retry after the connection is lost before the response.
-    pub broke: bool,
-}
-
-impl Default for Retry {
-    /// Allows several attempts, because refused and stale connections fail quickly.
-    fn default() -> Retry {
-        Retry { attempts: 4, connect: true, stale: true, broke: true }
-    }
-}
-
-/// Selects instances by service and version.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Selector {
-    /// The service, or `None` for all.
-    pub service: Option<Arc<str>>,
-    /// The version, or `None` for all.
-    pub version: Option<Arc<str>>,
-}
-
-impl Selector {
-    /// Whether an instance with this service and version matches.
-    pub fn matches(&self, service: &str, version: &str) -> bool {
-        self.service.as_deref().is_none_or(|s| s == service)
-            && self.version.as_deref().is_none_or(|v| v == version)
-    }
-
-    /// Whether an instance could match both selectors.
-    pub fn overlaps(&self, other: &Selector) -> bool {
-        let agree = |a: &Option<Arc<str>>, b: &Option<Arc<str>>| a.is_none() || b.is_none() || a == b;
-        agree(&self.service, &other.service) && agree(&self.version, &other.version)
-    }
-
-    /// Returns a hash of the selector that is stable across processes and releases.
-    pub fn key(&self) -> u64 {
-        let text = |part: &Option<Arc<str>>| part.as_deref().unwrap_or_default().to_owned();
-        mix(hash(format!("{}\0{}", text(&self.service), text(&self.version)).as_bytes()))
-    }
-}
-
 impl Route {
     /// Creates a route with default retry, rewrite and upgrade settings.
     pub fn new(name: &str, load_balancing: impl Into<Settings>, action: Action, limits: Limits) -> Route {
@@ -228,6 +195,10 @@ impl Route {
             rate: None,
             upgrades: vec![UPGRADE.to_owned()],
             session: SESSION.into(),
+            policies: Vec::new(),
+            body_bytes_max: u64::MAX,
+            compression: None,
+            error_pages: None,
         }
     }
 
@@ -249,8 +220,8 @@ impl Route {
 
     /// Derives the session cookie's name from the target services. It ignores weights and versions, so that sessions
     /// survive a rollout.
-    fn session(&self, selectors: &[Selector]) -> Arc<str> {
-        let service = |t: &Target| Selector { version: None, ..selectors[t.selector].clone() }.key();
+    fn session<'s>(&self, selector: impl Fn(usize) -> &'s Selector) -> Arc<str> {
+        let service = |t: &Target| Selector { version: None, ..selector(t.selector).clone() }.key();
         let mut keys: Vec<u64> = self.all_targets().iter().map(service).collect();
         keys.sort_unstable();
         keys.dedup();
@@ -259,6 +230,15 @@ impl Route {
         }
         let all = keys.into_iter().fold(0, |all, key| mix(all ^ key));
         format!("{SESSION}_{:08x}", all as u32).into()
+    }
+
+    /// Takes over the rate limiter state of `before`, if it has the same limit.
+    fn inherit(&mut self, before: &Route) {
+        if let (Some(old), Some(new)) = (&before.rate, &mut self.rate)
+            && old.limit == new.limit
+        {
+            *new = old.clone();
+        }
     }
 
     /// Whether clients may upgrade to `protocol`.
@@ -293,38 +273,79 @@ impl Routes {
     /// Returns a single route to all instances.
     pub fn catch_all(load_balancing: impl Into<Settings>, limits: Limits) -> Routes {
         let all = Action::Forward(vec![Target { selector: 0, weight: 1 }]);
-        Routes {
-            routes: vec![Route::new(ALL, load_balancing, all, limits)],
-            selectors: vec![Selector::default()],
-            matcher: None,
-            protocols: BTreeMap::new(),
-            forwarding: Forwarding::default(),
-        }
+        Routes::of(vec![Route::new(ALL, load_balancing, all, limits)], vec![Selector::default()], None)
     }
 
     /// Compiles `routes`, whose targets are indexes into `selectors`. Unmatched requests use `limits`.
     pub fn new(routes: Vec<(Rules, Route)>, selectors: Vec<Selector>, limits: Limits) -> Routes {
         let (rules, mut routes): (Vec<Rules>, Vec<Route>) = routes.into_iter().unzip();
         routes.push(Route::new(NONE, Strategy::RoundRobin, Action::NoRoute, limits));
-        routes.iter_mut().for_each(|route| route.session = route.session(&selectors));
-        Routes {
-            routes,
-            selectors,
-            matcher: Some(Matcher::new(rules)),
-            protocols: BTreeMap::new(),
+        routes.iter_mut().for_each(|route| route.session = route.session(|index| &selectors[index]));
+        Routes::of(routes, selectors, Some(Matcher::new(rules)))
+    }
+
+    fn of(routes: Vec<Route>, selectors: Vec<Selector>, matcher: Option<Matcher>) -> Routes {
+        let mut all = Routes {
+            routes: Arc::new(routes),
+            selectors: Arc::new(selectors),
+            matcher: matcher.map(Arc::new),
+            sources: None,
+            registered: Registered::default(),
+            names: RedBlackTreeMapSync::new_sync(),
+            protocols: Arc::default(),
             forwarding: Forwarding::default(),
+            tcp: Arc::default(),
+        };
+        all.routes.clone().iter().for_each(|route| all.count_name(route, |count| count + 1));
+        all
+    }
+
+    fn count_name(&mut self, route: &Route, change: fn(usize) -> usize) {
+        let key = (hash(route.name.as_bytes()), route.load_balancing.strategy.name());
+        match change(self.names.get(&key).copied().unwrap_or_default()) {
+            0 => _ = self.names.remove_mut(&key),
+            count => self.names.insert_mut(key, count),
         }
+    }
+
+    /// Whether a route has a name with this [`hash`].
+    pub fn has_name(&self, name_hash: u64) -> bool {
+        self.names.range((name_hash, "")..).next().is_some_and(|((found, _), _)| *found == name_hash)
+    }
+
+    /// Whether a route has this name and strategy.
+    pub fn has_route(&self, name: &str, strategy: &'static str) -> bool {
+        self.names.contains_key(&(hash(name.as_bytes()), strategy))
+    }
+
+    /// Whether `other` differs only in its routes from the registry.
+    pub fn has_same_file(&self, other: &Routes) -> bool {
+        Arc::ptr_eq(&self.routes, &other.routes)
     }
 
     /// Returns a single route to the first of `selectors`.
     #[cfg(test)]
     pub fn over(selectors: Vec<Selector>) -> Routes {
-        Routes { selectors, ..Routes::catch_all(Strategy::RoundRobin, Limits::default()) }
+        Routes {
+            selectors: Arc::new(selectors),
+            ..Routes::catch_all(Strategy::RoundRobin, Limits::default())
+        }
     }
 
     /// Sets the upstream protocol by service name. [`ALL_SERVICES`] sets the default.
     pub fn with_protocols(self, protocols: BTreeMap<String, Protocol>) -> Routes {
-        Routes { protocols, ..self }
+        Routes { protocols: Arc::new(protocols), ..self }
+    }
+
+    /// Gives the top-level `features` to the route that is not configured: the catch-all, or the one for unmatched requests.
+    pub fn with_features(mut self, features: &Features) -> Routes {
+        let index = self.no_route_index();
+        let routes = Arc::get_mut(&mut self.routes).expect("the routes are not shared while they are built");
+        self.sources
+            .as_ref()
+            .map_or(features, |sources| &sources.defaults.features)
+            .inherit(&mut routes[index]);
+        self
     }
 
     /// Sets the handling of forwarding headers.
@@ -348,19 +369,51 @@ impl Routes {
         configured.copied().unwrap_or_default()
     }
 
-    /// Returns the selectors that targets and mirrors refer to.
+    /// Returns the selectors that the targets and mirrors of the file's routes refer to.
     pub fn selectors(&self) -> &[Selector] {
         &self.selectors
     }
 
-    /// Returns all routes in index order.
+    /// Returns the selector with the index that a target or mirror has.
+    pub fn selector(&self, index: usize) -> &Selector {
+        self.subset(index).map_or_else(|| &self.selectors[index], |subset| &subset.selector)
+    }
+
+    /// Iterates over all routes with their indexes.
+    pub fn iter(&self) -> impl Iterator<Item = (usize, &Route)> {
+        self.routes.iter().enumerate().chain(self.registered.iter())
+    }
+
+    /// Iterates over the hosts that routes name exactly, in lower case. A host may appear more than once.
+    pub fn exact_hosts(&self) -> impl Iterator<Item = &str> {
+        self.indexes().flat_map(Index::exact_hosts)
+    }
+
+    /// Like [`Routes::exact_hosts`], for wildcards, without their `*.`.
+    pub fn wildcard_hosts(&self) -> impl Iterator<Item = &str> {
+        self.indexes().flat_map(Index::wildcard_hosts)
+    }
+
+    /// Whether `name` is one of [`Routes::exact_hosts`].
+    pub fn has_exact_host(&self, name: &str) -> bool {
+        self.indexes().any(|index| index.has_exact_host(name))
+    }
+
+    fn indexes(&self) -> impl Iterator<Item = &Index> {
+        self.matcher
+            .iter()
+            .map(|matcher| matcher.index())
+            .chain([&self.registered.stored, &self.registered.tagged])
+    }
+
+    /// Returns the routes of the file, in index order.
     pub fn all(&self) -> &[Route] {
         &self.routes
     }
 
     /// Returns the route at `index`, which must come from [`Routes::find`] or [`Routes::no_route_index`].
     pub fn get(&self, index: usize) -> &Route {
-        &self.routes[index]
+        self.routes.get(index).or_else(|| self.registered.route(index)).expect("the index is of these routes")
     }
 
     /// Whether routes are configured. If not, every request uses the first route.
@@ -371,21 +424,26 @@ impl Routes {
     /// Returns the index of the route for a request. `path` has no query.
     pub fn find(&self, path: &str, input: &MatchInput<'_>) -> Result<usize, MatchError> {
         match &self.matcher {
-            Some(matcher) => matcher.find(path, input),
+            Some(matcher) if self.sources.is_none() => matcher.find(path, input),
+            Some(file) => matcher::find_with(path, |path| self.registered.look_up(file.index(), path, input)),
             // Validate the path anyway: one that climbs above the root would escape the instance's base path.
             None => Ok(path::read(path).map(|_| 0)?),
         }
     }
 
-    /// Whether any route has exactly `path` as its exact path or prefix.
+    /// Whether any route of the file has exactly `path` as its exact path or prefix.
     pub fn has_path(&self, path: &str) -> bool {
-        let mut paths = self.matcher.iter().flat_map(Matcher::rules).flat_map(|rules| &rules.paths);
-        paths.any(|rule| matches!(rule, PathRule::Exact(own) | PathRule::Prefix(own) if own == path))
+        self.matcher.iter().flat_map(|matcher| matcher.rules()).any(|rules| rules.has_path(path))
+    }
+
+    /// Returns the conditions of the route at `index`, if it has any.
+    pub fn rules(&self, index: usize) -> Option<&Rules> {
+        self.registered.rules(index).or_else(|| self.matcher.as_ref()?.rules().get(index))
     }
 
     /// Returns the index of the route for unmatched requests.
     pub fn no_route_index(&self) -> usize {
-        self.routes.len() - 1
+        self.routes.len() - self.tcp.targets.len() - 1
     }
 
     /// Returns the default timeouts.
@@ -395,19 +453,17 @@ impl Routes {
 
     /// Returns the unreachable routes, each with a route that shadows it.
     pub fn shadowed(&self) -> Vec<(&Route, &Route)> {
-        let dead = self.matcher.iter().flat_map(Matcher::shadowed);
+        let dead = self.matcher.iter().flat_map(|matcher| matcher.shadowed());
         dead.map(|(dead, by)| (self.get(dead), self.get(by))).collect()
     }
 
     /// Takes over the rate limiter state of `before` for routes with the same name and limit.
     pub fn inherit(&mut self, before: &Routes) {
-        for route in &mut self.routes {
-            let old =
-                before.routes.iter().find(|old| old.name == route.name).and_then(|old| old.rate.as_ref());
-            if let (Some(old), Some(new)) = (old, &mut route.rate)
-                && old.limit == new.limit
-            {
-                *new = old.clone();
+        let by_name: HashMap<&str, &Route> =
+            before.routes.iter().map(|route| (&*route.name, route)).collect();
+        for route in Arc::get_mut(&mut self.routes).into_iter().flatten() {
+            if let Some(old) = by_name.get(&*route.name) {
+                route.inherit(old);
             }
         }
     }

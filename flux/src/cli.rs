@@ -5,30 +5,38 @@
 
 mod balancers;
 mod barriers;
+mod certs;
 mod cluster;
 mod console;
+mod contexts;
 mod credential_flags;
+mod deploys;
 mod doctor;
 mod error;
 mod health_flags;
+mod hosts;
 mod instance_flags;
 mod leases;
 mod mix_up;
 mod out_file;
 mod output;
+mod pause;
 mod process;
 mod read;
 mod repeat;
+mod routes;
 mod run;
 mod service;
 mod snapshot;
 mod tls;
 mod tokens;
+mod traffic;
 mod values;
 mod write;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
+use std::path::Path;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
@@ -53,8 +61,8 @@ const ENDPOINT_DEFAULT_TLS: &str = "https://127.0.0.1:8081";
 #[derive(Debug, Parser)]
 #[command(name = "registryctl", version = flux_runtime::VERSION, after_help = AFTER_HELP)]
 struct Args {
-    /// Registry node URLs, separated by commas. One is enough; more provide failover [default: http://127.0.0.1:8081, or
-    /// https:// with a CA file].
+    /// Registry node URLs, separated by commas. One is enough; more provide failover [default: those of `login`, else those
+    /// of `init` or `join`, else http://127.0.0.1:8081, or https:// with a CA file].
     #[arg(long, global = true, env = "REGISTRY_ENDPOINTS", value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Output format.
@@ -65,6 +73,8 @@ struct Args {
     timeout_s: u64,
     #[command(flatten)]
     credentials: CredentialFlags,
+    #[command(flatten)]
+    place: contexts::Place,
     #[command(subcommand)]
     command: Command,
 }
@@ -106,6 +116,16 @@ enum Command {
     Run(Box<run::Run>),
     /// Replace the program of a `registryctl run` on this machine, and wait for the result. Exits with 1 if it fails.
     Reload(run::Reload),
+    /// Deploy a version of a service step by step, and roll it back if it fails.
+    #[command(after_help = deploys::DEPLOY_HELP)]
+    Deploy(deploys::Start),
+    /// List the running and recent deploys, or follow one.
+    Deploys(deploys::List),
+    /// Complete the running deploy of a service, without its remaining holds.
+    Promote(deploys::Promote),
+    /// End the running deploy of a service, or else return to its previous version.
+    #[command(after_help = deploys::ROLLBACK_HELP)]
+    Rollback(deploys::RollBack),
     /// Wait until an instance is in rotation at every balancer. Exits with 4 at the deadline.
     Wait(barriers::Wait),
     /// Deregister an instance. Exits with 3 if it is not registered.
@@ -122,11 +142,15 @@ enum Command {
     Maintenance(write::Target),
     /// Set an instance to up, so that it receives requests while its health check passes.
     Up(write::Target),
-    /// Show and change the settings of a service: minReady and traffic shares.
+    /// Show and change the settings of a service: its routes, minReady and traffic shares.
     #[command(subcommand)]
     Service(service::Command),
+    /// List the routes, with their source, their service and their state at each balancer.
+    Routes(routes::List),
     /// List the balancers that barriers wait for, with their state, revision and lag.
     Balancers(balancers::Balancers),
+    /// List the automatic certificates, with their expiry, next attempt and last error.
+    Certs(certs::Certs),
     /// Manage leases.
     #[command(subcommand)]
     Leases(leases::Command),
@@ -146,15 +170,21 @@ enum Command {
     /// Create a certificate authority and issue certificates. Needs no registry.
     #[command(subcommand, after_help = tls::HELP)]
     Tls(tls::Command),
+    #[command(flatten)]
+    Host(hosts::Command),
+    #[command(flatten)]
+    Context(contexts::Command),
 }
 
-const AFTER_HELP: &str = "Exit codes: 0 success, 1 other error, 2 invalid usage, 3 not found, 4 unavailable or timed out, 5 access denied, 6 conflict or refused, 130 interrupted.";
+const AFTER_HELP: &str = "Exit codes: 0 success, 1 other error, 2 invalid usage, 3 not found, 4 unavailable or timed out, 5 access denied, 6 conflict or refused, 7 deploy rolled back, 8 deploy waiting for promotion, 130 interrupted.";
 
 /// The client, options and output streams shared by all commands.
 struct Session<'a> {
     client: Client,
     endpoints: &'a [String],
     credentials: Sources,
+    /// The value of `--root`.
+    root: Option<&'a Path>,
     timeout: Duration,
     output: Output,
     out: &'a mut dyn Write,
@@ -178,6 +208,8 @@ struct Session<'a> {
 /// | 4 | The registry is unavailable, or the command timed out |
 /// | 5 | A token is missing, invalid or lacks a grant, or a certificate was rejected |
 /// | 6 | A conflict, or a refused operation such as restoring a corrupt backup |
+/// | 7 | A deploy was rolled back |
+/// | 8 | A deploy waits for `promote` or `rollback` |
 /// | 130 | Interrupted |
 ///
 /// The `run` command otherwise returns the exit code of its program. It installs a handler for SIGHUP.
@@ -233,11 +265,22 @@ impl Args {
     /// Returns the credentials, and sets the default endpoint, which depends on them.
     fn resolve(&mut self) -> Result<Sources, CliError> {
         // These commands must work while a variable names a file that does not exist yet.
-        let is_offline = matches!(
-            self.command,
-            Command::Tls(_) | Command::Reload(_) | Command::Snapshot(snapshot::Command::Inspect { .. })
-        );
-        let credentials = if is_offline { Sources::default() } else { self.credentials.resolve()? };
+        let is_offline = match &self.command {
+            Command::Tls(_) | Command::Reload(_) | Command::Snapshot(snapshot::Command::Inspect { .. }) => {
+                true
+            }
+            Command::Host(command) => command.uses_own_credentials(),
+            Command::Context(command) => !command.is_login(),
+            _ => false,
+        };
+        let mut credentials = if is_offline { Sources::default() } else { self.credentials.resolve()? };
+        match &mut self.command {
+            Command::Context(command) => {
+                command.resolve(&self.place, &mut self.endpoints, &mut credentials)?
+            }
+            _ if is_offline => {}
+            _ => self.place.complete(&mut self.endpoints, &mut credentials)?,
+        }
         if is_offline || self.endpoints.is_empty() {
             let endpoint = if credentials.has_tls_files() { ENDPOINT_DEFAULT_TLS } else { ENDPOINT_DEFAULT };
             self.endpoints = vec![endpoint.to_owned()];
@@ -267,6 +310,7 @@ async fn dispatch(
         client,
         endpoints: &args.endpoints,
         credentials,
+        root: args.place.root.as_deref(),
         timeout,
         output,
         out,
@@ -304,10 +348,16 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Status(what) => write::set_status(session, &what.target, what.status.into()).await,
         Command::Run(flags) => Box::pin(run::run(session, flags)).await,
         Command::Reload(what) => run::reload(session, what).await,
+        Command::Deploy(what) => deploys::start(session, what).await,
+        Command::Deploys(what) => deploys::list(session, what).await,
+        Command::Promote(what) => deploys::promote(session, what).await,
+        Command::Rollback(what) => deploys::roll_back(session, what).await,
         Command::Wait(what) => barriers::wait(session, what).await,
         Command::Drain(what) => barriers::drain(session, what).await,
         Command::Service(command) => service::run(session, command).await,
+        Command::Routes(what) => routes::list(session, what).await,
         Command::Balancers(what) => balancers::run(session, what).await,
+        Command::Certs(what) => certs::run(session, what).await,
         Command::Maintenance(target) => write::set_status(session, target, Status::Maintenance).await,
         Command::Up(target) => write::set_status(session, target, Status::Up).await,
         Command::Leases(command) => leases::run(session, command).await,
@@ -317,6 +367,8 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Token(command) => tokens::run(session, command).await,
         Command::Whoami => tokens::whoami(session).await,
         Command::Tls(command) => tls::run(session, command),
+        Command::Host(command) => Box::pin(hosts::run(session, command)).await,
+        Command::Context(command) => Box::pin(contexts::run(session, command)).await,
     }
 }
 
@@ -373,5 +425,12 @@ impl Session<'_> {
     /// Writes a message to standard error.
     fn log(&self, text: &str) {
         self.console.log(text);
+    }
+
+    /// Writes an error that does not end the command, with its hint. Returns its exit code and its message.
+    fn log_error(&self, error: CliError) -> (u8, String) {
+        let (code, what, hint) = error.explain(self.endpoints);
+        [&what, &hint].iter().filter(|text| !text.is_empty()).for_each(|text| self.log(text));
+        (code, what)
     }
 }

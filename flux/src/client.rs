@@ -3,7 +3,9 @@
 mod backup;
 mod builder;
 mod deploys;
+mod rollouts;
 mod tokens;
+mod traffic;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +16,10 @@ pub use self::backup::Backup;
 pub use self::builder::Builder;
 pub use self::deploys::{ParticipantInfo, ParticipantState};
 pub use self::tokens::{AuditedHistory, Identity, NewToken, TokenInfo};
+pub use self::traffic::{
+    AttemptTally, InstanceTraffic, ServiceTraffic, Traffic, TrafficPoint, TrafficQuery, TrafficSummary,
+    VersionTraffic,
+};
 #[cfg(doc)]
 use crate::Code;
 use crate::failover::Dispatcher;
@@ -44,7 +50,7 @@ const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(35);
 pub struct Client {
     pub(crate) dispatcher: Arc<Dispatcher>,
     /// The reason recorded for writes that do not specify one. May be empty.
-    why: Arc<str>,
+    pub(crate) why: Arc<str>,
 }
 
 impl Client {

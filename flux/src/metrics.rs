@@ -42,9 +42,13 @@ pub(crate) enum Operation {
     Snapshot,
     ReleaseLeases,
     Roster,
+    Traffic,
     Acknowledge,
     Barrier,
+    Deploys,
     Settings,
+    Routes,
+    Tables,
     Tokens,
 }
 
@@ -126,9 +130,13 @@ impl Operation {
             Operation::Snapshot => "snapshot",
             Operation::ReleaseLeases => "release_leases",
             Operation::Roster => "roster",
+            Operation::Traffic => "traffic",
             Operation::Acknowledge => "acknowledge",
             Operation::Barrier => "barrier",
+            Operation::Deploys => "deploys",
             Operation::Settings => "settings",
+            Operation::Routes => "routes",
+            Operation::Tables => "tables",
             Operation::Tokens => "tokens",
         }
     }

@@ -8,11 +8,15 @@ import { session, startSession } from "./data/session.js";
 import { h, printable, render } from "./dom.js";
 import { redraw, startDrawing } from "./redraw.js";
 import { currentRoute, href } from "./router.js";
+import { barriersPage } from "./views/barriers.js";
+import { certificatesPage } from "./views/certificates.js";
 import { clusterPage } from "./views/cluster.js";
+import { deployPage } from "./views/deploy.js";
 import { deploysPage } from "./views/deploys.js";
 import { instancePage } from "./views/instance.js";
 import { instancesPage } from "./views/instances.js";
 import { explain, messagePage } from "./views/parts.js";
+import { routesPage } from "./views/routes.js";
 import { servicePage } from "./views/service.js";
 import { servicesPage } from "./views/services.js";
 import { shell } from "./views/shell.js";
@@ -22,12 +26,16 @@ import { signInPage } from "./views/sign-in.js";
  * @param {Route} route
  * @returns {Page}
  */
-function pageFor({ section, name }) {
+function pageFor({ section, name, query }) {
   const { phase, identity, watch } = session;
   if (phase === "signed-out" || (section === "sign-in" && identity.authenticationEnabled)) return signInPage();
-  // These two need no catalog, so they also work on a node that cannot serve the watch.
+  // These need no catalog, so they also work on a node that cannot serve the watch.
   if (phase === "active" && section === "cluster" && !name) return clusterPage();
-  if (phase === "active" && section === "deploys" && !name) return deploysPage();
+  if (phase === "active" && section === "deploys") {
+    if (name) return deployPage(name, query.get("id"));
+    return query.get("view") === "barriers" ? barriersPage() : deploysPage();
+  }
+  if (phase === "active" && section === "certificates" && !name) return certificatesPage();
   const { catalog, error = session.error } = watch;
   if (!catalog) {
     if (!error) return messagePage("Loading", "Reading the catalog…");
@@ -36,6 +44,7 @@ function pageFor({ section, name }) {
       : "Check that the node is running, or open this page on another node.");
   }
   if (section === "services") return name ? servicePage(catalog, name) : servicesPage(catalog);
+  if (section === "routes" && !name) return routesPage();
   if (section === "instances") return name ? instancePage(catalog, name) : instancesPage(catalog);
   return messagePage("Page not found", "No view has this address. Go to the ", h("a", { href: href("services") }, "services"), ".");
 }

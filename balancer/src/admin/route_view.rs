@@ -15,12 +15,27 @@ use crate::telemetry::metrics::Traffic;
 pub struct Route {
     /// The route's name in metrics and logs.
     name: Arc<str>,
+    /// Where the route is defined: `file`, `registry`, `traefik` or `fabio`.
+    source: &'static str,
+    /// The service that stores the route or has it in its tags. Absent for a route of the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    owner: Option<Arc<str>>,
+    /// Why the balancer cannot serve the route, which then responds with 503.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    problem: Option<String>,
     /// The route's load-balancing strategy.
     strategy: &'static str,
     /// The conditions that a request must all meet, as text. Empty if there are none.
     conditions: Vec<String>,
     /// A description of what the route does with a request.
     takes: String,
+    /// The route's policies and optional features, as text.
+    options: Vec<String>,
+    /// The route's services that are paused or stopped, as text. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    paused: Vec<String>,
     /// The instances that get the route's requests. Empty if the balancer responds itself.
     targets: Vec<Target>,
     /// The number of endpoints in the route's pools.
@@ -49,17 +64,23 @@ struct Target {
 }
 
 impl Route {
-    /// Returns the routes of `table`.
-    pub fn all(table: &Table, traffic: &Traffic) -> Vec<Route> {
-        let view = |(index, route): (usize, &route::Route)| {
+    /// Returns the routes at `indexes`.
+    pub fn list(table: &Table, indexes: &[usize], traffic: &Traffic) -> Vec<Route> {
+        let view = |&index: &usize| {
+            let (route, origin) = (table.routes.get(index), table.routes.origin(index));
             let counts = traffic.by_route.get(&*route.name).cloned().unwrap_or_default();
             let targets = targets(table, route);
             let primary = || targets.iter().filter(|target| !target.is_mirror);
             Route {
                 name: route.name.clone(),
+                source: table.routes.source(index).name(),
+                owner: origin.map(|origin| origin.service.clone()),
+                problem: origin.and_then(|origin| origin.problem.clone()),
                 strategy: route.load_balancing.strategy.name(),
                 conditions: table.routes.conditions(index),
                 takes: takes(table, route),
+                options: route.policies_and_options(),
+                paused: paused(table, route),
                 endpoints: primary().map(|target| target.endpoints).sum(),
                 in_rotation: primary().map(|target| target.in_rotation).sum(),
                 targets,
@@ -67,18 +88,37 @@ impl Route {
                 errors: counts.errors,
             }
         };
-        table.routes.all().iter().enumerate().map(view).collect()
+        indexes.iter().map(view).collect()
     }
+}
+
+/// Returns the indexes of the file's routes, then of those with a problem, and then of the others by name.
+pub fn in_order(routes: &route::Routes) -> Vec<usize> {
+    let mut all: Vec<_> = routes.iter().collect();
+    all.sort_by_key(|&(index, route)| {
+        routes.origin(index).map(|of| (of.problem.is_none(), &route.name, &of.service))
+    });
+    all.into_iter().map(|(index, _)| index).collect()
+}
+
+fn paused(table: &Table, route: &route::Route) -> Vec<String> {
+    let is_target = |service: &str| {
+        route.targets(0).any(|target| {
+            table.routes.selector(target.selector).service.as_deref().is_none_or(|own| own == service)
+        })
+    };
+    let pauses = table.pauses.iter().filter(|(service, _)| is_target(service));
+    pauses.map(|(service, pause)| format!("{service} is {}", pause.mode)).collect()
 }
 
 fn targets(table: &Table, route: &route::Route) -> Vec<Target> {
     let Action::Forward(targets) = &route.action else { return Vec::new() };
     let view = |selector: usize, percent: f64, is_mirror: bool| Target {
-        instances: named(&table.routes.selectors()[selector]),
+        instances: named(table.routes.selector(selector)),
         percent,
         is_mirror,
-        endpoints: table.pools[selector].entries().len(),
-        in_rotation: table.pools[selector].shares().count(),
+        endpoints: table.pool(selector, table).entries().len(),
+        in_rotation: table.pool(selector, table).shares().count(),
     };
     let total: f64 = targets.iter().map(|target| f64::from(target.weight)).sum();
     let primary =
@@ -87,7 +127,7 @@ fn targets(table: &Table, route: &route::Route) -> Vec<Target> {
 }
 
 fn takes(table: &Table, route: &route::Route) -> String {
-    let instances = |selector: usize| named(&table.routes.selectors()[selector]);
+    let instances = |selector: usize| named(table.routes.selector(selector));
     let action = match &route.action {
         Action::Forward(targets) => {
             let share =

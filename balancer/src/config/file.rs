@@ -7,9 +7,14 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use flux_routes::compression::Compression;
+use flux_routes::error_pages::ErrorPagesFile;
+use flux_routes::schema::{self, RouteFile};
+use flux_routes::values::BodyLimit;
 use serde::Deserialize;
 
 use super::error::Error;
+use super::policies::PolicyFile;
 use super::values::{GoDuration, HashKey, LogFormatName, ProbeKind, ProtocolName, RegistryType};
 use super::yaml::{self, Spanned};
 use crate::picker::Strategy;
@@ -40,6 +45,8 @@ pub struct File {
     pub host: Option<IpAddr>,
     /// A list of [listeners](#listeners). Cannot be combined with `port` or `host`. Default: none.
     pub listeners: Option<Vec<super::listeners::ListenerFile>>,
+    /// [Settings](#acme) for [automatic certificates](certificates.md). Default: none.
+    pub acme: Option<super::acme::AcmeFile>,
     /// Address of the [admin API](balancer.md#admin-api). Default: `127.0.0.1:8060`.
     pub admin: Option<SocketAddr>,
     /// Identifies this balancer in logs and to the registry. Default: `balancer`.
@@ -110,7 +117,7 @@ pub struct File {
     pub sticky_while_draining: Option<bool>,
     /// The sessions of a draining instance end once it has had no request for this long. Default: `5m`.
     pub sticky_drain_idle_timeout: Option<GoDuration>,
-    /// DNS servers for [host names](proxy.md#host-names), as `IP` or `IP:PORT`. They replace those of the system.
+    /// DNS servers for [host names](proxy.md#host-names) and for `acme`, as `IP` or `IP:PORT`. They replace those of the system.
     /// Default: none.
     pub name_servers: Option<Vec<String>>,
     /// This balancer's zone. Endpoints in it are preferred. Default: none.
@@ -140,8 +147,13 @@ pub struct File {
     /// Maps service names to `http1` (the default), `h2c` or `grpc`. `"*"` covers unnamed services. See [HTTP/2
     /// backends](proxy.md#http2-backends). Default: none.
     pub protocols: Option<BTreeMap<String, ProtocolName>>,
-    /// A list of [routes](routes.md). Without it, requests go to all instances of all services. Default: none.
-    pub routes: Option<Vec<Spanned<super::schema::RouteFile>>>,
+    /// A list of [routes](routes.md). Without it, `registryRoutes` and `tagRoutes`, requests go to all instances of
+    /// all services. Default: none.
+    pub routes: Option<Vec<Spanned<RouteFile>>>,
+    /// Serves the [routes that services store](registry-routes.md) in the registry. Default: `false`.
+    pub registry_routes: Option<bool>,
+    /// Serves the routes in [Traefik's and Fabio's tags](tag-routes.md). Default: none.
+    pub tag_routes: Option<super::route_sources::TagRoutesFile>,
     /// `text` or `json`, for the process log on standard error. An error in the configuration at startup is always
     /// text. Default: `text`.
     pub log_format: Option<LogFormatName>,
@@ -161,6 +173,15 @@ pub struct File {
     pub upstream_networks: Option<Vec<crate::cidr::AddressRange>>,
     /// [Settings](#upstreamtls) for `https` instances. Default: none.
     pub upstream_tls: Option<UpstreamTlsFile>,
+    /// Maps names to [access policies](policies.md), which routes refer to. Default: none.
+    pub policies: Option<BTreeMap<String, Spanned<PolicyFile>>>,
+    /// Largest [request body](policies.md#body-limits). Default: none.
+    pub max_body_bytes: Option<BodyLimit>,
+    /// [Compresses responses](compression.md): `true`, `false` or a block. Default: `false`.
+    pub compress: Option<Compression>,
+    /// [Error pages](pauses.md#error-pages): a directory, `true`, `false` or a block. Without it, only routes from the
+    /// registry have a page. Default: none.
+    pub error_pages: Option<ErrorPagesFile>,
 
     /// The path of the file, for error messages.
     #[serde(skip)]
@@ -257,7 +278,7 @@ pub struct OutlierFile {
 pub struct Sections {
     /// Whether the file has any key.
     pub any: bool,
-    /// Whether it has `routes`.
+    /// Whether it has `routes`, or another source of routes.
     pub routes: bool,
     /// Whether it has `listeners`.
     pub listeners: bool,
@@ -272,22 +293,12 @@ const MAY_BE_BLANK: &str = "\
     admin name workers ioUring stateDir healthCheckRise healthCheckFall healthyStatuses healthCheckType \
     headerTimeout keepAliveTimeout connectTimeout responseTimeout bodyIdleTimeout tunnelIdleTimeout drainGrace \
     accessLog hashOn hashBalanceFactor zone zoneHealthyMin slowStart outlierDetection queue tracing debugHeaders \
-    serverTiming logFormat protocols routes.name routes.strategy routes.hashOn routes.hashBalanceFactor routes.rewrite \
-    routes.timeouts.response routes.timeouts.bodyIdle routes.redirect.status routes.respond.body \
-    routes.respond.contentType routes.rateLimit.burst routes.retry.attempts routes.redirect.to routes.redirect.host \
-    routes.redirect.path routes.redirect.prefix routes.requestHeaders.set routes.requestHeaders.add \
-    routes.responseHeaders.set routes.responseHeaders.add";
-
-/// Like [`MAY_BE_BLANK`], but an entry does not cover the keys below it. A route that is left without an action is still
-/// an error.
-const MAY_BE_BLANK_ITSELF: &str = "\
-    routes.mirror routes.timeouts routes.retry routes.requestHeaders routes.responseHeaders routes.split \
-    routes.redirect routes.respond routes.service";
+    serverTiming logFormat protocols";
 
 fn may_be_blank(path: &str) -> bool {
     let covers =
         |key: &str| path.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-    MAY_BE_BLANK_ITSELF.split(' ').any(|key| key == path) || MAY_BE_BLANK.split(' ').any(covers)
+    schema::may_be_blank(path) || MAY_BE_BLANK.split(' ').any(covers)
 }
 
 const POLICY: yaml::Policy = yaml::Policy {
@@ -316,7 +327,7 @@ pub fn parse(path: &str, text: &str) -> Result<File, Error> {
     };
     let sections = Sections {
         any: true,
-        routes: file.routes.is_some(),
+        routes: file.routes.is_some() || file.registry_routes == Some(true) || file.tag_routes.is_some(),
         listeners: file.listeners.is_some(),
         port_or_host: file.port.is_some() || file.host.is_some(),
     };

@@ -7,7 +7,9 @@ use serde::Deserialize;
 
 use super::error::Error;
 use super::paths;
+use super::tcp::{self, TcpFile};
 use crate::cidr::AddressRange;
+use crate::route::tcp::TcpTargets;
 
 /// An address that accepts client connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,14 +18,24 @@ pub struct Listener {
     pub address: SocketAddr,
     /// The TLS settings, or `None` for plain HTTP.
     pub tls: Option<Tls>,
+    /// Whether requests are redirected to a TLS listener.
+    pub redirect_to_https: bool,
     /// If set, connections must start with a PROXY protocol header and come from these peers.
     pub proxy_protocol: Option<TrustedPeers>,
+    /// The connections that are forwarded without being read.
+    pub tcp: TcpTargets,
 }
 
 impl Listener {
     /// Returns a plain HTTP listener.
     pub fn plain(address: SocketAddr) -> Listener {
-        Listener { address, tls: None, proxy_protocol: None }
+        Listener {
+            address,
+            tls: None,
+            redirect_to_https: false,
+            proxy_protocol: None,
+            tcp: TcpTargets::default(),
+        }
     }
 
     /// Returns the warnings about the ranges in `proxyProtocolFrom`.
@@ -32,9 +44,14 @@ impl Listener {
         ranges.iter().filter_map(|range| range.warning("proxyProtocolFrom")).collect()
     }
 
-    /// `http` or `https`.
+    /// `http` or `https`, or `tcp` or `tls` if the listener serves no HTTP.
     pub fn scheme(&self) -> &'static str {
-        if self.tls.is_some() { "https" } else { "http" }
+        match &self.tls {
+            Some(_) => "https",
+            None if self.tcp.all.is_some() => "tcp",
+            None if self.tcp.passthrough.is_empty() => "http",
+            None => "tls",
+        }
     }
 }
 
@@ -43,6 +60,8 @@ impl Listener {
 pub struct Tls {
     /// The certificates. The first is the default for clients that send no SNI name or an unknown one.
     pub certificates: Vec<Certificate>,
+    /// Whether names that none of them covers get automatic certificates.
+    pub auto: bool,
     /// Whether TLS 1.2 is accepted in addition to 1.3.
     pub allow_tls12: bool,
 }
@@ -75,19 +94,31 @@ pub struct ListenerFile {
     address: SocketAddr,
     /// Enables [TLS](balancer-security.md#tls-to-clients). Default: none.
     tls: Option<TlsFile>,
+    /// [Redirects](certificates.md#redirects) requests to a listener with `tls`. Default: `false`.
+    #[serde(default)]
+    redirect_to_https: bool,
     /// Requires a PROXY protocol header, version 1 or 2, on each connection. Default: `false`.
     #[serde(default)]
     proxy_protocol: bool,
     /// List of addresses and CIDR ranges that may connect. Default: any address.
     proxy_protocol_from: Option<Vec<AddressRange>>,
+    /// Forwards every connection to one service, [as TCP](tcp.md). Default: none.
+    tcp: Option<TcpFile>,
+    /// List of server names whose TLS connections are [passed through](tcp.md#server-names). Default: none.
+    passthrough: Option<Vec<TcpFile>>,
 }
 
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct TlsFile {
     /// List of certificates, selected by SNI and by the key types that the client supports. The first is the default.
-    /// Default: required.
+    /// Default: required without `auto`.
+    #[serde(default)]
     certificates: Vec<Certificate>,
+    /// Serves [automatic certificates](certificates.md) for the names that `certificates` does not cover. Requires
+    /// `acme`. Default: `false`.
+    #[serde(default)]
+    auto: bool,
     /// `"1.2"` or `"1.3"`. Default: `"1.2"`.
     #[serde(default)]
     min_version: Version,
@@ -111,7 +142,16 @@ pub(super) fn resolve(
     if keys.is_empty() {
         return Err(Error::Value("listeners is empty; add an entry, or remove the key to use `port`".into()));
     }
-    let mut listeners = keys.into_iter().map(listener).collect::<Result<Vec<_>, _>>()?;
+    let mut tcp_routes = Vec::new();
+    let mut listeners =
+        keys.into_iter().map(|keys| listener(keys, &mut tcp_routes)).collect::<Result<Vec<_>, _>>()?;
+    if listeners.iter().all(|listener| listener.tls.is_none())
+        && let Some(Listener { address, .. }) = listeners.iter().find(|listener| listener.redirect_to_https)
+    {
+        return Err(Error::Value(format!(
+            "listeners: {address}: redirectToHttps needs another listener with tls"
+        )));
+    }
     for listener in &mut listeners {
         for certificate in listener.tls.iter_mut().flat_map(|tls| &mut tls.certificates) {
             for path in [&mut certificate.cert, &mut certificate.key] {
@@ -170,7 +210,7 @@ pub(super) fn check_conflicts(listeners: &[Listener], admin: SocketAddr) -> Resu
     Ok(())
 }
 
-fn listener(keys: ListenerFile) -> Result<Listener, Error> {
+fn listener(keys: ListenerFile, tcp_routes: &mut Vec<String>) -> Result<Listener, Error> {
     let address = keys.address;
     let trust = match (keys.proxy_protocol, keys.proxy_protocol_from) {
         (true, None) => Some(TrustedPeers::All),
@@ -181,13 +221,27 @@ fn listener(keys: ListenerFile) -> Result<Listener, Error> {
             return Err(Error::Value(format!("listeners: {address}: {what}")));
         }
     };
-    let tls = keys
-        .tls
-        .map(|tls| Tls { certificates: tls.certificates, allow_tls12: tls.min_version == Version::V1_2 });
-    if tls.as_ref().is_some_and(|tls| tls.certificates.is_empty()) {
+    let tls = keys.tls.map(|tls| Tls {
+        certificates: tls.certificates,
+        auto: tls.auto,
+        allow_tls12: tls.min_version == Version::V1_2,
+    });
+    if tls.as_ref().is_some_and(|tls| tls.certificates.is_empty() && !tls.auto) {
         return Err(Error::Value(format!(
-            "listeners: {address}: tls needs at least one entry in certificates, with cert and key"
+            "listeners: {address}: tls needs at least one entry in certificates, with cert and key, or auto: true"
         )));
     }
-    Ok(Listener { address, tls, proxy_protocol: trust })
+    if tls.is_some() && keys.redirect_to_https {
+        return Err(Error::Value(format!(
+            "listeners: {address}: redirectToHttps cannot be combined with tls; move it to the plain listener"
+        )));
+    }
+    let tcp = tcp::resolve(address, (keys.tcp, keys.passthrough), tls.is_some(), tcp_routes)
+        .map_err(|why| Error::Value(format!("listeners: {address}: {why}")))?;
+    if keys.redirect_to_https && tcp.iter().next().is_some() {
+        return Err(Error::Value(format!(
+            "listeners: {address}: redirectToHttps cannot be combined with tcp or passthrough, which read no HTTP"
+        )));
+    }
+    Ok(Listener { address, tls, redirect_to_https: keys.redirect_to_https, proxy_protocol: trust, tcp })
 }

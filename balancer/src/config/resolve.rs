@@ -10,7 +10,10 @@ use super::file::{File, Tracing};
 use super::listeners::{self, Listener};
 use super::values::GoDuration;
 use super::yaml::Problem;
-use super::{Config, DebugHeaders, Limits, forwarding, load_balancing, paths, registry, routes, security};
+use super::{
+    Config, DebugHeaders, Limits, forwarding, load_balancing, paths, registry, route_sources, routes,
+    security,
+};
 use crate::control::record::Probe;
 use crate::control::state;
 use crate::picker;
@@ -38,7 +41,8 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     let admin_token_file = security::path(&flags.admin_token_file, &file.admin_token_file, &file);
     let upstream_networks = security::networks(&file, &mut warnings)?;
     let upstream_tls = security::upstream_tls(file.upstream_tls.take().unwrap_or_default(), &file.origin)?;
-    let compiled = compile(&file, &load_balancing, &route_limits)?;
+    let features = super::features::resolve(&mut file, &mut warnings)?;
+    let compiled = compile(&file, &load_balancing, &route_limits, &features)?;
     warnings.extend(compiled.warnings.into_iter().map(|problem| match problem.at {
         Some(_) => Error::in_file(&file.origin, problem).to_string(),
         None => problem.message,
@@ -47,7 +51,11 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     let forwarding = forwarding::resolve(&file, &name)?;
     warnings.extend(forwarding::warnings(&forwarding));
     let protocols = file.protocols.into_iter().flatten().map(|(service, protocol)| (service, protocol.0));
-    let routes = compiled.routes.with_protocols(protocols.collect()).with_forwarding(forwarding);
+    let routes = compiled
+        .routes
+        .with_protocols(protocols.collect())
+        .with_forwarding(forwarding)
+        .with_features(&features);
     let (host, port) = (flags.host.or(file.host), flags.port.or(file.port));
     let listeners = match file.listeners {
         Some(_) if host.is_some() || port.is_some() => {
@@ -66,6 +74,14 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         }
     };
     warnings.extend(listeners.iter().flat_map(Listener::range_warnings));
+    let tcp = listeners.iter().map(|listener| (listener.address, listener.tcp.clone())).collect();
+    let inherited = route::Defaults {
+        load_balancing: load_balancing.clone(),
+        limits: route_limits,
+        features: features.clone(),
+    };
+    let routes = routes.with_tcp(tcp, &inherited).map_err(|why| Error::Value(format!("listeners: {why}")))?;
+    let acme = super::acme::resolve(file.acme, &listeners, &file.origin, &mut warnings)?;
     let admin = flags.admin.or(file.admin).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8060)));
     listeners::check_conflicts(&listeners, admin)?;
     let urls = flags.registry.or(file.service_registry_url);
@@ -82,6 +98,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     Ok(Config {
         name,
         listeners,
+        acme,
         admin,
         admin_token_file,
         registry,
@@ -91,6 +108,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         log_format: flags.log_format.or(file.log_format.map(|format| format.0)).unwrap_or_default(),
         load_balancing,
         routes: Arc::new(routes),
+        features,
         route_lines: compiled.lines,
         warnings: warnings.iter().map(|warning| shorten(warning)).collect(),
         workers: within("workers", flags.workers.or(file.workers).unwrap_or(cores.max(2)), 1, 1024)?,
@@ -177,18 +195,37 @@ fn sink(text: &str, origin: &str) -> Result<Option<Sink>, Error> {
     }
 }
 
-/// Compiles the routes of `file`. Without any, returns one route to all instances.
+/// Compiles the routes of `file`. Without any source of routes, returns one route to all instances.
 fn compile(
     file: &File,
     load_balancing: &picker::Settings,
     limits: &route::Limits,
+    features: &route::Features,
 ) -> Result<routes::Compiled, Error> {
     let (load_balancing, limits) = (load_balancing.clone(), limits.clone());
-    match &file.routes {
-        Some(list) => routes::compile(list, &routes::Defaults { load_balancing, limits })
-            .map_err(|fail| Error::in_file(&file.origin, Problem::new(fail.at, fail.message))),
-        None => {
-            let routes = Routes::catch_all(load_balancing, limits);
+    let (defaults, in_file) = (route::Defaults { load_balancing, limits, features: features.clone() }, |e| {
+        Error::in_file(&file.origin, e)
+    });
+    let stored = file.registry_routes.unwrap_or_default();
+    let mut of_registry = defaults.clone();
+    if file.error_pages.is_none() {
+        of_registry.features.error_pages = Some(Arc::default());
+    }
+    let sources = route_sources::resolve(stored, file.tag_routes.as_ref(), &of_registry).map_err(in_file)?;
+    match (&file.routes, sources) {
+        (list, Some(sources)) => {
+            let compiled =
+                routes::compile(list.as_deref().unwrap_or_default(), &defaults).map_err(in_file)?;
+            Ok(routes::Compiled { routes: compiled.routes.with_sources(sources), ..compiled })
+        }
+        (Some(list), None) => {
+            let mut compiled = routes::compile(list, &defaults).map_err(in_file)?;
+            let message = list.is_empty().then(|| "routes is empty, so every request gets 404".to_owned());
+            compiled.warnings.extend(message.map(|message| Problem { at: None, message }));
+            Ok(compiled)
+        }
+        (None, None) => {
+            let routes = Routes::catch_all(defaults.load_balancing, defaults.limits);
             Ok(routes::Compiled { routes, lines: Vec::new(), warnings: Vec::new() })
         }
     }

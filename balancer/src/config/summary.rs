@@ -45,6 +45,9 @@ impl fmt::Display for Config {
         if !uses.is_empty() {
             write!(f, "\nsecurity  {}", uses.join(", "))?;
         }
+        if let Some(acme) = &self.acme {
+            write!(f, "\nacme      {}", acme.directory)?;
+        }
         if let Some(ranges) = self.upstream_networks.ranges() {
             write!(
                 f,
@@ -67,8 +70,23 @@ impl fmt::Display for Config {
         for (service, protocol) in self.routes.protocols() {
             write!(f, "\nprotocol  {service}: {}", protocol.name())?;
         }
+        for (name, policy) in &self.features.policies {
+            write!(f, "\npolicy    {name}: {}", policy.describe())?;
+        }
+        for option in self.features.describe() {
+            write!(f, "\ndefaults  {option}")?;
+        }
         for line in &self.route_lines {
             write!(f, "\nroute     {line}")?;
+        }
+        for target in self.listeners.iter().flat_map(|listener| listener.tcp.iter()) {
+            write!(f, "\nroute     {target}")?;
+        }
+        if let Some(sources) = self.routes.sources() {
+            let tags = sources.formats.iter().map(|format| format!("{} tags", format.name()));
+            let names: Vec<String> =
+                sources.stored.then(|| "stored routes".to_owned()).into_iter().chain(tags).collect();
+            write!(f, "\nroute     from the registry: {}", names.join(", "))?;
         }
         for warning in &self.warnings {
             write!(f, "\nwarning   {warning}")?;

@@ -8,10 +8,13 @@ use std::time::{Duration, Instant};
 
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Policy};
-use super::record::{PreviousTraffic, Traffic};
+use super::record::{Deploys, PreviousTraffic, Traffic};
+use crate::pause::{Mode, Pause, Pauses};
 use crate::pool::{Pool, Split, Splits};
 use crate::route::{Routes, Selector};
 use crate::table::Table;
+
+mod subsets;
 
 /// How long the pools of replaced routes are kept up to date. By then, almost no request still needs them. A connection
 /// can hold on to old routes for days.
@@ -25,14 +28,17 @@ pub struct Pools {
     is_current: bool,
     /// The services with an endpoint that has changed since that table.
     touched: BTreeSet<Arc<str>>,
+    /// The services of which routes from the registry have selected other subsets since that table.
+    reselected: BTreeSet<Arc<str>>,
     /// When the pools of the previous routes expire.
     former_until: Option<Instant>,
-    /// Caches, by selector index, whether one more endpoint may be ejected. `None` stands for a pool with a single
+    /// Caches, by selector, whether one more endpoint may be ejected. `None` stands for a pool with a single
     /// endpoint. Cleared on every change.
-    ejectable: BTreeMap<usize, Option<bool>>,
+    ejectable: BTreeMap<Selector, Option<bool>>,
     /// The `traffic` settings.
     traffic: Traffic,
     previous_traffic: PreviousTraffic,
+    deploys: Deploys,
     /// The splits of the last table: one for each service that has both a setting and endpoints.
     splits: Splits,
 }
@@ -44,10 +50,12 @@ impl Pools {
             table: Table::without_pools(Table::default().routes),
             is_current: false,
             touched: BTreeSet::new(),
+            reselected: BTreeSet::new(),
             former_until: None,
             ejectable: BTreeMap::new(),
             traffic: Traffic::new(),
             previous_traffic: PreviousTraffic::new(),
+            deploys: Deploys::new(),
             splits: Splits::new(),
         }
     }
@@ -59,13 +67,29 @@ impl Pools {
 
     /// Replaces the routes. Pools that only the previous routes use are kept for requests in flight.
     pub fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
+        self.reselected
+            .extend(self.table.subsets.keys().filter_map(|subset| subset.selector.service.clone()));
         let Table { routes: before, pools, former, .. } = &mut self.table;
+        let kept: BTreeSet<&Selector> = routes.selectors().iter().collect();
         let selectors = before.selectors().iter().cloned().zip(pools.drain(..));
-        *former = selectors.filter(|(selector, _)| !routes.selectors().contains(selector)).collect();
+        *former = selectors.filter(|(selector, _)| !kept.contains(selector)).collect();
         *before = routes;
         self.former_until = Some(now + FORMER_POOL_LIFETIME);
         self.is_current = false;
         self.ejectable.clear();
+    }
+
+    /// Replaces the routes with ones that have the same file, and use the instances of `services` differently.
+    pub fn change_routes(
+        &mut self,
+        routes: Arc<Routes>,
+        services: &BTreeSet<Arc<str>>,
+        removed: Vec<Arc<str>>,
+    ) {
+        self.reselected.extend(services.iter().cloned());
+        self.table.routes = routes;
+        self.table.removed_routes.extend(removed);
+        self.is_current = false;
     }
 
     /// Returns the `traffic` settings.
@@ -98,6 +122,53 @@ impl Pools {
         self.is_current = false;
     }
 
+    /// Returns the running deploys.
+    pub fn deploys(&self) -> &Deploys {
+        &self.deploys
+    }
+
+    /// Replaces the running deploys.
+    pub fn set_deploys(&mut self, deploys: Deploys) {
+        let services = self.deploys.keys().chain(deploys.keys());
+        let changed = services.filter(|service| self.deploys.get(*service) != deploys.get(*service));
+        self.touched.extend(changed.map(|service| Arc::from(service.as_str())));
+        self.deploys = deploys;
+        self.is_current = false;
+    }
+
+    /// Returns the services that are paused or stopped.
+    pub fn pauses(&self) -> &Pauses {
+        &self.table.pauses
+    }
+
+    /// Pauses or stops `service`, or resumes it if `mode` is `None`.
+    pub fn set_pause(&mut self, service: &str, mode: Option<Mode>) {
+        let pauses = Arc::make_mut(&mut self.table.pauses);
+        let health_paths = pauses.remove(service).map(|pause| pause.health_paths).unwrap_or_default();
+        if let Some(mode) = mode {
+            pauses.insert(service.into(), Pause { mode, health_paths });
+        }
+        self.touched.insert(service.into());
+        self.is_current = false;
+    }
+
+    /// Adds the health paths of the touched services to their pauses. A path outlasts its instances, which may all be
+    /// stopped during a pause.
+    fn note_health_paths(&mut self, endpoints: &EndpointSet, policy: &Policy) {
+        for service in &self.touched {
+            if !self.table.pauses.contains_key(service) {
+                continue;
+            }
+            let Some(pause) = Arc::make_mut(&mut self.table.pauses).get_mut(service) else { continue };
+            for member in endpoints.matching(&Selector::of(service.clone())) {
+                let own = &member.record.health_path;
+                let target = if own.is_empty() { &policy.health_path } else { own };
+                let path = target.split('?').next().unwrap_or_default().trim_start_matches('/');
+                pause.health_paths.extend((!path.is_empty()).then(|| format!("/{path}")));
+            }
+        }
+    }
+
     /// Drops the pools of the previous routes once they have expired.
     pub fn tick(&mut self, now: Instant) {
         if self.former_until.is_some_and(|until| until <= now) {
@@ -119,15 +190,20 @@ impl Pools {
 
     /// Returns the table at `revision`, rebuilding only the pools that have changed.
     pub fn table(&mut self, endpoints: &EndpointSet, policy: &Policy, revision: u64) -> Table {
-        let touched = std::mem::take(&mut self.touched);
+        self.note_health_paths(endpoints, policy);
+        let (touched, all_routes) = (std::mem::take(&mut self.touched), self.table.routes.clone());
         let plain = |selector: &Selector, before: Option<&Pool>| {
-            let entries = endpoints.matching(selector).map(EndpointState::entry).collect();
+            // A request for any service must not reach a database.
+            let is_wanted = |member: &&EndpointState| {
+                selector.service.is_some() || !all_routes.is_tcp_service(&member.record.service)
+            };
+            let entries = endpoints.matching(selector).filter(is_wanted).map(EndpointState::entry).collect();
             Pool::with_rules(&policy.rules, revision, entries, before)
         };
         for service in &touched {
             let before = self.splits.remove(service);
             let Some(shares) = self.traffic.get(&**service) else { continue };
-            let selector = |version| Selector { service: Some(service.clone()), version };
+            let selector = |version| Selector { version, ..Selector::of(service.clone()) };
             let pool_of = |name: &str| {
                 let before = before.iter().flat_map(|split| &split.versions).find(|v| v.name == name);
                 plain(&selector(Some(name.into())), before.map(|version| &version.pool))
@@ -135,14 +211,15 @@ impl Pools {
             let endpoints = endpoints.matching(&selector(None)).count();
             if endpoints > 0 {
                 let previous = self.previous_traffic.get(&**service).map_or(&[][..], Vec::as_slice);
-                let split = Split::new(shares, previous, endpoints, pool_of);
+                let deploy = self.deploys.get(&**service).cloned();
+                let split = Split { deploy, ..Split::new(shares, previous, endpoints, pool_of) };
                 self.splits.insert(service.clone(), Arc::new(split));
             }
         }
         let splits = &self.splits;
         let build = |selector: &Selector, before: Option<&Arc<Pool>>| {
             let splits = match selector {
-                Selector { version: Some(_), .. } => Splits::new(),
+                Selector { version: Some(_), .. } | Selector { tag: Some(_), .. } => Splits::new(),
                 Selector { service: None, .. } => splits.clone(),
                 Selector { service: Some(service), .. } => {
                     splits.get(service).map(|split| (service.clone(), split.clone())).into_iter().collect()
@@ -152,7 +229,7 @@ impl Pools {
         };
         let Table { routes, pools, former, services, .. } = &mut self.table;
         for service in &touched {
-            let whole = Selector { service: Some(service.clone()), version: None };
+            let whole = Selector::of(service.clone());
             if endpoints.matching(&whole).next().is_some() {
                 services.insert_mut(service.clone(), build(&whole, services.get(service)));
             } else {
@@ -164,7 +241,7 @@ impl Pools {
             None => !touched.is_empty(),
         };
         let pool = |selector: &Selector, before: Option<&Arc<Pool>>| match (selector, before) {
-            (Selector { service: Some(service), version: None }, _) => {
+            (Selector { service: Some(service), version: None, tag: None }, _) => {
                 services.get(service).cloned().unwrap_or_default()
             }
             (_, Some(pool)) if !is_touched(&selector.service) => pool.clone(),
@@ -172,10 +249,14 @@ impl Pools {
         };
         *pools = routes.selectors().iter().enumerate().map(|(n, s)| pool(s, pools.get(n))).collect();
         former.iter_mut().for_each(|(selector, before)| *before = pool(selector, Some(&*before)));
+        for service in touched.union(&std::mem::take(&mut self.reselected)) {
+            subsets::rebuild(&mut self.table, service, endpoints, &policy.rules);
+        }
         self.table.revision = revision;
         self.table.changed = touched.into_iter().collect();
         self.is_current = true;
-        self.table.clone()
+        let removed_routes = std::mem::take(&mut self.table.removed_routes);
+        Table { removed_routes, ..self.table.clone() }
     }
 
     /// Whether every pool that contains `id` keeps enough endpoints without it. The limit applies per pool, because
@@ -185,9 +266,11 @@ impl Pools {
     /// the ejection from other pools. Results are cached until the next change, because an endpoint that cannot be
     /// ejected may fail thousands of requests per second.
     pub fn can_eject(&mut self, id: &str, endpoints: &EndpointSet, policy: &Policy) -> bool {
-        let Some(EndpointState { record, .. }) = endpoints.by_id().get(id) else { return false };
-        let matches_record = |s: &Selector| s.matches(&record.service, &record.version);
-        let selectors = self.table.routes.selectors().iter().enumerate().filter(|(_, s)| matches_record(s));
+        let Some(EndpointState { record, endpoint, .. }) = endpoints.by_id().get(id) else { return false };
+        let matches_record = |s: &Selector| record.is_selected_by(s);
+        let routes = &self.table.routes;
+        let registered = routes.subsets_of(&endpoint.service).map(|(subset, _)| &subset.selector);
+        let selectors = routes.selectors().iter().chain(registered).filter(|s| matches_record(s));
         let ejectable = |selector: &Selector| {
             let peers: Vec<&EndpointState> = endpoints.matching(selector).filter(|m| m.is_probed()).collect();
             let up = peers.iter().filter(|m| m.is_up()).count();
@@ -195,7 +278,7 @@ impl Pools {
             (peers.len() > 1).then(|| up > 1 && ejected < policy.outlier.ejected_max(peers.len()))
         };
         let mut shared = selectors
-            .filter_map(|(n, s)| *self.ejectable.entry(n).or_insert_with(|| ejectable(s)))
+            .filter_map(|s| *self.ejectable.entry(s.clone()).or_insert_with(|| ejectable(s)))
             .peekable();
         shared.peek().is_some() && shared.all(|may| may)
     }

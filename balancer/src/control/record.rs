@@ -7,7 +7,11 @@ use std::time::Duration;
 use flux_probe::Definition;
 pub use flux_probe::Kind as Probe;
 
-use crate::pool::{Protocol, Shares};
+use crate::pool::{Deploy, Protocol, Shares};
+
+mod tags;
+
+pub use tags::RouteTags;
 
 /// The TTL of records that were saved without one: the SDK's default.
 pub const TTL_MS_DEFAULT: u64 = 10_000;
@@ -17,6 +21,9 @@ pub type Traffic = BTreeMap<String, Shares>;
 
 /// The earlier `traffic` settings by service, newest first.
 pub type PreviousTraffic = BTreeMap<String, Vec<Shares>>;
+
+/// The running deploys by service.
+pub type Deploys = BTreeMap<String, Deploy>;
 
 /// A registered instance, reduced to the fields that the balancer uses.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -76,6 +83,9 @@ pub struct Record {
     /// The lease TTL in milliseconds, unless it is [`TTL_MS_DEFAULT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
+    /// The tags.
+    #[serde(default, skip_serializing_if = "RouteTags::is_blank")]
+    pub tags: RouteTags,
 }
 
 impl Record {

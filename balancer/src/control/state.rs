@@ -10,11 +10,11 @@
 //!   which may mean that the registry lost its data. The existing endpoints are then marked as stale, and stay until
 //!   they fail or [`Policy::hold`] has passed.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_probe::Definition;
+use flux_probe::{Definition, Kind};
 use tokio::sync::mpsc;
 
 use super::endpoint_set::EndpointSet;
@@ -23,14 +23,16 @@ use super::hosts::Hosts;
 use super::obstacles::{Obstacle, Obstacles};
 use super::occupancy::Occupancy;
 use super::pools::Pools;
-use super::record::{Change, Event, PreviousTraffic, Record, Traffic};
+use super::record::{Change, Deploys, Event, PreviousTraffic, Record, Traffic};
 use crate::pool::{AllowedNetworks, Endpoint, HealthStatus, PendingQueue, UpstreamTls};
 use crate::report::Report;
 use crate::table::Table;
 
 pub use super::endpoint_state::{Policy, ProbeResult};
 
+mod pauses;
 mod records;
+mod routes;
 
 #[cfg(test)]
 mod tests;
@@ -60,6 +62,8 @@ pub struct ProbeOrder {
     pub path: String,
     /// See [`Record::is_consul_check`].
     pub is_consul_check: bool,
+    /// Whether the probe uses no TLS, whatever the URL. The certificate of a passed-through service is for its clients.
+    pub is_plain: bool,
 }
 
 /// Identifies the probe that a result belongs to.
@@ -104,6 +108,8 @@ pub struct State {
     slow_tickets: HashSet<u64>,
     ejections: u64,
     health_changes: Vec<HealthChange>,
+    /// The services in which an instance with route tags has changed.
+    retagged: BTreeSet<Arc<str>>,
 }
 
 impl State {
@@ -127,6 +133,7 @@ impl State {
             slow_tickets: HashSet::new(),
             ejections: 0,
             health_changes: Vec::new(),
+            retagged: BTreeSet::new(),
         }
     }
 
@@ -263,17 +270,22 @@ impl State {
         let orders = due.into_iter().filter_map(|id| {
             let number = self.next_ticket;
             self.next_ticket += 1;
+            let routes = self.pools.routes();
             self.endpoints.change(&id, |member| {
                 member.probe_running = Some(number);
                 self.slow_tickets.extend(member.is_probe_slow.then_some(number));
                 member.probe_due = now;
                 member.probe_not_before = now + PROBE_GAP;
+                let tcp = routes.is_tcp_service(&member.record.service).then_some(Kind::Tcp);
                 ProbeOrder {
                     ticket: ProbeTicket { id: id.clone(), number },
                     endpoint: member.endpoint.clone(),
-                    definition: Definition { kind: member.probe(), ..member.record.definition() },
+                    definition: Definition { kind: member.probe().or(tcp), ..member.record.definition() },
                     path: member.probe_path(&self.policy.health_path),
                     is_consul_check: member.record.is_consul_check,
+                    is_plain: tcp.is_some()
+                        && member.probe().is_none_or(|kind| kind == Kind::Tcp)
+                        && member.record.probe_scheme.is_empty(),
                 }
             })
         });
@@ -335,6 +347,16 @@ impl State {
     /// Replaces the `traffic` settings with those of the settings revision `revision`.
     pub fn set_traffic(&mut self, traffic: Traffic, revision: u64) {
         self.pools.set_traffic(traffic, revision);
+    }
+
+    /// Returns the running deploys.
+    pub fn deploys(&self) -> &Deploys {
+        self.pools.deploys()
+    }
+
+    /// Replaces the running deploys.
+    pub fn set_deploys(&mut self, deploys: Deploys) {
+        self.pools.set_deploys(deploys);
     }
 
     /// Returns the health changes since the last call.

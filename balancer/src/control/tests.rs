@@ -1,7 +1,7 @@
 use super::*;
 
 /// Returns a control task whose registry is unreachable.
-fn control(store: Option<Store>) -> Control {
+pub(super) fn control(store: Option<Store>) -> Control {
     let metrics = Arc::new(Metrics::new());
     let (_, reports) = crate::report::channel(metrics.reports_dropped.clone());
     let (_, routes) = watch::channel(Table::default().routes);
@@ -10,6 +10,7 @@ fn control(store: Option<Store>) -> Control {
         policy: Policy::default(),
         participant: client.participate("lb", None),
         settings: client.watch_settings(),
+        client,
         reports,
         resolver: Resolver::new(resolver::ResolverSettings::system(Vec::new())),
         networks: AllowedNetworks::default(),

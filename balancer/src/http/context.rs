@@ -3,15 +3,19 @@
 //! A request keeps the route that it matched, even if the configuration is reloaded while it is in flight.
 
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use balancer_http1::Request;
 use http::StatusCode;
 
 use super::affinity::Affinity;
+use super::compression::Coding;
+use super::deploy::{self, DeployState};
 use super::headers::{self, UpstreamRequestParts};
+use super::identity::Identity;
 use super::worker::Worker;
-use super::{head_lines, max_forwards, prefix};
+use super::{max_forwards, prefix};
+use crate::message::{FieldSink, Http2Fields};
 use crate::picker::Key;
 use crate::pool::{Endpoint, InFlight};
 use crate::route::{Limits, MatchError, MatchInput, Mirror, Route};
@@ -29,6 +33,8 @@ pub struct RequestContext {
     pub local: Rc<LocalTable>,
     /// The index of the route in that table.
     pub route_index: usize,
+    /// The scheme that the client used.
+    pub scheme: &'static str,
     /// Why no route matched, if none did.
     pub route_error: Option<MatchError>,
     /// The number that selects one of the route's weighted targets.
@@ -41,6 +47,12 @@ pub struct RequestContext {
     pub metrics: RequestMetrics,
     /// The hash key or session that ties the request to an endpoint.
     pub affinity: Affinity,
+    /// Present if the route leads to a service that is being deployed.
+    pub deploy: Option<Box<DeployState>>,
+    /// Present once forward authentication has admitted the request.
+    pub identity: Option<Box<Identity>>,
+    /// What compression does to the response.
+    pub coding: Coding,
     /// The request target, if the route rewrites it.
     rewritten_target: Option<String>,
     /// The request ID, if the client did not send a valid one.
@@ -53,8 +65,20 @@ impl RequestContext {
     /// Matches `request` against the latest routes and starts measuring it.
     pub fn new(worker: &Rc<Worker>, request: &Request, client: &ClientInfo<'_>) -> RequestContext {
         let local = worker.table.latest();
+        let found = with_match_input(request, client.scheme, |input| local.table.find(request.path(), input));
+        RequestContext::on_route(worker, local, found, request, client)
+    }
+
+    /// Starts measuring `request`, for which the route has been looked up in `local`.
+    #[inline(always)]
+    pub fn on_route(
+        worker: &Rc<Worker>,
+        local: Rc<LocalTable>,
+        found: Result<usize, MatchError>,
+        request: &Request,
+        client: &ClientInfo<'_>,
+    ) -> RequestContext {
         let routes = &local.table.routes;
-        let found = with_match_input(request, |input| routes.find(request.path(), input));
         let route_index = found.unwrap_or_else(|_| routes.no_route_index());
         let route = routes.get(route_index);
         let affinity = Affinity::of(route, request, client.address);
@@ -62,7 +86,9 @@ impl RequestContext {
             let random = uuid::Builder::from_random_bytes(fastrand::u128(..).to_ne_bytes());
             random.into_uuid().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned()
         });
-        let metrics = RequestMetrics::start(&worker.local_metrics, &local, route_index, &request.method);
+        let is_safe = deploy::is_safe(request);
+        let metrics =
+            RequestMetrics::start(&worker.local_metrics, &local, route_index, &request.method, is_safe);
         let target_draw = match (affinity.key(), route.is_split()) {
             (_, false) => 0,
             (None, true) => fastrand::u64(..),
@@ -74,13 +100,17 @@ impl RequestContext {
             mirror: route.mirror.filter(is_sampled).map(|mirror| mirror.selector),
             deadline: route.limits.total.map(|total| metrics.started() + total),
             rewritten_target: route.rewrite.target(request.target()),
+            deploy: DeployState::of(&local.table, &local.table, route, request),
             worker: worker.clone(),
             local,
             route_index,
+            scheme: client.scheme,
             route_error: found.err(),
             target_draw,
             metrics,
             affinity,
+            identity: None,
+            coding: Coding::Unaffected,
             generated_id,
             record: None,
         };
@@ -93,6 +123,14 @@ impl RequestContext {
     /// Returns the matched route.
     pub fn route(&self) -> &Route {
         self.local.table.routes.get(self.route_index)
+    }
+
+    /// Makes a request that has waited take part in a deploy that began meanwhile.
+    pub fn join_deploy(&mut self, request: &Request) {
+        if self.deploy.is_none() {
+            let latest = self.worker.table.latest();
+            self.deploy = DeployState::of(&self.local.table, &latest.table, self.route(), request);
+        }
     }
 
     /// Returns the route's timeouts.
@@ -122,7 +160,12 @@ impl RequestContext {
         self.generated_id.as_deref().or_else(|| headers::request_id(&request.fields)).unwrap_or_default()
     }
 
-    /// Replaces the contents of `head` with the request head for `endpoint`.
+    /// Returns the request target after the route's rewrite.
+    pub fn target<'a>(&'a self, request: &'a Request) -> &'a str {
+        self.rewritten_target.as_deref().unwrap_or_else(|| request.target())
+    }
+
+    /// Replaces the contents of `head` with the HTTP/1 request head for `endpoint`.
     pub fn write_request_head(
         &self,
         request: &Request,
@@ -130,34 +173,84 @@ impl RequestContext {
         endpoint: &Endpoint,
         head: &mut Vec<u8>,
     ) {
+        let parts = self.request_parts(request, client, endpoint);
+        head.clear();
+        headers::start_request(&request.method, parts.full_target(), parts.sent_host(request), head);
+        self.write_request_fields(request, client, &parts, head);
+        head.extend_from_slice(b"\r\n");
+    }
+
+    /// Returns the HTTP/2 request head for `endpoint`, or `None` if HTTP/2 cannot represent it.
+    pub fn http2_request_head(
+        &self,
+        request: &Request,
+        client: &ClientInfo<'_>,
+        endpoint: &Endpoint,
+    ) -> Option<http::Request<()>> {
+        let parts = self.request_parts(request, client, endpoint);
+        let more_bytes = parts.base_path.len() + parts.target.len() + parts.edits.added_lines().len();
+        let mut fields = Http2Fields::for_forwarding(&request.fields, more_bytes);
+        self.write_request_fields(request, client, &parts, &mut fields);
+        let (host, target) = (parts.sent_host(request), parts.full_target());
+        fields.into_request(&request.method, endpoint.address.is_tls, host, target)
+    }
+
+    fn request_parts<'a>(
+        &'a self,
+        request: &'a Request,
+        client: &ClientInfo<'a>,
+        endpoint: &'a Endpoint,
+    ) -> UpstreamRequestParts<'a> {
         let route = self.route();
-        let parts = UpstreamRequestParts {
+        UpstreamRequestParts {
             client: client.peer,
             scheme: client.scheme,
-            target: self.rewritten_target.as_deref().unwrap_or_else(|| request.target()),
+            target: self.target(request),
             host_override: route.rewrite.host.as_deref(),
             edits: &route.request,
             base_path: &endpoint.address.base_path,
             host: &endpoint.authority,
             id: self.request_id(request),
             span: self.record.as_ref().and_then(|record| record.span()),
-        };
-        head.clear();
-        headers::to_upstream(request, &parts, head);
+        }
+    }
+
+    fn write_request_fields(
+        &self,
+        request: &Request,
+        client: &ClientInfo<'_>,
+        parts: &UpstreamRequestParts<'_>,
+        head: &mut impl FieldSink,
+    ) {
+        headers::to_upstream(request, parts, head);
+        if let Some(identity) = &self.identity {
+            identity.apply(head);
+        }
         let forwarding = self.local.table.routes.forwarding();
-        prefix::announce(route, request, forwarding.trusted.is_some(), head);
+        prefix::announce(self.route(), request, forwarding.trusted.is_some(), head);
         max_forwards::decrement(request, head);
         if let Some(name) = &forwarding.via {
             let version = client.protocol.trim_start_matches("HTTP/");
-            head_lines::append(head, "via", format!("{version} {name}").as_bytes());
+            head.add_parts(b"via", [version, " ", name].map(str::as_bytes));
         }
     }
 
     /// Records the start of an attempt that holds `in_flight`.
     pub fn start_attempt(&mut self, in_flight: InFlight) {
-        self.metrics.start_attempt(in_flight);
+        let is_exempt =
+            |deploy: &DeployState| deploy.is_exempt(&self.worker.table.latest().table, in_flight.endpoint());
+        let is_exempt = self.deploy.as_deref().is_some_and(is_exempt);
+        self.metrics.start_attempt(in_flight, is_exempt);
         if let Some(record) = &mut self.record {
             record.start_attempt();
+        }
+    }
+
+    /// Records that the request has waited for its service to resume. That time does not count towards its timeout.
+    pub fn was_held(&mut self, time: Duration) {
+        self.deadline = self.deadline.map(|deadline| deadline + time);
+        if let Some(record) = &mut self.record {
+            record.was_held(time);
         }
     }
 
@@ -197,6 +290,13 @@ impl RequestContext {
         }
     }
 
+    /// Adds a field to the request's line in the access log.
+    pub fn log_field(&mut self, name: &str, text: &str) {
+        if let Some(record) = &mut self.record {
+            record.add_field(name, text);
+        }
+    }
+
     /// Records and counts that the balancer rejects the request.
     pub fn reject(&mut self, reason: Reason) {
         self.worker.count_rejection(reason);
@@ -218,9 +318,11 @@ impl Drop for RequestContext {
 }
 
 /// Calls `f` with the parts of `request` that routes match on.
-pub fn with_match_input<T>(request: &Request, f: impl FnOnce(&MatchInput<'_>) -> T) -> T {
-    let any_field =
-        |name: &str, allows: &dyn Fn(&[u8]) -> bool| request.fields.get_all(name.as_bytes()).any(allows);
+pub fn with_match_input<T>(request: &Request, scheme: &str, f: impl FnOnce(&MatchInput<'_>) -> T) -> T {
+    let any_field = |name: &str, allows: &dyn Fn(&[u8]) -> bool| match name {
+        flux_routes::tags::SCHEME => allows(scheme.as_bytes()),
+        _ => request.fields.get_all(name.as_bytes()).any(allows),
+    };
     f(&MatchInput {
         host: request.host(),
         method: &request.method,

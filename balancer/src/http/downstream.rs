@@ -7,6 +7,7 @@ use balancer_http1::{Framing, Request, Response};
 use super::context::RequestContext;
 use super::headers::LocalReplyParts;
 use super::relay::{Download, DownloadError, Upload, UploadError};
+use crate::message::Trailers;
 use crate::net::deadline::Deadline;
 use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::binding::Bindings;
@@ -31,6 +32,8 @@ pub struct UpstreamResponse<'a> {
     pub framing: Framing,
     /// Whether the whole body has been received, too.
     pub is_buffered: bool,
+    /// Whether neither data nor trailers follow the head.
+    pub is_over: bool,
     /// Whether the whole request has been read from the client.
     pub request_complete: bool,
 }
@@ -61,6 +64,9 @@ pub trait Downstream {
     /// Returns the client's address and protocol.
     fn client(&self) -> ClientInfo<'_>;
 
+    /// Returns whether the client's listener has `redirectToHttps`.
+    fn redirects_to_https(&self) -> bool;
+
     /// Returns the timer for this request's timeouts.
     fn timer(&self) -> &Deadline;
 
@@ -73,6 +79,11 @@ pub trait Downstream {
     /// Ready when the client can no longer receive a response. Call it only when no request body remains to be read. An
     /// implementation that cancels the whole exchange in that case is never ready.
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()>;
+
+    /// Like [`Downstream::poll_closed`], while the request body is left unread. The caller must poll it periodically.
+    fn poll_left(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.poll_closed(cx)
+    }
 
     /// Prepares to send the request body from its start, before each attempt.
     fn rewind_body(&mut self, upload: &mut Upload);
@@ -87,8 +98,8 @@ pub trait Downstream {
         head: &[u8],
     ) -> Poll<Result<(), UploadError>>;
 
-    /// Returns the trailers of a completely read request as header lines.
-    fn request_trailer(&self) -> &[u8];
+    /// Returns the trailers of a completely read request.
+    fn request_trailers(&self) -> Trailers<'_>;
 
     /// Sends `100 Continue`.
     fn send_continue(&mut self, cx: &mut Context<'_>);
@@ -96,8 +107,8 @@ pub trait Downstream {
     /// Forwards any other 1xx response, such as early hints, if the client can receive it.
     fn send_interim(&mut self, cx: &mut Context<'_>, response: &Response);
 
-    /// Serialises the head of the final response into `head` and prepares to send the response. Nothing has been sent if it
-    /// fails.
+    /// Writes the head of the final response, into `head` for HTTP/1, and prepares to send the body. Nothing has been sent if
+    /// it fails.
     fn start_response(
         &mut self,
         context: &RequestContext,

@@ -3,8 +3,8 @@
 //! | phase | function | what happens |
 //! |---|---|---|
 //! | 1. Route | [`Exchange::new`] | Match a route and start the request's telemetry. |
-//! | 2. Filter | [`local_reply::filter_request`] | Reject, redirect or answer requests that need no endpoint. |
-//! | 3. Select | [`UpstreamSelector`] | Pick an endpoint, or wait in the pending queue if all are at their limit. |
+//! | 2. Filter | [`local_reply::filter_request`] | Apply policies and limits, and answer requests that need no endpoint. |
+//! | 3. Select | [`UpstreamSelector`] | Pick an endpoint. Wait if all are at their limit, or the service is paused. |
 //! | 4. Connect | [`Exchange::connect`] | Take an idle connection or open a new one. |
 //! | 5. Send | [`Exchange::poll_response_head`] | Send the request, forward 1xx responses, wait for the final head. |
 //! | 6. Respond | [`Exchange::respond`] | Start the mirror and stream the response, or tunnel an upgrade. |
@@ -28,12 +28,12 @@ use super::downstream::{Downstream, Outcome, UpstreamResponse};
 use super::failover::Failover;
 use super::failure::{self, AttemptError};
 use super::headers::{self, LocalReplyParts};
-use super::local_reply::{self, LocalReply};
+use super::local_reply::{self, LocalReply, ReplyKind};
 use super::relay::{ClientError, Download, DownloadError, ReplayBuffer, Upload, UploadError};
 use super::select::{Selection, UpstreamSelector};
 use super::stream_drain::{BodyCloser, Phase, StreamDrain};
 use super::worker::{ExchangeBuffers, Worker};
-use super::{debug_headers, mirror};
+use super::{access, debug_headers, https, mirror, pages};
 use crate::pool::Endpoint;
 use crate::report::Failure;
 use crate::telemetry::access::reason::Reason;
@@ -43,7 +43,10 @@ use crate::upstream::retry::{Fault, RequestBody};
 use crate::upstream::reuse::SentRequest;
 use crate::{clock, grpc};
 
+mod compress;
 mod ending;
+mod hold;
+mod repeat;
 mod upgrade;
 
 /// Maximum number of 1xx responses in one attempt. Servers send only a few, and the client might not read them.
@@ -67,7 +70,7 @@ pub struct Exchange<'a, D> {
     pub downstream: D,
     /// The last response head of the current attempt.
     response: &'a mut Response,
-    /// The serialised head that is being sent. The exclusive borrow keeps other requests from writing to it while a write is
+    /// The HTTP/1 head that is being sent. The exclusive borrow keeps other requests from writing to it while a write is
     /// pending.
     head: &'a mut Vec<u8>,
     /// The number of 1xx responses in the current attempt.
@@ -86,7 +89,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         head.clear();
         let context = RequestContext::new(worker, downstream.request(), &downstream.client());
         Exchange {
-            upload: Upload::new(context.mirror.is_some()),
+            upload: Upload::new(context.mirror.is_some(), context.route().body_bytes_max),
             selector: UpstreamSelector::new(&context, &downstream.request().method),
             call_drain: match worker.limits.stream_drain.is_some() && downstream.is_grpc() {
                 true => StreamDrain::new(&context).map(Box::new),
@@ -105,13 +108,20 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     /// Runs phases 2 to 6.
     pub async fn run(&mut self) -> Outcome {
         let (request, client) = (self.downstream.request(), self.downstream.client());
-        let mut selection = match local_reply::filter_request(&mut self.context, request, &client) {
-            Some(reply) => Selection::LocalReply(reply),
-            None => match self.selector.bound(&mut self.context, self.downstream.bindings()) {
-                Some(selection) => selection,
-                None => self.selector.first(&mut self.context),
-            },
-        };
+        let must_redirect = self.downstream.redirects_to_https() && client.scheme != "https";
+        let mut reply = https::filter(&self.context.worker.automatic, request, must_redirect)
+            .or_else(|| local_reply::filter_request(&mut self.context, request, &client));
+        if reply.is_none() && self.context.route().policies.iter().any(|policy| policy.authenticates()) {
+            reply = Box::pin(access::authenticate(&mut self.context, request, client)).await;
+        }
+        let mut selection =
+            match reply.or_else(|| local_reply::answer(self.context.route(), request, &client)) {
+                Some(reply) => Selection::LocalReply(reply),
+                None => match self.selector.bound(&mut self.context, self.downstream.bindings()) {
+                    Some(selection) => selection,
+                    None => self.selector.first(&mut self.context),
+                },
+            };
         let mut is_retry = false;
         loop {
             let endpoint = match selection {
@@ -123,10 +133,18 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                     selection = next;
                     continue;
                 }
+                Selection::Paused(service) => {
+                    let Some(next) = Box::pin(self.hold(service)).await else { return self.client_closed() };
+                    selection = next;
+                    continue;
+                }
                 Selection::LocalReply(reply) => return self.reply(reply).await,
             };
             selection = match self.attempt(&endpoint, is_retry).await {
-                Ok(upstream) => return self.respond(&endpoint, upstream).await,
+                Ok(upstream) => match self.repeat_after_response(&endpoint) {
+                    Some(selection) => selection,
+                    None => return self.respond(&endpoint, upstream).await,
+                },
                 Err(AttemptError::Client(error)) => match self.client_error_reply(error) {
                     Some(reply) => Selection::LocalReply(reply),
                     None => return self.client_closed(),
@@ -142,7 +160,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 Err(AttemptError::Upstream(fault, detail)) => {
                     self.downstream.bindings().unbind(&endpoint);
                     let body = self.body_for_retry();
-                    self.selector.after_failure(&mut self.context, &endpoint, fault, &detail, body)
+                    self.repeat_after_fault(&endpoint, fault, &detail).unwrap_or_else(|| {
+                        self.selector.after_failure(&mut self.context, &endpoint, fault, &detail, body)
+                    })
                 }
             };
             is_retry = true;
@@ -186,7 +206,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             // Rare paths are boxed, because a task occupies the memory of its largest state for its whole life.
             None => Box::pin(self.connect(endpoint)).await?,
         };
-        self.begin_request(endpoint);
+        self.begin_request(endpoint, &mut upstream);
         poll_fn(|cx| self.poll_response_head(cx, endpoint, &mut upstream)).await?;
         failure::check_stale_408(self.response, &upstream, &self.selector.retry, self.body_for_retry())?;
         self.context.metrics.response_received(self.response);
@@ -197,16 +217,15 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     }
 
     /// Prepares to send the request to `endpoint` from its start.
-    fn begin_request(&mut self, endpoint: &Endpoint) {
+    fn begin_request(&mut self, endpoint: &Endpoint, upstream: &mut UpstreamConnection) {
         self.interim_responses = 0;
         self.upload.restart();
         self.downstream.rewind_body(&mut self.upload);
-        self.context.write_request_head(
-            self.downstream.request(),
-            &self.downstream.client(),
-            endpoint,
-            self.head,
-        );
+        let (request, client) = (self.downstream.request(), self.downstream.client());
+        match upstream.http2() {
+            Some(stream) => stream.set_head(self.context.http2_request_head(request, &client, endpoint)),
+            None => self.context.write_request_head(request, &client, endpoint, self.head),
+        }
     }
 
     /// Binds the client's connection to `endpoint`, and returns its private pool.
@@ -271,9 +290,13 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         }
         if self.poll_client_gone(cx).is_ready() {
             self.context.metrics.attempt_abandoned();
+            self.count_client_timeout();
             return Poll::Ready(Err(AttemptError::Client(ClientError::Closed)));
         }
         if let Poll::Ready(error) = self.poll_endpoint_state(cx, endpoint) {
+            return Poll::Ready(Err(error));
+        }
+        if let Poll::Ready(error) = self.poll_overdue(cx, endpoint) {
             return Poll::Ready(Err(error));
         }
         self.poll_attempt_timeout(cx, upstream).map(Err)
@@ -317,13 +340,18 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 return Poll::Ready(Err(self.head_failed(error, upstream)));
             }
             match self.response.status {
-                status if !status.is_informational() => return Poll::Ready(Ok(())),
+                status if !status.is_informational() => {
+                    upstream.prefetch_body(cx, self.response, D::IS_HTTP2);
+                    return Poll::Ready(Ok(()));
+                }
                 StatusCode::SWITCHING_PROTOCOLS if !D::IS_HTTP2 => return Poll::Ready(Ok(())),
                 StatusCode::SWITCHING_PROTOCOLS => break UNREQUESTED_UPGRADE.to_owned(),
                 _ if self.interim_responses == INTERIM_RESPONSES_MAX => {
                     break format!("sent more than {INTERIM_RESPONSES_MAX} interim responses");
                 }
                 StatusCode::CONTINUE => self.send_continue(cx),
+                // The final response may come from another version.
+                _ if self.may_repeat() => {}
                 _ => self.downstream.send_interim(cx, self.response),
             }
             self.interim_responses += 1;
@@ -394,6 +422,11 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         if !D::IS_HTTP2 && self.response.status == StatusCode::SWITCHING_PROTOCOLS {
             return Box::pin(self.upgrade(endpoint, upstream)).await;
         }
+        if self.context.route().error_pages.is_some()
+            && let Some(reply) = pages::replacement(&self.context, self.downstream.request(), self.response)
+        {
+            return self.reply(reply).await;
+        }
         let Some(mut download) = self.start_response(&mut upstream) else {
             // Only HTTP/2 restricts fields further than the response parser does.
             return self.bad_gateway(endpoint, "sent a header field that is not valid in HTTP/2").await;
@@ -421,17 +454,23 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         let awaits_trailers = matches!(framing, Framing::Length(_))
             && upstream.is_http2()
             && (D::IS_HTTP2 || headers::accepts_trailers(self.downstream.request()));
+        let received = if awaits_trailers { Framing::UntilClose } else { framing };
+        let mut download = Download::new(received);
+        download.takes_frames = D::IS_HTTP2;
+        upstream.apply_stream_end(&mut download.decoder);
+        if self.context.route().compression.is_some() {
+            self.start_compression(&mut download, upstream);
+        }
         let response = UpstreamResponse {
             head: self.response,
-            framing: if awaits_trailers { Framing::UntilClose } else { framing },
-            is_buffered,
+            framing: if download.filter.is_some() { Framing::UntilClose } else { received },
+            is_buffered: is_buffered && download.filter.is_none(),
+            is_over: download.decoder.is_done() && download.filter.is_none() && !upstream.has_trailers(),
             request_complete: self.upload.complete,
         };
-        let mut download = Download::new(response.framing);
-        upstream.apply_stream_end(&mut download.decoder);
         self.downstream.start_response(&self.context, response, &mut download, self.head).ok()?;
         self.context.response_started(self.response.status);
-        let body = || self.upload.buffered_body().map(|data| (data, self.downstream.request_trailer()));
+        let body = || self.upload.buffered_body().map(|data| (data, self.downstream.request_trailers()));
         mirror::spawn(&self.context, self.downstream.request(), &self.downstream.client(), body);
         self.upload.replay.discard();
         self.upload.upstream_closed = false;
@@ -474,6 +513,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         }
         let downloaded = self.downstream.poll_download(cx, download, upstream, self.head);
         self.context.set_body_bytes(self.upload.body_bytes, download.body_bytes);
+        if download.is_failed_call {
+            self.context.metrics.count_failure(false);
+        }
         match downloaded {
             Poll::Ready(Ok(())) => return Poll::Ready(Ok(())),
             Poll::Ready(Err(DownloadError::Client)) => return Poll::Ready(Err(Reason::ClientLeft)),
@@ -495,6 +537,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             match self.downstream.poll_upload(cx, &mut self.upload, upstream, &[]) {
                 Poll::Ready(Err(UploadError::Client(ClientError::HalfClosed))) => {
                     self.upload.truncate(cx, upstream)
+                }
+                Poll::Ready(Err(UploadError::Client(ClientError::TooLarge))) => {
+                    return Poll::Ready(Err(Reason::TooLarge));
                 }
                 Poll::Ready(Err(UploadError::Client(_))) => return Poll::Ready(Err(Reason::ClientLeft)),
                 Poll::Ready(Err(UploadError::UpstreamClosed | UploadError::NothingSent)) => {
@@ -521,9 +566,12 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         ready!(self.downstream.timer().poll(cx, at));
         // An endpoint that is still waiting for the request body is not at fault.
         let is_upstream_idle = download.awaiting_upstream && !self.upload.is_blocked_on_client();
-        if is_upstream_idle && !is_stream && at == idle_at {
-            self.context.metrics.report_failure(Failure::Timeout);
-            return Poll::Ready(Reason::UpstreamSilent);
+        if is_upstream_idle && !is_stream {
+            if at == idle_at {
+                self.context.metrics.report_failure(Failure::Timeout);
+                return Poll::Ready(Reason::UpstreamSilent);
+            }
+            self.context.metrics.count_failure(false);
         }
         Poll::Ready(Reason::Idle)
     }
@@ -543,6 +591,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 self.context.set_reason(Reason::ClientSilent);
                 Some(LocalReply::plain(StatusCode::REQUEST_TIMEOUT, "Timed out waiting for the request body"))
             }
+            ClientError::TooLarge => {
+                self.context.reject(Reason::TooLarge);
+                Some(LocalReply::too_large(self.context.route().body_bytes_max))
+            }
             ClientError::Malformed(why) => {
                 self.context.reject(Reason::Malformed);
                 Some(LocalReply::plain(StatusCode::BAD_REQUEST, format!("Bad request: {why}")))
@@ -556,16 +608,21 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     }
 
     /// Ends the request with a local reply. The future is boxed to keep the task of a forwarded request small.
-    fn reply(&mut self, reply: LocalReply) -> impl Future<Output = Outcome> {
+    fn reply(&mut self, mut reply: LocalReply) -> impl Future<Output = Outcome> {
         Box::pin(async move {
-            let LocalReply { status, content_type, body, is_scrape, headers: reply_headers } = reply;
-            let body = if is_scrape { self.context.worker.exposition.text().await } else { body };
+            pages::apply(&mut self.context, self.downstream.request(), &mut reply);
+            let LocalReply { status, content_type, body, kind, headers: reply_headers } = reply;
+            let body =
+                if kind == ReplyKind::Scrape { self.context.worker.exposition.text().await } else { body };
             self.context.response_started(status);
             self.context.set_body_bytes(self.upload.body_bytes, body.len() as u64);
             let request = self.downstream.request();
             let id = status.is_server_error().then(|| self.context.request_id(request).to_owned());
             let mut headers = debug_headers::render(&self.context, request);
             headers.extend_from_slice(&reply_headers);
+            if let Some(identity) = &self.context.identity {
+                headers.extend_from_slice(identity.cookies());
+            }
             let parts = LocalReplyParts {
                 status,
                 content_type: &content_type,

@@ -48,7 +48,7 @@ pub struct Explanation {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Chosen")]
     route: Option<Chosen>,
-    /// The other routes.
+    /// The other routes of the file, and those from the registry for the request's host.
     routes_passed_over: Vec<PassedOver>,
     /// The catalog revision that the explanation is based on.
     revision: u64,
@@ -70,8 +70,10 @@ enum Outcome {
     Full,
     /// Rejected with 503, because no endpoint is available.
     NobodyThere,
-    /// Rejected as malformed, unsupported or unroutable.
+    /// Rejected as malformed, unsupported or unroutable, or by an address list.
     Refused,
+    /// Held or rejected with 503, because the service is paused or stopped.
+    Paused,
     /// Answered by the balancer itself.
     AnsweredHere,
 }
@@ -80,6 +82,12 @@ enum Outcome {
 #[derive(Debug, Serialize, JsonSchema)]
 struct Chosen {
     name: String,
+    /// Where the route is defined: `file`, `registry`, `traefik` or `fabio`.
+    source: &'static str,
+    /// The service that stores the route or has it in its tags. Absent for a route of the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    owner: Option<String>,
     /// The reason that this route was chosen.
     why: String,
     /// The route's load-balancing strategy.
@@ -90,6 +98,8 @@ struct Chosen {
 #[derive(Debug, Serialize, JsonSchema)]
 struct PassedOver {
     name: String,
+    /// Where the route is defined.
+    source: &'static str,
     /// The first condition that the request fails.
     why: String,
 }
@@ -126,6 +136,9 @@ enum Verdict {
 
 /// Explains how `table` would handle a request.
 pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
+    if question.method == "TCP" {
+        return connection(table, question);
+    }
     let mut request = Request::default();
     if let Err(why) = request.parse(&head(question)) {
         return Explanation::without_endpoint(
@@ -138,20 +151,30 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
         return Explanation::without_endpoint(table, Outcome::Refused, "CONNECT is not supported".to_owned());
     }
     let routes = &table.routes;
+    let is_https = request.fields.get_all(b"x-forwarded-proto").any(|scheme| scheme == b"https");
+    let scheme = if is_https { "https" } else { "http" };
     let real_client = forwarded::resolve(routes.forwarding(), &mut request, &question.client, "http");
     let client = real_client.map_or_else(|| question.client.clone(), |client| client.address);
     let question = &ExplainRequest { client, ..question.clone() };
-    let found = with_match_input(&request, |asked| routes.find(request.path(), asked));
+    let found = with_match_input(&request, scheme, |asked| table.find(request.path(), asked));
     let index = found.unwrap_or_else(|_| routes.no_route_index());
-    if is_scrape(&request, routes) {
+    if is_scrape(&request, routes, index) {
         let why = "the balancer answers with its own metrics".to_owned();
         return Explanation::without_endpoint(table, Outcome::AnsweredHere, why);
     }
     let route = routes.get(index);
-    let others = with_match_input(&request, |asked| routes.explain_unmatched(index, request.path(), asked));
-    let passed_over =
-        others.into_iter().map(|(route, why)| PassedOver { name: route.name.to_string(), why }).collect();
+    let others =
+        with_match_input(&request, scheme, |asked| routes.explain_unmatched(index, request.path(), asked));
+    let other =
+        |(n, why)| PassedOver { name: routes.get(n).name.to_string(), source: routes.source(n).name(), why };
+    let passed_over = others.into_iter().map(other).collect();
+    let origin = routes.origin(index);
+    let refusing = route.policies.iter().find(|policy| !policy.admits(question.client.parse().ok()));
     let mut explanation = match &route.action {
+        _ if refusing.is_some() => {
+            let why = format!("rejected with 403, because a policy does not admit {}", question.client);
+            Explanation::without_endpoint(table, Outcome::Refused, why)
+        }
         Action::Forward(_) if found.is_ok() && max_forwards::remaining(&request) == Some(0) => {
             Explanation::without_endpoint(table, Outcome::AnsweredHere, "Max-Forwards is 0".to_owned())
         }
@@ -169,17 +192,49 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
             Explanation::without_endpoint(table, Outcome::Refused, routes.explain_match(found))
         }
     };
+    if let Some(problem) = origin.and_then(|origin| origin.problem.as_ref()) {
+        explanation.why = format!("the balancer cannot serve the route: {problem}");
+    }
     let chosen = || Chosen {
         name: route.name.to_string(),
+        source: routes.source(index).name(),
+        owner: origin.map(|origin| origin.service.to_string()),
         why: routes.explain_match(found),
         strategy: route.load_balancing.strategy.name(),
     };
     if let Some(rate) = &route.rate {
         explanation.why += &format!("; rejected with 429 above {}", rate.limit);
     }
+    for option in route.policies_and_options() {
+        explanation.why += &format!("; {option}");
+    }
     explanation.route = found.is_ok().then(chosen);
     explanation.routes_passed_over = passed_over;
     explanation
+}
+
+/// Explains how a connection to a `tcp` listener, or for a passed-through name, would be handled.
+fn connection(table: &Table, question: &ExplainRequest) -> Explanation {
+    let Some(index) = table.routes.find_tcp(&question.host) else {
+        let why =
+            "no listener forwards this connection; give a passed-through server name or :PORT as the host";
+        return Explanation::without_endpoint(table, Outcome::Refused, why.to_owned());
+    };
+    let route = table.routes.get(index);
+    let explanation = if route.policies.iter().all(|policy| policy.admits(question.client.parse().ok())) {
+        forwarded(table, route, question, &Request::default())
+    } else {
+        let why = format!("closed, because a policy does not admit {}", question.client);
+        Explanation::without_endpoint(table, Outcome::Refused, why)
+    };
+    let chosen = Chosen {
+        name: route.name.to_string(),
+        source: table.routes.source(index).name(),
+        owner: None,
+        why: format!("it takes {}", table.routes.conditions(index).concat()),
+        strategy: route.load_balancing.strategy.name(),
+    };
+    Explanation { route: Some(chosen), ..explanation }
 }
 
 /// Explains the endpoint pick for a request on a forwarding route.
@@ -205,24 +260,40 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
     let mut selectors: Vec<usize> = route.targets(draw).map(|target| target.selector).collect();
     if let Some(Key::Sticky(session)) = key {
         // A signed session prefers the target that contains its endpoint.
-        selectors.sort_by_key(|&n| table.pools[n].index_of(session.endpoint).is_none());
+        selectors.sort_by_key(|&n| table.pool(n, table).index_of(session.endpoint).is_none());
     }
     let mut picks = selectors.iter().map(|&n| {
-        (n, picker::pick_with_splits(load_balancing, &table.pools[n], &ask(&table.pools[n]), &Pool::turn))
+        (
+            n,
+            picker::pick_with_splits(
+                load_balancing,
+                table.pool(n, table),
+                &ask(table.pool(n, table)),
+                &Pool::turn,
+            ),
+        )
     });
     let picked = picks.find(|(_, picked)| !matches!(picked, Err(PickError::NoEndpoint)));
     let spare = || {
         let spare = |&n: &usize| {
-            Some((n, picker::pick_fallback(load_balancing, &table.pools[n], table.pools[n].turn(), &tried)?))
+            Some((
+                n,
+                picker::pick_fallback(
+                    load_balancing,
+                    table.pool(n, table),
+                    table.pool(n, table).turn(),
+                    &tried,
+                )?,
+            ))
         };
         selectors.iter().find_map(spare)
     };
-    let (target, picked, outcome, mut why) = match picked {
+    let (target, mut picked, mut outcome, mut why) = match picked {
         Some((n, Ok(entry))) => (
             n,
             Some(entry),
             Outcome::Forwarded,
-            how(load_balancing.strategy, &affinity, &table.pools[n], entry),
+            how(load_balancing.strategy, &affinity, table.pool(n, table), entry),
         ),
         Some((n, Err(_))) => {
             let queue = match load_balancing.queue {
@@ -245,16 +316,24 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
             }
         },
     };
-    if let Some(shares) = picked.and_then(|entry| version_shares(&table.pools[target], entry)) {
+    if let Some(shares) = picked.and_then(|entry| version_shares(table.pool(target, table), entry)) {
         why = format!("{shares}; within the selected version: {why}");
     }
     if route.is_split() {
-        let takes = named(&table.routes.selectors()[target]);
+        let takes = named(table.routes.selector(target));
         let is_drawn = key.is_none() || affinity.cookie().is_some();
         let chance = if is_drawn { "; the pick is random and may differ" } else { "" };
         why = format!("the traffic split selects {takes}{chance}; within that target: {why}");
     }
-    let (pool, selector) = (&table.pools[target], &table.routes.selectors()[target]);
+    let (pool, selector) = (table.pool(target, table), table.routes.selector(target));
+    let drawn = selectors.first().and_then(|&n| table.routes.selector(n).service.as_ref());
+    let services = drawn.into_iter().chain(picked.map(|entry| &entry.endpoint.service));
+    let mut pauses = services.filter_map(|service| table.pauses.get_key_value(service));
+    if let Some((service, pause)) =
+        pauses.find(|(_, pause)| !pause.mode.exempts(question.client.parse().ok()))
+    {
+        (picked, outcome, why) = (None, Outcome::Paused, format!("{service} is {}", pause.mode));
+    }
     let evaluator = Evaluator::new(pool, selector, load_balancing, &tried, picked, &why);
     let mut endpoints: Vec<Candidate> = table.entries().map(|entry| evaluator.candidate(entry)).collect();
     endpoints.sort_by(|a, b| a.id.cmp(&b.id));
@@ -423,12 +502,13 @@ impl<'a> Evaluator<'a> {
 
 /// Describes the instances that a selector matches.
 pub fn named(selector: &Selector) -> String {
-    match (&selector.service, &selector.version) {
+    let instances = match (&selector.service, &selector.version) {
         (None, None) => "every instance".to_owned(),
         (Some(service), None) => format!("instances of {service}"),
         (None, Some(version)) => format!("instances with version {version}"),
         (Some(service), Some(version)) => format!("instances of {service} with version {version}"),
-    }
+    };
+    selector.tag.iter().fold(instances, |instances, tag| format!("{instances} with tag {tag}"))
 }
 
 /// Builds the request head that a client would send.

@@ -24,12 +24,12 @@ mod half_close;
 mod splice;
 
 /// Serves `stream` until it ends. A connection that starts with the HTTP/2 preface continues as HTTP/2.
-pub async fn serve(worker: Rc<Worker>, stream: Stream, peer: SocketAddr) {
+pub async fn serve(worker: Rc<Worker>, stream: Stream, peer: SocketAddr, redirects_to_https: bool) {
     let mut connection = Connection {
         waiting_since: clock::now(),
         timeout: worker.limits.header_timeout,
         is_first_request: true,
-        client: Client::new(worker, stream, peer),
+        client: Client { redirects_to_https, ..Client::new(worker, stream, peer) },
     };
     let after = loop {
         match connection.serve_next().await {
@@ -45,7 +45,11 @@ async fn serve_http2(client: &mut Client) -> After {
     client.timer.clear();
     let already_read = client.input.bytes().to_vec();
     client.input.consume(already_read.len());
-    let peer = h2::Peer { address: client.address.clone(), scheme: stream::scheme(&client.stream) };
+    let peer = h2::Peer {
+        address: client.address.clone(),
+        scheme: stream::scheme(&client.stream),
+        redirects_to_https: client.redirects_to_https,
+    };
     // A client sends WINDOW_UPDATE frames while it receives the end of its last response.
     match h2::serve(client.worker.clone(), &mut client.stream, already_read, peer).await {
         true => After::Linger,
@@ -66,6 +70,8 @@ struct Connection {
 enum Head {
     Complete,
     Malformed(Malformed),
+    /// The connection starts with the HTTP/2 preface.
+    Http2,
     /// The client closed the connection, or the header timeout expired.
     Closed,
 }
@@ -83,7 +89,7 @@ impl Connection {
         let head = poll_fn(|cx| self.poll_head(cx, &mut request)).await;
         let after = match head {
             Head::Closed => After::Close,
-            Head::Malformed(_) if self.has_http2_preface() => After::Http2,
+            Head::Http2 => After::Http2,
             Head::Malformed(why) => self.reject(why).await,
             Head::Complete => {
                 let after = downstream::serve(&mut self.client, &mut request).await;
@@ -93,11 +99,6 @@ impl Connection {
         };
         self.client.worker.requests.give_back(request);
         after
-    }
-
-    /// The HTTP/1 parser rejects the preface as an unknown version, so only rejected heads need this check.
-    fn has_http2_preface(&self) -> bool {
-        self.is_first_request && self.client.input.bytes().starts_with(h2::PREFACE_HEAD)
     }
 
     /// Ready with `true` when the first byte of a head is buffered, and with `false` on close or timeout.
@@ -119,6 +120,10 @@ impl Connection {
     fn poll_head(&mut self, cx: &mut Context<'_>, request: &mut Request) -> Poll<Head> {
         loop {
             let Client { decoder, input, .. } = &mut self.client;
+            // The decoder waits for an empty line, so it neither consumes nor rejects a part of these bytes.
+            if self.is_first_request && input.bytes().starts_with(h2::PREFACE_HEAD) {
+                return Poll::Ready(Head::Http2);
+            }
             match decoder.advance(input.bytes(), request, &mut BodyRanges::default()) {
                 Err(why) => return Poll::Ready(Head::Malformed(why)),
                 Ok((_, Event::Closed)) => return Poll::Ready(Head::Closed),

@@ -6,16 +6,17 @@
 use balancer_http1::Request;
 use http::Method;
 
-use super::context::RequestContext;
-use super::{head_lines, prefix};
+use super::context::{RequestContext, with_match_input};
+use super::prefix;
+use crate::message::FieldSink;
 use crate::route::MatchInput;
 use crate::route::rewrite::LocationMode;
 
-/// Rewrites `Location` in `head`, the serialised response to `request`, if necessary.
-pub fn rewrite(context: &RequestContext, request: &Request, head: &mut Vec<u8>) {
-    let location = head_lines::values(head, "location").next().and_then(|v| std::str::from_utf8(v).ok());
+/// Rewrites `Location` in `head`, the response to `request`, if necessary.
+pub fn rewrite(context: &RequestContext, request: &Request, head: &mut impl FieldSink) {
+    let location = head.values("location").next().and_then(|v| std::str::from_utf8(v).ok());
     if let Some(public) = location.and_then(|location| translate(context, request, location)) {
-        head_lines::set(head, "location", public.as_bytes());
+        head.set("location", public.as_bytes());
     }
 }
 
@@ -62,12 +63,14 @@ fn translate(context: &RequestContext, request: &Request, location: &str) -> Opt
 
 /// Whether a client that follows `url` reaches a different route, which the endpoint may have intended.
 fn has_other_route(context: &RequestContext, request: &Request, url: &Url<'_>) -> bool {
-    let any_field =
-        |name: &str, allows: &dyn Fn(&[u8]) -> bool| request.fields.get_all(name.as_bytes()).any(allows);
     let query = url.suffix.strip_prefix('?').and_then(|query| query.split('#').next());
-    let input = MatchInput { host: request.host(), method: &Method::GET, query, any_field: &any_field };
     let path = if url.path.is_empty() { "/" } else { url.path };
-    context.local.table.routes.find(path, &input).is_ok_and(|index| index != context.route_index)
+    let routes = &context.local.table.routes;
+    let found = with_match_input(request, context.scheme, |input| {
+        routes.find(path, &MatchInput { method: &Method::GET, query, ..*input })
+    });
+    let is_own = |index| routes.choices(index).unwrap_or(&[index]).contains(&context.route_index);
+    found.is_ok_and(|index| !is_own(index))
 }
 
 /// Returns the rest of `path` if it starts with the whole segments of `prefix`.

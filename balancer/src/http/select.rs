@@ -1,5 +1,6 @@
 //! Decides where each attempt of a request goes: to an endpoint, into the pending queue, or nowhere.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
@@ -10,6 +11,7 @@ use tracing::debug;
 
 use super::context::RequestContext;
 use super::local_reply::LocalReply;
+use super::pause::{self, Verdict};
 use super::pick;
 use crate::net::deadline::Deadline;
 use crate::picker::{PickError, Strategy};
@@ -30,6 +32,8 @@ pub enum Selection {
     Endpoint(Arc<Endpoint>),
     /// Every endpoint is at its request limit, and the request is queued. Continue with [`UpstreamSelector::poll_queue`].
     Queued,
+    /// This service is paused or stopped. Wait for it, and continue with [`UpstreamSelector::after_pause`].
+    Paused(Arc<str>),
     /// The request ends with this reply.
     LocalReply(LocalReply),
 }
@@ -41,6 +45,8 @@ pub struct UpstreamSelector {
     /// The keys of the endpoints at which an attempt has failed.
     tried: Vec<u64>,
     queued: Option<QueueEntry>,
+    /// The client's address, once a stopped service has let it pass.
+    exempt_client: Option<IpAddr>,
 }
 
 /// A request's position in the pending queue.
@@ -69,15 +75,56 @@ impl UpstreamSelector {
             retry: RetryState::new(method, is_sticky, route.retry),
             tried: Vec::new(),
             queued: None,
+            exempt_client: None,
         }
     }
 
     /// Selects the endpoint of the first attempt. The request does not overtake requests that are already queued.
     pub fn first(&mut self, context: &mut RequestContext) -> Selection {
+        if !context.local.table.pauses.is_empty()
+            && let Some(service) = self.paused_target(context, false)
+        {
+            return hold(context, service);
+        }
         let queue = &context.worker.pending_queue;
         let must_queue = queue.waiting() > 0 && queue.has_waiters(pick::queue_key(context));
         let picked = if must_queue { Err(PickError::Full) } else { pick::endpoint(context, &self.tried) };
         self.start(context, picked)
+    }
+
+    /// Continues after the wait that [`Selection::Paused`] asks for. Returns `None` if the client has left.
+    pub fn after_pause(&mut self, context: &mut RequestContext, verdict: Verdict) -> Option<Selection> {
+        match verdict {
+            // The endpoints that failed before the pause may be the ones that it has repaired.
+            Verdict::Resumed => self.tried.clear(),
+            Verdict::Exempt(client) => self.exempt_client = client,
+            Verdict::Reply(reason, reply) => {
+                reason.into_iter().for_each(|reason| context.reject(reason));
+                return Some(Selection::LocalReply(reply));
+            }
+            Verdict::ClientLeft => return None,
+        }
+        Some(self.first(context))
+    }
+
+    /// Returns a service that the request must wait for: that of its drawn target or, if the route `has_no_endpoint`, any
+    /// that could give it one by resuming.
+    #[cold]
+    fn paused_target(&self, context: &RequestContext, has_no_endpoint: bool) -> Option<Arc<str>> {
+        let (routes, latest) = (&context.local.table.routes, context.worker.table.latest());
+        let pauses = &latest.table.pauses;
+        let holds = |service: &&Arc<str>| {
+            pauses.get(*service).is_some_and(|pause| !pause.mode.exempts(self.exempt_client))
+        };
+        let mut targets =
+            context.route().targets(context.target_draw).take(if has_no_endpoint { usize::MAX } else { 1 });
+        targets.find_map(|target| match &routes.selector(target.selector).service {
+            Some(service) => Some(service).filter(holds).cloned(),
+            None if has_no_endpoint => {
+                pauses.keys().filter(|service| !routes.is_tcp_service(service)).find(holds).cloned()
+            }
+            None => None,
+        })
     }
 
     /// Selects an endpoint to which the client's connection is bound, if the route may use it and it has a free slot.
@@ -105,9 +152,15 @@ impl UpstreamSelector {
         context.attempt_failed(endpoint, detail);
         self.tried.push(endpoint.key);
         let fault = if context.is_past_deadline() { Fault::Timeout } else { fault };
+        if !fault.may_be_harmless() && fault != Fault::InvalidForHttp2 {
+            context.metrics.count_failure(fault == Fault::Timeout);
+        }
         if let Some(selection) = self.try_retry(context, fault, body) {
             debug!(upstream = %endpoint.id, detail, "retrying a request");
             return selection;
+        }
+        if fault.may_be_harmless() {
+            context.metrics.count_failure(false);
         }
         context.set_reason(fault.reason());
         let (status, summary) = match fault {
@@ -119,6 +172,20 @@ impl UpstreamSelector {
             status,
             format!("{summary}: backend {} {detail}", endpoint.id),
         ))
+    }
+
+    /// Starts an attempt at `picked` after one at `endpoint` failed, without using a retry or the budget.
+    pub fn repeat(
+        &mut self,
+        context: &mut RequestContext,
+        endpoint: &Endpoint,
+        detail: &str,
+        picked: Result<InFlight, PickError>,
+    ) -> Selection {
+        context.attempt_failed(endpoint, detail);
+        self.tried.push(endpoint.key);
+        debug!(upstream = %endpoint.id, detail, "repeating a request during a deploy");
+        self.start(context, picked)
     }
 
     /// Starts a retry. Returns `None` if the retry rules or the retry budget forbid it, or if no endpoint is left.
@@ -151,7 +218,16 @@ impl UpstreamSelector {
 
     /// Starts an attempt at the picked endpoint, or handles the lack of one.
     fn start(&mut self, context: &mut RequestContext, picked: Result<InFlight, PickError>) -> Selection {
+        // A request for a full target waits in its queue, whatever the state of the route's other targets.
+        if let Err(error) = &picked
+            && let Some(service) = self.paused_target(context, matches!(error, PickError::NoEndpoint))
+        {
+            return hold(context, service);
+        }
         match picked {
+            Ok(in_flight) if !pause::admits(&context.worker, in_flight.endpoint(), self.exempt_client) => {
+                hold(context, in_flight.endpoint().service.clone())
+            }
             Ok(in_flight) => {
                 if self.tried.is_empty() {
                     context.worker.retry_budget(context.route()).deposit();
@@ -213,6 +289,12 @@ impl UpstreamSelector {
             }
         }
     }
+}
+
+/// Frees the slot of an earlier attempt, for which the pause would otherwise wait.
+fn hold(context: &mut RequestContext, service: Arc<str>) -> Selection {
+    drop(context.metrics.end_attempt());
+    Selection::Paused(service)
 }
 
 /// Rejects the request with a 503.

@@ -1,19 +1,21 @@
 //! The state that requests share: [`Shared`] between all worker threads, and [`Worker`] within one thread.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use balancer_http1::{Request, Response};
 use foldhash::fast::RandomState;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
+use super::compression::encoder::Encoders;
 use super::date::DateCache;
 use super::endpoint_monitor::EndpointMonitor;
 use crate::config::{DebugHeaders, Limits};
@@ -22,6 +24,8 @@ use crate::net::buffer::BufferPool;
 use crate::net::deadline::{Deadline, Deadlines};
 use crate::net::socket::WriteBatch;
 use crate::net::splice::PipePool;
+use crate::net::tls::automatic::Automatic;
+use crate::policy::PasswordChecker;
 use crate::pool::{PendingQueue, hash};
 use crate::report::Reporter;
 use crate::route::Route;
@@ -53,6 +57,8 @@ pub struct Shared {
     pub table: Arc<ArcSwap<Table>>,
     /// The queue of requests that wait for an endpoint with a free slot.
     pub pending_queue: Arc<PendingQueue>,
+    /// Checks the passwords of basic authentication.
+    pub passwords: Arc<PasswordChecker>,
     /// Limits and timeouts of the data path.
     pub limits: Limits,
     /// Sends endpoint failures to the control plane.
@@ -65,6 +71,8 @@ pub struct Shared {
     pub debug_config: DebugHeaders,
     /// Returns an upper bound on the age of the catalog behind the table.
     pub age: Arc<dyn Fn() -> Option<Duration> + Send + Sync>,
+    /// The answers to ACME challenges, and the ports for redirects.
+    pub automatic: Arc<Automatic>,
     /// The access log, if enabled.
     pub access: Option<LogHandle>,
     /// The span exporter, if tracing is enabled.
@@ -100,6 +108,8 @@ pub struct Worker {
     pub table: TableCache,
     /// See [`Shared::pending_queue`].
     pub pending_queue: Arc<PendingQueue>,
+    /// Checks the passwords of basic authentication.
+    pub passwords: Arc<PasswordChecker>,
     /// Limits and timeouts of the data path.
     pub limits: Limits,
     /// The process's metrics.
@@ -112,16 +122,24 @@ pub struct Worker {
     pub debug_config: DebugHeaders,
     /// See [`Shared::age`].
     pub catalog_age: Arc<dyn Fn() -> Option<Duration> + Send + Sync>,
+    /// See [`Shared::automatic`].
+    pub automatic: Arc<Automatic>,
     /// The access log and the tracer, if either is enabled.
     pub telemetry: Option<Telemetry>,
     /// Connections to endpoints.
     pub upstreams: ConnectionPool,
     /// The endpoints that are down or draining.
     pub endpoints: EndpointMonitor,
+    /// The table of the last [`Worker::check_endpoints`].
+    pub table_changes: watch::Sender<Weak<Table>>,
+    /// When the last held request was, or will be, released.
+    pub last_release: Cell<Instant>,
     /// Read buffers.
     pub buffers: Rc<BufferPool>,
     /// Pipes for splicing large responses.
     pub pipes: Rc<PipePool>,
+    /// The encoders that compress responses.
+    pub encoders: Rc<Encoders>,
     /// Short writes that are sent with one system call.
     pub write_batch: Rc<WriteBatch>,
     /// The timeouts of this worker's tasks.
@@ -157,18 +175,23 @@ impl Worker {
         Worker {
             table: TableCache::new(&shared.table),
             pending_queue: shared.pending_queue.clone(),
+            passwords: shared.passwords.clone(),
             limits: shared.limits.clone(),
             metrics: shared.metrics.clone(),
             local_metrics: Rc::new(local_metrics),
             exposition: shared.exposition.clone(),
             debug_config: shared.debug_config,
             catalog_age: shared.age.clone(),
+            automatic: shared.automatic.clone(),
             telemetry: Telemetry::new(shared.access.as_ref().map(LogHandle::buffer), shared.tracer.clone()),
             upstreams: ConnectionPool::new(&shared.limits, buffers.clone(), write_batch.clone()),
             endpoints: EndpointMonitor::default(),
+            table_changes: watch::Sender::new(Weak::new()),
+            last_release: Cell::new(Instant::now()),
             buffers,
             write_batch,
             pipes: Rc::default(),
+            encoders: Encoders::new(shared.metrics.compression.clone()),
             deadlines: Rc::default(),
             requests: FreeList::default(),
             exchange_buffers: FreeList::default(),
@@ -197,14 +220,15 @@ impl Worker {
     pub fn sweep(&self) {
         let table = &self.table.latest().table;
         self.upstreams.sweep(table);
-        let routes: HashSet<u64> =
-            table.routes.all().iter().map(|route| hash(route.name.as_bytes())).collect();
-        self.retry_budgets.borrow_mut().retain(|key, _| routes.contains(key));
+        self.retry_budgets.borrow_mut().retain(|key, _| table.routes.has_name(*key));
     }
 
     /// Wakes the requests in flight if one of their endpoints has gone down or started to drain.
     pub fn check_endpoints(&self) {
-        if self.endpoints.update(&self.table.latest().table, Instant::now()) {
+        let latest = self.table.latest();
+        let table = Arc::downgrade(&latest.table);
+        self.table_changes.send_if_modified(|known| !std::mem::replace(known, table.clone()).ptr_eq(&table));
+        if self.endpoints.update(&latest.table, Instant::now()) {
             self.deadlines.wake_all();
         }
     }

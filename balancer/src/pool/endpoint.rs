@@ -5,19 +5,19 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
 
 use super::address::Address;
-use super::hashing::{hash, mix};
 use super::host::Host;
 use super::latency::Latency;
 use super::networks::AllowedNetworks;
 use super::pending_queue::PendingQueue;
 use super::protocol::Protocol;
 use super::tls::TlsTarget;
+use super::{hash, mix};
 
 /// One instance at one upstream address.
 ///
@@ -48,8 +48,12 @@ pub struct Endpoint {
     pub tls: Option<Box<TlsTarget>>,
     /// The index of the host's address that last accepted a connection.
     pub preferred_address: AtomicUsize,
+    /// The instance's version, which a new registration can change.
+    version: RwLock<Arc<str>>,
     /// See [`Endpoint::close`].
     closed: AtomicBool,
+    /// See [`Endpoint::set_paused`].
+    paused: AtomicBool,
     /// Receives the id when the endpoint is closed and its last request ends.
     idle: OnceLock<mpsc::Sender<Arc<str>>>,
     load: Load,
@@ -88,7 +92,9 @@ impl Endpoint {
             networks: AllowedNetworks::default(),
             tls: None,
             preferred_address: AtomicUsize::new(0),
+            version: RwLock::default(),
             closed: AtomicBool::new(false),
+            paused: AtomicBool::new(false),
             idle: OnceLock::new(),
             load: Load::default(),
             pending_queue: Arc::default(),
@@ -125,6 +131,16 @@ impl Endpoint {
         Endpoint { tls: tls.map(Box::new), ..self }
     }
 
+    /// Returns the instance's version, or an empty string.
+    pub fn version(&self) -> Arc<str> {
+        self.version.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets the instance's version.
+    pub fn set_version(&self, version: &str) {
+        *self.version.write().unwrap_or_else(PoisonError::into_inner) = version.into();
+    }
+
     /// Makes [`Endpoint::try_begin`] fail, and returns the number of requests in flight. That number includes every
     /// request that will ever start before [`Endpoint::reopen`]. When the last one ends, the id is sent to `idle`.
     pub fn close(&self, idle: &mpsc::Sender<Arc<str>>) -> u32 {
@@ -142,6 +158,18 @@ impl Endpoint {
     /// Whether the endpoint takes no new requests. If so, the latest table does not offer it.
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
+    }
+
+    /// Marks whether the service is paused or stopped, and returns the number of requests in flight. That number includes
+    /// every request that has taken its slot and then not seen the mark.
+    pub fn set_paused(&self, is_paused: bool) -> u32 {
+        self.paused.store(is_paused, Ordering::SeqCst);
+        self.load.in_flight.load(Ordering::SeqCst)
+    }
+
+    /// Whether the service is paused or stopped. Ask after taking a slot, and before sending anything.
+    pub fn is_paused(&self) -> bool {
+        self.paused.load(Ordering::SeqCst)
     }
 
     /// Returns the number of requests whose response has not ended, including upgraded connections.
@@ -183,6 +211,13 @@ impl Endpoint {
     /// Returns the sum of the response times.
     pub fn response_time(&self) -> Duration {
         Duration::from_micros(self.load.response_micros.load(Ordering::Relaxed))
+    }
+
+    /// Returns 20 times the mean response time, or `None` without a response. Whatever their distribution, at most 5 % of
+    /// the responses have taken that long (Markov's inequality).
+    pub fn unusual_wait(&self) -> Option<Duration> {
+        let mean = self.load.response_micros.load(Ordering::Relaxed).checked_div(self.response_count())?;
+        Some(Duration::from_micros(mean) * 20)
     }
 
     /// Counts an attempt that failed or got a 5xx response.

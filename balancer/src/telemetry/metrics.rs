@@ -30,8 +30,23 @@ pub const NO_BACKEND: &str = "none";
 pub const RETRY_REASONS: [&str; 5] = ["connect", "unsent", "stale", "broke", "endpoint_down"];
 
 /// The `reason` labels of `balancer_refused_total`.
-pub const REFUSAL_REASONS: [&str; 9] =
-    ["malformed", "method", "no_endpoint", "full", "waited", "handshake", "no_route", "path", "rate_limit"];
+pub const REFUSAL_REASONS: [&str; 15] = [
+    "malformed",
+    "method",
+    "no_endpoint",
+    "full",
+    "waited",
+    "handshake",
+    "no_route",
+    "path",
+    "rate_limit",
+    "denied",
+    "unauthenticated",
+    "auth_failed",
+    "too_large",
+    "paused",
+    "stopped",
+];
 
 /// The `result` labels of `balancer_config_reloads_total`.
 const RELOAD_RESULTS: [&str; 3] = ["done", "unchanged", "failed"];
@@ -60,6 +75,27 @@ const REQUEST_LABELS: [&str; 5] = ["path", "method", "status", "backend_id", "st
 const BACKEND_LABELS: [&str; 2] = ["backend_host", "backend_id"];
 const BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
+/// The metrics of response compression.
+#[derive(Clone)]
+pub struct CompressionMetrics {
+    /// Responses that were chosen for compression, by coding or `busy`.
+    pub responses: IntCounterVec,
+    /// Body bytes before compression.
+    pub input_bytes: IntCounter,
+    /// Body bytes after compression.
+    pub output_bytes: IntCounter,
+}
+
+/// The metrics of connections that are forwarded as TCP.
+pub struct TcpMetrics {
+    /// Connections that have reached an endpoint and are open.
+    pub connections: IntGauge,
+    /// Bytes from clients.
+    pub received_bytes: IntCounter,
+    /// Bytes from endpoints.
+    pub sent_bytes: IntCounter,
+}
+
 /// All metrics. Fields that need more than `inc` or `set` are private behind a method.
 pub struct Metrics {
     registry: Registry,
@@ -77,8 +113,22 @@ pub struct Metrics {
     pub retries: IntCounterVec,
     /// Requests that were not retried because the retry budget was exhausted.
     pub retries_unaffordable: IntCounter,
+    /// Requests that were repeated on the old version of a deploy.
+    pub repeats: IntCounter,
     /// Requests that the balancer itself rejected, by reason.
     pub refused: IntCounterVec,
+    /// Authentications, by result.
+    pub authentications: IntCounterVec,
+    /// Response compression.
+    pub compression: CompressionMetrics,
+    /// Connections that are forwarded as TCP.
+    pub tcp: TcpMetrics,
+    /// Services that are paused or stopped.
+    pub paused_services: IntGauge,
+    /// Requests that wait for their service to resume.
+    pub held: IntGauge,
+    /// Errors that were sent as a page.
+    pub error_pages: IntCounter,
     /// Certificate reloads, by result.
     pub tls_reloads: IntCounterVec,
     /// The expiry time of each certificate in use, by file.
@@ -169,7 +219,56 @@ impl Metrics {
                 "balancer_retries_unaffordable_total",
                 "Requests not retried because the retry budget was exhausted",
             ),
+            repeats: counter(
+                r,
+                "balancer_deploy_repeats_total",
+                "Requests that a deploy's new version failed, and that were repeated on its old version",
+            ),
             refused: counters(r, "balancer_refused_total", "Requests rejected by the balancer", &["reason"]),
+            authentications: counters(
+                r,
+                "balancer_authentications_total",
+                "Authentications that policies required",
+                &["result"],
+            ),
+            compression: CompressionMetrics {
+                responses: counters(
+                    r,
+                    "balancer_compressed_responses_total",
+                    "Responses chosen for compression, by coding, or `busy` if no encoder was free",
+                    &["result"],
+                ),
+                input_bytes: counter(
+                    r,
+                    "balancer_compression_input_bytes_total",
+                    "Body bytes before compression",
+                ),
+                output_bytes: counter(
+                    r,
+                    "balancer_compression_output_bytes_total",
+                    "Body bytes after compression",
+                ),
+            },
+            tcp: TcpMetrics {
+                connections: gauge(
+                    r,
+                    "balancer_tcp_connections",
+                    "Open connections that are forwarded as TCP",
+                ),
+                received_bytes: counter(
+                    r,
+                    "balancer_tcp_received_bytes_total",
+                    "Bytes from the clients of TCP connections",
+                ),
+                sent_bytes: counter(
+                    r,
+                    "balancer_tcp_sent_bytes_total",
+                    "Bytes to the clients of TCP connections",
+                ),
+            },
+            paused_services: gauge(r, "balancer_paused_services", "Services that are paused or stopped"),
+            held: gauge(r, "balancer_requests_held", "Requests waiting for their service to resume"),
+            error_pages: counter(r, "balancer_error_pages_total", "Errors that were sent as an HTML page"),
             tls_reloads: counters(
                 r,
                 "balancer_tls_reloads_total",
@@ -237,6 +336,12 @@ impl Metrics {
         for result in ["done", "failed"] {
             self.tls_reloads.with_label_values(&[result]);
         }
+        for result in ["admitted", "rejected", "failed"] {
+            self.authentications.with_label_values(&[result]);
+        }
+        for result in ["zstd", "gzip", "busy"] {
+            self.compression.responses.with_label_values(&[result]);
+        }
         for result in RELOAD_RESULTS {
             self.config_reloads.with_label_values(&[result]);
         }
@@ -255,11 +360,11 @@ fn registered<C: Collector + Clone + 'static>(registry: &Registry, metric: prome
     metric
 }
 
-fn counters(r: &Registry, name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
+pub(crate) fn counters(r: &Registry, name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
     registered(r, IntCounterVec::new(Opts::new(name, help), labels))
 }
 
-fn gauges(r: &Registry, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
+pub(crate) fn gauges(r: &Registry, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
     registered(r, IntGaugeVec::new(Opts::new(name, help), labels))
 }
 
@@ -267,6 +372,6 @@ fn counter(r: &Registry, name: &str, help: &str) -> IntCounter {
     registered(r, IntCounter::new(name, help))
 }
 
-fn gauge(r: &Registry, name: &str, help: &str) -> IntGauge {
+pub(crate) fn gauge(r: &Registry, name: &str, help: &str) -> IntGauge {
     registered(r, IntGauge::new(name, help))
 }

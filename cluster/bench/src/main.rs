@@ -6,14 +6,16 @@
 //! | Module | Job |
 //! |---|---|
 //! | `registry` | Measures the registry, using `load` as the load generator and `etcd` and `consul` as the baselines |
-//! | `balancer` | Measures the balancer against HAProxy and nginx |
+//! | `balancer` | Measures the balancer against HAProxy and nginx, and the cost of stored routes |
 //! | `deploys` | Counts failed requests while a whole cluster is restarted and reconfigured |
+//! | `certificates` | Measures a balancer with many automatic certificates, against HAProxy |
 //! | `drains` | Times drain barriers, for `registry` and `deploys` |
 //! | `machine` | Reads CPU and memory usage from the kernel |
 //! | `external`, `net` | Start third-party programs; find ports and open connections |
 //! | `report` | Compares results with their bounds and formats them |
 
 mod balancer;
+mod certificates;
 mod consul;
 mod deploys;
 mod drains;
@@ -58,6 +60,10 @@ enum Bench {
     Balancer(balancer::Args),
     /// Count failed requests while backends and balancers are killed, restarted and reconfigured. None should fail.
     Deploys(deploys::Args),
+    /// Measure the start and the handshakes of a balancer with many automatic certificates, against HAProxy if it is installed.
+    Certificates(certificates::Args),
+    /// Measure changes, memory and startup with many stored routes, against nginx if it is installed.
+    Routes(balancer::routes::Args),
 }
 
 impl Bench {
@@ -67,6 +73,8 @@ impl Bench {
             Self::Registry(args) => registry::run(args, note).await,
             Self::Balancer(args) => balancer::run(args, note).await,
             Self::Deploys(args) => deploys::run(args, note).await,
+            Self::Certificates(args) => Box::pin(certificates::run(args, note)).await,
+            Self::Routes(args) => Box::pin(balancer::routes::run(args, note)).await,
         }
     }
 
@@ -76,6 +84,8 @@ impl Bench {
             Self::Registry(args) => args.check,
             Self::Balancer(args) => args.check,
             Self::Deploys(args) => args.check,
+            Self::Certificates(args) => args.check,
+            Self::Routes(args) => args.check,
         }
     }
 }

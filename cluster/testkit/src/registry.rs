@@ -7,7 +7,11 @@ mod node;
 mod pipeline;
 mod rest;
 mod server;
+mod settings;
+mod tables;
+mod tables_grpc;
 
 pub use self::catalog::Catalog;
 pub use self::deploys::{Deploys, Roster};
 pub use self::node::{Node, Settings};
+pub use self::tables::{Tables, TablesReport};

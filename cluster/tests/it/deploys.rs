@@ -1,9 +1,11 @@
 //! Tests of deploys with real nodes and balancers, and the helpers that they share.
 
 mod barriers;
+mod follow;
 mod rotation;
 mod run;
 mod sdk;
+mod traffic;
 
 use std::{collections::BTreeSet, process::Stdio, time::Duration};
 

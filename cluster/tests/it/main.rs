@@ -19,6 +19,8 @@ mod support;
 
 // Several nodes, load or faults.
 #[cfg(feature = "system-tests")]
+mod acme;
+#[cfg(feature = "system-tests")]
 mod balancer_upgrade;
 #[cfg(feature = "system-tests")]
 mod blocked;
@@ -26,6 +28,8 @@ mod blocked;
 mod deploys;
 #[cfg(feature = "system-tests")]
 mod faults;
+#[cfg(feature = "system-tests")]
+mod hosts;
 #[cfg(feature = "system-tests")]
 mod lifecycle;
 #[cfg(feature = "system-tests")]
@@ -38,6 +42,8 @@ mod partition;
 mod promql;
 #[cfg(feature = "system-tests")]
 mod restarts;
+#[cfg(feature = "system-tests")]
+mod routes;
 #[cfg(feature = "system-tests")]
 mod scrape;
 #[cfg(feature = "system-tests")]

@@ -1,6 +1,8 @@
 //! The `doctor` command, which examines a live cluster and prints its findings. `checks` judges what this module reads.
 
+mod acme;
 mod checks;
+mod traffic;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -11,11 +13,12 @@ use proto::registry::v1 as wire;
 use serde_json::json;
 
 use self::checks::{Finding, NodeFacts, Observations, Severity};
+use super::certs::overview::Overview;
 use super::console::printable;
 use super::output::{line, unix_ms};
 use super::{CliError, Session};
 use crate::credentials::Bearer;
-use crate::{Client, Error, Member};
+use crate::{Client, Error, Member, TrafficQuery};
 
 /// A node that does not respond within this time counts as unreachable.
 const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(3);
@@ -29,7 +32,19 @@ pub(super) struct Doctor {
 
 pub(super) async fn run(session: &mut Session<'_>, what: &Doctor) -> Result<(), CliError> {
     let findings = match session.client.members().await {
-        Ok(members) => checks::judge(&Box::pin(observe(session, members.cluster_id, members.value)).await),
+        Ok(members) => {
+            let (cluster, counted, certificates) = tokio::join!(
+                Box::pin(observe(session, members.cluster_id, members.value)),
+                Box::pin(session.client.traffic(TrafficQuery::default())),
+                // Reading them needs the grant `certificates` and a current registry.
+                Box::pin(Overview::read(&session.client)),
+            );
+            let mut findings = checks::judge(&cluster);
+            // If the leader cannot be asked, the check of the balancers says so.
+            findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value)));
+            findings.extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
+            findings
+        }
         Err(error) => {
             let (_, message, remedy) =
                 CliError::call("cannot list the nodes", error).explain(session.endpoints);

@@ -16,7 +16,7 @@ use crate::{Client, Instance, Status, WEIGHT_DEFAULT};
 pub(super) struct Reason {
     /// Reason for the change, recorded in the history. At most 256 bytes.
     #[arg(long, default_value = "", hide_default_value = true)]
-    why: String,
+    pub(super) why: String,
 }
 
 impl Reason {
@@ -56,7 +56,7 @@ pub(super) struct InstanceFlags {
     zone: String,
     /// Software version of the instance.
     #[arg(long, default_value = "", hide_default_value = true)]
-    version: String,
+    pub(super) version: String,
     /// Tag for selecting instances. May be repeated.
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,

@@ -2,6 +2,13 @@
 
 pub(crate) mod auth;
 mod deploys;
+#[cfg(feature = "cli")]
+mod hosts;
+mod pauses;
+mod rollouts;
+mod routes;
+mod tables;
+mod traffic;
 
 use std::future::Future;
 use std::time::Duration;

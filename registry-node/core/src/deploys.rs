@@ -9,6 +9,9 @@ mod latency;
 mod message;
 mod nodes;
 mod readers;
+mod rollouts;
+mod tables;
+mod traffic;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock},
@@ -20,15 +23,18 @@ use futures_util::future::join_all;
 use registry_catalog::{
     Catalog, Command, Proposal,
     barriers::{
-        Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, Failure, Goal, State, Tracker,
+        Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, Extension, Failure, Goal, State,
+        Tracker,
     },
+    deploys::Driver,
+    traffic::TrafficLog,
 };
 use registry_envelope as envelope;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
-pub(crate) use self::message::{Call, Reply, Response};
+pub(crate) use self::message::{Call, Reply, Response, RolloutCall, RolloutResponse};
 use self::{latency::Observed, readers::Readers};
 pub use self::{message::NodeReport, readers::ReadApi};
 use crate::{
@@ -75,6 +81,8 @@ struct Term {
     tracker: Tracker,
     log: BarrierLog,
     observed: Observed,
+    driver: Driver,
+    traffic: TrafficLog,
 }
 
 /// Wakes a waiting call. Changes are buffered from its creation on, so none is missed between two looks.
@@ -150,7 +158,12 @@ impl Coordinator {
         let term = || inner.consensus.confirmed_term().ok_or(Error::NoLeader);
         let until = |hold: &Duration| Instant::now() + HOLD_MAX.min(*hold);
         let result = match call {
-            Call::Acknowledge(ack) => inner.acknowledge(term()?, ack).await?,
+            Call::Acknowledge(ack) => inner.acknowledge(term()?, ack, None).await?,
+            Call::Report(ack, extension) => inner.acknowledge(term()?, ack, Some(extension)).await?,
+            Call::WaitTable { barrier, hold } => inner.wait_table(term()?, barrier, until(hold)).await?,
+            Call::ListReports { table, prefix } => Ok(Response::Reports(
+                inner.read(|term, _, now| term.tracker.reports(*table, prefix, now)).await?,
+            )),
             Call::Wait { barrier, cause, hold } => {
                 // A call that does not wait only asks for the current state, and is not listed as a barrier.
                 let listed = Some(cause).filter(|_| !hold.is_zero());
@@ -180,6 +193,10 @@ impl Coordinator {
             Call::ListBarriers(filter) => Ok(Response::Barriers(
                 inner.read(|term, _, now| term.log.list(&term.tracker, filter, now)).await?,
             )),
+            Call::Traffic(filter) => Ok(Response::Traffic(
+                inner.read(|term, catalog, now| term.traffic.list(catalog, filter, now)).await?,
+            )),
+            Call::Rollout(call) => Ok(Response::Rollout(Box::pin(inner.serve_rollout(term()?, call)).await?)),
             Call::Check(call) => Ok(Response::Checked { found: inner.checks.serve(term()?, call).await? }),
             Call::Status => Ok(Response::Status(Box::new(inner.consensus.status().into()))),
             Call::Readers(service) => Ok(Response::Readers(self.own_readers(service))),
@@ -190,7 +207,7 @@ impl Coordinator {
         Ok(Reply { revision: inner.watchable.revision(), result })
     }
 
-    /// Tracks silent participants and removes those that are overdue. Never returns.
+    /// Tracks silent participants, removes those that are overdue, and advances deploys. Never returns.
     pub async fn run(self) {
         let inner = &*self.0;
         let watch = async {
@@ -206,7 +223,7 @@ impl Coordinator {
                 inner.remove_overdue().await;
             }
         };
-        tokio::join!(biased; watch, remove);
+        tokio::join!(biased; watch, remove, Box::pin(inner.drive_deploys()));
     }
 }
 
@@ -237,6 +254,8 @@ impl Inner {
                 tracker: Tracker::new(catalog, self.lost_after, now),
                 log: BarrierLog::new(Cause::default().now().at_ms),
                 observed: Observed::default(),
+                driver: Driver::default(),
+                traffic: TrafficLog::new(now, Cause::default().now().at_ms),
             });
             let before = term.tracker.version();
             term.tracker.sync(catalog, now);
@@ -270,10 +289,13 @@ impl Inner {
         &self,
         term: u64,
         ack: &Acknowledgement,
+        extension: Option<&Extension>,
     ) -> Result<Result<Response, Failure>, Error> {
         let record = || {
             self.look(term, |Term { tracker, log, .. }, catalog| {
-                log.acknowledge(tracker, catalog, ack, Instant::now().into_std())
+                tracker.acknowledge_with(catalog, ack, extension, |tracker| {
+                    log.acknowledge(tracker, catalog, ack, Instant::now().into_std())
+                })
             })
         };
         let mut recorded = record()?;
@@ -281,6 +303,9 @@ impl Inner {
         if let Err(Failure::FutureRevision { .. } | Failure::FutureSettings { .. }) = recorded {
             self.confirm(term).await?;
             recorded = record()?;
+        }
+        if let Some(batch) = extension.and_then(|extension| extension.traffic.clone()) {
+            self.record_traffic(term, &ack.id, batch)?;
         }
         self.consensus.await_lease(term).await?;
         Ok(recorded.map(|(receipt, newly_acknowledged)| {
@@ -372,9 +397,10 @@ impl Inner {
     fn tick(&self) {
         const STATES: [State; 3] = [State::Connected, State::Unreachable, State::Lost];
         let ticked = self.consensus.confirmed_term().ok_or(Error::NoLeader).and_then(|term| {
-            self.look(term, |Term { tracker, log, .. }, _| {
+            self.look(term, |Term { tracker, log, traffic, .. }, _| {
                 let now = Instant::now().into_std();
                 tracker.tick(now);
+                traffic.tick(now);
                 (STATES.map(|state| tracker.count(state)), log.tick(tracker, now))
             })
         });

@@ -15,19 +15,25 @@ mod conflicts;
 mod deploys;
 mod gate;
 mod handle;
+mod hosts;
 mod lookups;
 mod overview;
 mod pages;
 mod participants;
+mod pauses;
 mod pipeline;
 mod proposals;
 mod quota;
 mod reads;
+mod rollouts;
+mod routes;
+mod tables;
 mod tokens;
+mod traffic;
 mod watches;
 mod writes;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use registry_catalog::Catalog;
 pub use registry_catalog::ServiceSummary;
@@ -39,9 +45,14 @@ pub use self::{
     deploys::{Drained, Revised, WAIT_MAX},
     gate::Gate,
     handle::{Client, Registry},
+    hosts::HostFiles,
     lookups::{Lookup, RecentChanges, Visibility},
     pages::PageRequest,
+    pauses::ServiceState,
     pipeline::{CallResponse, Done, Pipeline},
+    rollouts::{DeployChange, DeployList},
+    routes::{RoutesChanged, RoutesQuery, RoutesRequest, SavedRoute},
+    tables::{RestoredRows, RowsPage, RowsRequest},
     tokens::{NewToken, RestoredTokens},
     watches::Watcher,
     writes::Caller,
@@ -92,6 +103,8 @@ struct Core {
     watcher_quota: ClientQuota,
     /// The single permit for expensive queries.
     blocking_slot: Arc<Semaphore>,
+    /// Set if this node can admit hosts.
+    host_files: OnceLock<HostFiles>,
 }
 
 impl Core {
@@ -112,7 +125,18 @@ impl Core {
             lost_after,
         );
         let deploys = Deploys::new(coordinator, &limits);
-        Self { consensus, watchable, keeper, checks, deploys, limits, watcher_quota, blocking_slot }
+        let host_files = OnceLock::new();
+        Self {
+            consensus,
+            watchable,
+            keeper,
+            checks,
+            deploys,
+            limits,
+            watcher_quota,
+            blocking_slot,
+            host_files,
+        }
     }
 
     /// Returns a response header for this node's current state.

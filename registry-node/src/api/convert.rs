@@ -202,12 +202,19 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let mut extras = Extras::default();
-    extras.set_all_settings(
-        backup.catalog.settings().iter().map(|(service, of)| settings(service, of)).collect(),
-    );
+    let saved = |(service, of): (&ServiceName, &Settings)| match backup.catalog.versions(service).shares() {
+        // Restoring the service's deploys sets these shares again.
+        Some(_) => {
+            settings(service, &Settings { traffic: Default::default(), previous_traffic: Vec::new(), ..*of })
+        }
+        None => settings(service, of),
+    };
+    extras.set_all_settings(backup.catalog.settings().iter().map(saved).collect());
     extras.tokens = backup.catalog.tokens().iter().map(|token| token::stored(token)).collect();
-    let (encoder, first) = Encoder::begin_with(&head, &extras);
+    extras.tables = backup::saved_rows(&backup);
     let records = backup.records().into_iter();
+    extras.instances_level = backup::instances_level(records.as_slice());
+    let (encoder, first) = Encoder::begin_with(&head, &extras);
     let rest = stream::unfold(Some((encoder, records)), async |state| {
         let (mut encoder, mut records) = state?;
         for record in records.by_ref() {

@@ -1,10 +1,17 @@
 //! The deploy API: the roster, barriers and service settings. Each call is one function from a request message to a
-//! response message, which gRPC and REST share. `settings` serves the service settings, and `overview` adds the views for operators.
+//! response message, which gRPC and REST share. `settings` serves the service settings and `tables` the
+//! tables, and `overview` adds the views for operators.
 
 mod client;
 mod convert;
+mod hosts;
 mod overview;
+mod pauses;
+mod rollouts;
+mod routes;
 mod settings;
+mod tables;
+mod traffic;
 
 use axum::{
     Router, extract,
@@ -41,9 +48,26 @@ pub fn routes(api: &Api) -> Router<Api> {
         .route("/v1/instances/{id}/drain", post(rest!(drain)))
         .route("/v1/settings/wait", post(rest!(wait_settings)))
         .route_service("/registry.v1.Deploys/{*call}", MapRequest::new(service, timed))
+        .merge(pauses::routes(api))
+        .merge(rollouts::routes(api))
         .merge(settings::routes(api))
+        .merge(routes::routes(api))
+        .merge(hosts::routes(api))
+        .merge(tables::routes(api))
+        .merge(traffic::routes(api))
         .merge(overview::routes(api))
 }
+
+/// The `operation` functions of the submodules.
+const OTHER_OPERATIONS: &[fn(&http::Method, &str) -> Option<&'static str>] = &[
+    // Each is asked in turn.
+    |_, path| overview::operation(path),
+    routes::operation,
+    pauses::operation,
+    rollouts::operation,
+    hosts::operation,
+    tables::operation,
+];
 
 /// Returns the operation label of a REST route or gRPC path of this API.
 pub fn operation(method: &http::Method, path: &str) -> Option<&'static str> {
@@ -61,15 +85,19 @@ pub fn operation(method: &http::Method, path: &str) -> Option<&'static str> {
             "get_settings"
         }
         "ListServiceSettings" | "/registry.v1.Settings/ListSettings" | "/v1/settings" => "list_settings",
+        "/registry.v1.Traffic/ListTraffic" | "/v1/traffic" => "list_traffic",
         "WaitSettings" | "/v1/settings/wait" => "wait_settings",
-        _ => overview::operation(path)?,
+        _ => OTHER_OPERATIONS.iter().find_map(|operation| operation(method, path))?,
     })
 }
 
 /// Returns whether an operation can wait for long. Such calls count as streams, so that they cannot crowd out the
 /// heartbeats on their connection.
 pub fn waits(operation: &str) -> bool {
-    matches!(operation, "wait_ready" | "drain" | "list_settings" | "wait_settings")
+    matches!(
+        operation,
+        "wait_ready" | "drain" | "follow" | "list_settings" | "wait_settings" | "read_rows" | "wait_table"
+    )
 }
 
 async fn join(request: pb::JoinRequest, client: Client) -> Result<pb::JoinResponse, Error> {

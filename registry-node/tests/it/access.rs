@@ -5,7 +5,9 @@ mod credentials;
 #[cfg(feature = "system-tests")]
 mod matrix;
 mod rotation;
+mod routes;
 mod scopes;
+mod tables;
 
 use std::path::PathBuf;
 

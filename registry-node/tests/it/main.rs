@@ -7,6 +7,7 @@
 
 mod access;
 mod config_file;
+mod ctl;
 mod data_directory;
 mod describe;
 mod exit_codes;
@@ -16,10 +17,13 @@ mod malformed;
 mod mistakes;
 mod node;
 mod offline;
+mod pauses;
 mod registryctl_security;
 mod released;
 mod released_2b64b1d;
 mod requests;
+mod restore;
+mod routes;
 mod sdk_security;
 mod server_sent;
 mod tls;
@@ -64,9 +68,13 @@ mod reads;
 #[cfg(feature = "system-tests")]
 mod registryctl;
 #[cfg(feature = "system-tests")]
+mod rollouts;
+#[cfg(feature = "system-tests")]
 mod startup;
 #[cfg(feature = "system-tests")]
 mod systemd;
+#[cfg(feature = "system-tests")]
+mod tables;
 #[cfg(feature = "system-tests")]
 mod watches;
 

@@ -3,7 +3,7 @@
 /** @import { Identity } from "./types.js" */
 
 /** The roles that allow each action, besides `admin`. */
-const ROLES = { status: ["operate", "register"], deregister: ["register"], traffic: ["operate"] };
+const ROLES = { status: ["operate", "register"], deregister: ["register"], traffic: ["operate"], deploy: ["deploy"] };
 
 /**
  * @param {Identity} identity
@@ -23,3 +23,6 @@ export const administersCluster = ({ grants = [] }) => grants.some((grant) => gr
 
 /** @param {Identity} identity */
 export const monitorsCluster = ({ grants = [] }) => grants.some((grant) => !grant.startsWith("register"));
+
+/** @param {Identity} identity */
+export const managesCertificates = (identity) => administersCluster(identity) || Boolean(identity.grants?.includes("certificates"));

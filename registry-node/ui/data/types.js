@@ -6,7 +6,13 @@
 /** @typedef {{ id: string, name?: string, rest?: string, role?: string }} Member */
 /** @typedef {{ clusterId?: string, nodeId?: string, term?: string, revision?: string, leader?: Member, ageMs?: string }} Header */
 /** @typedef {{ authenticationEnabled?: boolean, name?: string, grants?: string[] }} Identity */
-/** @typedef {{ service: string, minReady?: number, minDrainMs?: number, traffic?: Record<string, number> }} ServiceSettings */
+/** @typedef {{ newVersion: string, phase: string, trialShare?: number }} DeployRouting */
+/**
+ * @typedef {{
+ *   service: string, minReady?: number, minDrainMs?: number, traffic?: Record<string, number>, deploy?: DeployRouting,
+ * }} ServiceSettings
+ */
+/** @typedef {{ state: string, maxHoldMs?: number, message?: string }} Pause */
 
 /**
  * @typedef {{
@@ -62,5 +68,14 @@
  * }} NodeReport
  */
 /** @typedef {{ member: Member, status?: NodeReport, error?: string }} ClusterNode */
+
+/** @typedef {{ id: string, name: string, state: string, reason?: string }} RouteState */
+/**
+ * @typedef {{
+ *   service?: string, source: string, name: string, action?: string, definition?: string, urls?: string[],
+ *   balancers?: RouteState[],
+ * }} RouteEntry
+ */
+/** @typedef {{ routes?: RouteEntry[], nextPageToken?: string, warnings?: string[] }} RouteList */
 
 export {};

@@ -7,12 +7,15 @@ import { Group } from "../data/catalog.js";
 import { allows } from "../data/grants.js";
 import { rotation } from "../data/rotation.js";
 import { session } from "../data/session.js";
+import { traffic } from "../data/traffic.js";
 import { h } from "../dom.js";
 import { integer, plural } from "../format.js";
 import { href } from "../router.js";
+import { trafficCharts } from "./charts.js";
 import { instancesCard } from "./instances.js";
 import { button, card, empty, explain, heading, joined, messagePage, note, pill, table, text } from "./parts.js";
-import { serviceState, versionsOf } from "./summary.js";
+import { routesOf, serviceRoutesCard } from "./routes.js";
+import { runningDeploy, serviceState, versionsOf } from "./summary.js";
 
 const VERSIONS_SHOWN = 50;
 
@@ -24,23 +27,27 @@ const VERSIONS_SHOWN = 50;
 export function servicePage(catalog, name) {
   const settings = session.settings.byService.get(name);
   const back = h("a", { href: href("services") }, "Services");
-  if (!catalog.services.has(name) && !settings) {
+  const routes = routesOf(name);
+  if (!catalog.services.has(name) && !routes.data?.routes && !settings) {
     return messagePage("No such service", "No instance of ", h("b", {}, text(name)), " is registered",
       session.identity.authenticationEnabled && ", or your token may not read it", ". This page updates when one registers. See all ", back, ".");
   }
   const group = catalog.services.get(name) ?? new Group();
-  const state = serviceState(name, group, rotation(name));
+  const state = serviceState(name, group, rotation(name), traffic(name).get(name));
   const facts = joined(
+    state.reason,
     `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
     settings?.minReady ? `a drain keeps at least ${integer(settings.minReady)} ready` : "",
     settings?.minDrainMs ? `a drain lasts at least ${settings.minDrainMs / 1000} s` : "",
-    h("a", { href: `${href("deploys")}?${new URLSearchParams({ q: name })}` }, "deploys of this service"));
+    runningDeploy(name) ?? h("a", { href: href("deploys", name) }, "deploys of this service"));
   const versions = versionsCard(name, group);
   const instances = instancesCard(group, name, empty("No instance is registered. The service's settings stay until they are reset."));
   return {
     title: name,
     content: [
       heading(name, { trail: [back], state: pill(state.tone, state.label), facts }),
+      serviceRoutesCard(name, routes),
+      card("Requests", h("span", { class: "dim hint push" }, "at all balancers, for up to 15 minutes"), trafficCharts(name)),
       versionsOf(name, group).some(({ version }) => version) ? [versions, instances] : [instances, versions],
     ],
   };
@@ -57,15 +64,19 @@ function versionsCard(service, group) {
   if (named.length === 0) return card(title, null, empty("No instance has a version. Register instances with a version to split traffic between them."));
   const { loaded, error } = session.settings;
   const anyShareIsUp = versions.some(({ share = 0, counts }) => share > 0 && counts.UP > 0);
-  const change = loaded && allows(session.identity, "traffic", service) && button("Change traffic shares", () => changeShares(service, named), "push");
+  const deploy = session.settings.byService.get(service)?.deploy;
+  const change = deploy
+    ? h("span", { class: "dim hint push" }, "the deploy sets the shares")
+    : loaded && allows(session.identity, "traffic", service) && button("Change traffic shares", () => changeShares(service, named), "push");
   return card(title, change,
     !loaded && error && h("p", { key: "stale", class: "stale" }, "The traffic shares are unknown. ", explain(error)),
     table(versions.slice(0, VERSIONS_SHOWN), ({ version }) => version, [
       { title: "Version", kind: "id", cell: ({ version }) => (version ? text(version) : h("span", { class: "dim" }, "no version")) },
-      { title: "Share of traffic", kind: "wide", cell: ({ share, counts }) => share === undefined
+      { title: "Share of traffic", kind: "wide", cell: ({ version, share, counts }) => share === undefined
         ? h("span", { class: "dim" }, loaded ? "not split by version" : "unknown")
         : [
           h("span", { class: "share num" }, h("b", {}, `${share}%`), h("span", { class: "bar", "aria-hidden": "true" }, h("i", { "--size": `${share}%` }))),
+          deploy?.phase === "TRIAL" && version === deploy.newVersion && note(`In its trial, it gets ${deploy.trialShare}% of the GET and HEAD requests.`),
           share > 0 && counts.UP === 0 && note(anyShareIsUp
             ? "No instance is up, so the other versions get this share."
             : "No instance is up, so the previous shares decide, or else all versions get traffic."),

@@ -7,12 +7,14 @@
 import { Group, matches } from "../data/catalog.js";
 import { rotation } from "../data/rotation.js";
 import { session } from "../data/session.js";
+import { traffic } from "../data/traffic.js";
 import { h } from "../dom.js";
 import { compareNames, integer, plural, words } from "../format.js";
 import { changeLog } from "./changes.js";
+import { figures } from "./charts.js";
 import { filtered, paged, searchBox, searchTerms } from "./list.js";
 import { card, empty, heading, link, note, pill, table, text, tiles } from "./parts.js";
-import { serviceState, versionsOf } from "./summary.js";
+import { runningDeploy, serviceState, versionsOf } from "./summary.js";
 
 const VERSIONS_SHOWN = 4;
 
@@ -22,10 +24,11 @@ const VERSIONS_SHOWN = 4;
  */
 export function servicesPage(catalog) {
   const balancers = rotation();
+  const counted = traffic();
   const names = new Set([...catalog.services.keys(), ...session.settings.byService.keys()]);
   const services = [...names].map((name) => {
     const group = catalog.services.get(name) ?? new Group();
-    return { name, group, state: serviceState(name, group, balancers) };
+    return { name, group, summary: counted.get(name)?.summary, state: serviceState(name, group, balancers, counted.get(name)) };
   });
   /** @type {(service: typeof services[0]) => boolean} */
   const needsAttention = ({ state }) => state.tone === "warn" || state.tone === "bad";
@@ -48,7 +51,7 @@ export function servicesPage(catalog) {
       tiles([
         { label: "Services", value: integer(names.size), detail: troubled ? `${plural(troubled, "needs", "need")} attention` : "none needs attention" },
         { label: "Instances", value: integer(counts.total), detail: `${integer(counts.UP)} up` },
-        { label: "Not ready", value: balancers ? integer(notReady) + (balancers.incomplete ? "+" : "") : "–", tone: notReady > 0 && "bad", detail: "up, but failing" },
+        { label: "Not ready", value: balancers ? integer(notReady) + (balancers.incomplete ? "+" : "") : "–", tone: notReady > 0 && "bad", detail: "up, but not serving" },
         { label: "Draining", value: integer(counts.DRAINING), detail: "finishing requests" },
         { label: "Maintenance", value: integer(counts.MAINTENANCE), detail: "out of rotation" },
         balancersTile(),
@@ -59,14 +62,21 @@ export function servicesPage(catalog) {
           table(page, ({ name }) => name, [
             { title: "Service", kind: "id", cell: ({ name }) => link("services", name) },
             { title: "State", kind: "wide", cell: ({ state }) => [pill(state.tone, state.label), state.reason && note(state.reason)] },
+            { title: "Requests", kind: "wide", cell: ({ summary }) => (summary?.attempts ? h("span", { class: "num" }, figures(summary)) : h("span", { class: "dim" }, "no requests")) },
             { title: "Instances", kind: "wide", cell: ({ group }) => countsBar(group.counts) },
-            { title: "Versions and traffic", kind: "wide", cell: ({ name, group }) => versionTags(name, group) },
+            { title: "Versions and traffic", kind: "wide", cell: ({ name, group }) => [versionTags(name, group), deployNote(name)] },
           ]))),
       card("Recent changes", null, changes.length > 0
         ? changeLog(changes, { named: true })
         : empty("No changes since this page was opened. Registrations, status changes and removals appear here.")),
     ],
   };
+}
+
+/** @param {string} service */
+function deployNote(service) {
+  const deploy = runningDeploy(service);
+  return deploy && note(deploy);
 }
 
 function balancersTile() {

@@ -18,13 +18,14 @@ use super::{Peer, heads, serve};
 use crate::config::{DebugHeaders, Limits};
 use crate::http::worker::{Shared, Worker};
 use crate::picker::{Queue, Settings, Strategy};
+use crate::policy::PasswordChecker;
 use crate::pool::{Address, Endpoint, Entry, HealthStatus, Pool};
 use crate::report;
 use crate::route::{self, Routes};
 use crate::table::Table;
 use crate::telemetry::exposition::Exposition;
 use crate::telemetry::metrics::Metrics;
-use crate::{clock, grpc, header_map};
+use crate::{clock, grpc};
 
 fn check(request: http::request::Builder, is_over: bool, expected: Expect) {
     let (parts, ()) = request.body(()).unwrap().into_parts();
@@ -109,20 +110,12 @@ fn ambiguous_heads_are_rejected() {
 }
 
 #[test]
-fn http1_heads_and_trailers_convert_to_http2() {
-    let head = b"HTTP/1.1 200 OK\r\nX-A: 1\r\nset-cookie: a=1\r\nset-cookie: b=2\r\nempty: \r\n\r\n";
-    let response = heads::from_http1(StatusCode::OK, head).unwrap();
-    let fields: Vec<String> =
-        response.headers().iter().map(|(n, v)| format!("{n}={}", v.to_str().unwrap())).collect();
-    assert_eq!(fields, ["x-a=1", "set-cookie=a=1", "set-cookie=b=2", "empty="]);
-    let mut trailers = HeaderMap::new();
-    trailers.insert("x-sum", "7".parse().unwrap());
-    let lines = heads::trailer(&trailers).unwrap();
-    assert_eq!(lines, b"x-sum: 7\r\n");
-    assert_eq!(header_map::parse(&lines).unwrap(), trailers);
+fn request_trailers_are_validated() {
+    let trailers = HeaderMap::from_iter([("x-sum".parse().unwrap(), "7".parse().unwrap())]);
+    assert_eq!(heads::check_trailers(&trailers), Ok(()));
     for name in ["content-length", "x_forwarded_for"] {
         let trailers = HeaderMap::from_iter([(name.parse().unwrap(), "7".parse().unwrap())]);
-        assert!(heads::trailer(&trailers).is_err(), "{name} must be rejected in trailers");
+        assert!(heads::check_trailers(&trailers).is_err(), "{name} must be rejected in trailers");
     }
 }
 
@@ -248,12 +241,14 @@ fn worker(table: Table) -> Rc<Worker> {
         open: CancellationToken::new(),
         table: Arc::new(ArcSwap::from_pointee(table)),
         pending_queue: Arc::default(),
+        passwords: Arc::new(PasswordChecker::new(1)),
         limits: Limits::default(),
         reporter,
         metrics,
         exposition: Exposition::new(|| "x".repeat(SCRAPE_BYTES)),
         debug_config: DebugHeaders::default(),
         age: Arc::new(|| None),
+        automatic: Arc::default(),
         access: None,
         tracer: None,
     }))
@@ -277,7 +272,7 @@ async fn unanswered_ping_closes_connection_and_cancels_request() {
     let pools = vec![Arc::new(Pool::new(1, vec![entry]))];
     let worker = worker(Table { pools, ..Table::without_pools(routes) });
     let (_silent, stream) = tokio::io::duplex(64 * 1024);
-    let peer = Peer { address: "192.0.2.1".into(), scheme: "http" };
+    let peer = Peer { address: "192.0.2.1".into(), scheme: "http", redirects_to_https: false };
     let silence = async {
         let mut served = Box::pin(serve(worker.clone(), stream, GET_ROOT.to_vec(), peer));
         let early = timeout(Duration::from_secs(39), &mut served).await;
@@ -304,7 +299,7 @@ const GET_METRICS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
 async fn slow_reader_is_not_disconnected() {
     let worker = worker(Table::default());
     let (mut client, stream) = tokio::io::duplex(1024);
-    let peer = Peer { address: "192.0.2.1".into(), scheme: "http" };
+    let peer = Peer { address: "192.0.2.1".into(), scheme: "http", redirects_to_https: false };
     let reading = async {
         let (mut ticks, mut bytes, mut taken) = (interval(Duration::from_secs(5)), [0; 1024], 0);
         // This takes more than a minute.

@@ -11,8 +11,20 @@ pub enum Reason {
     NoRoute,
     /// The path is [unsafe or ambiguous](routes.md#path-normalisation). Status: 400.
     Path,
-    /// The route's rate limit was exceeded. Status: 429.
+    /// The route's rate limit was exceeded, or too many passwords are waiting to be checked. Status: 429.
     RateLimit,
+    /// A [policy](policies.md) does not admit the client's address. Status: 403.
+    Denied,
+    /// The password is missing or wrong, or the authentication service refused. Status: 401, or the service's.
+    Unauthenticated,
+    /// The authentication service failed, or the users' file cannot be read. Status: 503.
+    AuthFailed,
+    /// The request body exceeds `maxBodyBytes`. Status: 413, or as sent.
+    TooLarge,
+    /// The service is [paused](pauses.md), and the request was held for too long or too many are held. Status: 503.
+    Paused,
+    /// The service is [stopped](pauses.md). Status: 503.
+    Stopped,
     /// The route has no usable instance. Status: 503.
     NoEndpoint,
     /// All endpoints are at their request limit, and the queue is full or absent. Status: 503.
@@ -36,6 +48,8 @@ pub enum Reason {
     EndpointDown,
     /// `streamDrainTimeout` ended the stream. Status: 503, or as sent.
     Drained,
+    /// `onRemoval: close` ended the TCP connection. Status: as sent.
+    Removed,
     /// The client disconnected. Status: 499, or as sent.
     ClientLeft,
     /// The request body stalled. Status: 408, or as sent.
@@ -50,12 +64,18 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Reason; 21] = [
+    pub const ALL: [Reason; 28] = [
         Reason::Malformed,
         Reason::Method,
         Reason::NoRoute,
         Reason::Path,
         Reason::RateLimit,
+        Reason::Denied,
+        Reason::Unauthenticated,
+        Reason::AuthFailed,
+        Reason::TooLarge,
+        Reason::Paused,
+        Reason::Stopped,
         Reason::NoEndpoint,
         Reason::Full,
         Reason::Waited,
@@ -67,6 +87,7 @@ impl Reason {
         Reason::Timeout,
         Reason::EndpointDown,
         Reason::Drained,
+        Reason::Removed,
         Reason::ClientLeft,
         Reason::ClientSilent,
         Reason::UpstreamBroke,
@@ -82,6 +103,12 @@ impl Reason {
             Reason::NoRoute => "no_route",
             Reason::Path => "path",
             Reason::RateLimit => "rate_limit",
+            Reason::Denied => "denied",
+            Reason::Unauthenticated => "unauthenticated",
+            Reason::AuthFailed => "auth_failed",
+            Reason::TooLarge => "too_large",
+            Reason::Paused => "paused",
+            Reason::Stopped => "stopped",
             Reason::NoEndpoint => "no_endpoint",
             Reason::Full => "full",
             Reason::Waited => "waited",
@@ -93,6 +120,7 @@ impl Reason {
             Reason::Timeout => "timeout",
             Reason::EndpointDown => "endpoint_down",
             Reason::Drained => "drained",
+            Reason::Removed => "removed",
             Reason::ClientLeft => "client_left",
             Reason::ClientSilent => "client_silent",
             Reason::UpstreamBroke => "upstream_broke",

@@ -56,6 +56,10 @@ fn check(role: Option<&str>, example: &str, dir: &Path) -> Result<(), String> {
     let Some(role) = role else { return Ok(()) };
     write_certificate(dir, parsed["id"].as_u64().unwrap_or(1));
     fs::write(dir.join("token"), "0123456789abcdef".repeat(4)).expect("the directory is writable");
+    fs::write(dir.join("users"), format!("alice:$2y$05${}\n", ".".repeat(53)))
+        .expect("the directory is writable");
+    fs::create_dir_all(dir.join("errors")).expect("the directory is writable");
+    fs::write(dir.join("errors/5xx.html"), "{{message}}").expect("the directory is writable");
     let mut config = example.replace("/etc/balancer/", "");
     for (pattern, replacement) in [
         (r"[\w/.-]*key[\w.-]*\.pem", "key.PEM"),
@@ -63,6 +67,8 @@ fn check(role: Option<&str>, example: &str, dir: &Path) -> Result<(), String> {
         (r"[\w/.-]+\.pem", "cert.PEM"),
         (r"\.PEM", ".pem"),
         (r"TokenFile: *[\w/.-]+", "TokenFile: token"),
+        (r"[\w/.-]+\.key\b", "token"),
+        (r"dnsHook: *[\w/.-]+", "dnsHook: /bin/true"),
         (r"auditLog: *[\w/.-]+", "auditLog: audit.log"),
         // `check` refuses a port that the user may not listen on.
         (r"(0\.0\.0\.0|\[::\]):(80|443)\b", "$1:18$2"),

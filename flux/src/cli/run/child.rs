@@ -11,7 +11,8 @@ use std::process::{ExitStatus, Stdio};
 use std::rc::Rc;
 use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::signal::Signal::{self, SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGSTOP, SIGTERM};
+use nix::sys::signal::{kill, killpg};
 use nix::unistd::Pid;
 use tokio::process::{self, Command};
 use tokio::sync::Mutex;
@@ -37,13 +38,17 @@ const SYSTEMD_VARIABLES: [&str; 7] = [
 /// The pause between two looks at the remaining processes during a stop. It grows to ten times this.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// How long the processes of a launcher are held, to see whether it passes the stop signal on.
+const HOLD_MAX: Duration = Duration::from_secs(1);
+
 /// How long to wait for the processes after SIGKILL. Only one that is stuck in the kernel takes this long.
 const KILL_WAIT: Duration = Duration::from_secs(5);
 
 /// Kills the process group `$0`, and the processes with the variable `$1`, when standard input closes. That happens
-/// however `registryctl` ends.
+/// however `registryctl` ends. Any further arguments are then run twice, in case a container was still being created.
 const GUARD: &str = r#"trap '' HUP INT QUIT TERM USR1 USR2; read -r line; kill -s KILL -- "-$0"
-for file in $(grep -lsF "$1" /proc/[0-9]*/environ); do file=${file%/*}; kill -s KILL "${file##*/}"; done"#;
+for file in $(grep -lsF "$1" /proc/[0-9]*/environ); do file=${file%/*}; kill -s KILL "${file##*/}"; done
+shift; [ $# = 0 ] || { "$@"; sleep 3; "$@"; }"#;
 
 /// What to execute.
 pub(super) struct Program<'a> {
@@ -54,6 +59,8 @@ pub(super) struct Program<'a> {
     pub environment: &'a [(OsString, OsString)],
     /// Further variables.
     pub variables: Vec<(&'a str, OsString)>,
+    /// The command that removes what killing the processes would leave, or nothing.
+    pub removal: Vec<OsString>,
 }
 
 /// A running or finished copy. Dropping it kills its processes.
@@ -64,6 +71,7 @@ pub(super) struct Child {
     family: Rc<Family>,
     /// Covers the processes that the parent-death signal does not reach. `None` if there is no shell.
     guard: Option<process::Child>,
+    has_removal: bool,
     /// Set once no process is left. The group's id may then be reused, so it must get no more signals.
     is_gone: Cell<bool>,
 }
@@ -96,6 +104,9 @@ impl Child {
         let started = processes::start_time(main).unwrap_or_default();
         let mut guard = Command::new("/bin/sh");
         guard.args(["-c", GUARD, &main.to_string(), &format!("{MARK}={mark}")]).env_clear().process_group(0);
+        if !program.removal.is_empty() {
+            guard.args(&program.removal).envs(program.environment.iter().cloned()).env_remove(MARK);
+        }
         let guard = guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
         family.add(Member { main, guard: guard.as_ref().and_then(pid), mark, started });
         Ok(Child {
@@ -103,6 +114,7 @@ impl Child {
             main,
             family: family.clone(),
             guard,
+            has_removal: !program.removal.is_empty(),
             is_gone: Cell::new(false),
         })
     }
@@ -122,9 +134,10 @@ impl Child {
         self.process.lock().await.wait().await.unwrap_or(ExitStatus::from_raw(1 << 8))
     }
 
-    /// Sends `signal` as [`Stop`] decides, and SIGKILL to the processes that remain after `grace`.
-    pub async fn stop(&self, signal: Signal, grace: Duration, is_listening: impl Fn() -> bool) -> Stopped {
-        let stopped = match timeout(grace, self.ask_to_stop(signal, grace / 2, is_listening)).await {
+    /// Sends `signal` as [`Stop`] decides, and SIGKILL to the processes that remain after `grace`. `listeners`
+    /// returns the inodes of the sockets that listen on the copy's port.
+    pub async fn stop(&self, signal: Signal, grace: Duration, listeners: impl Fn() -> Vec<u64>) -> Stopped {
+        let stopped = match timeout(grace, self.ask_to_stop(signal, grace / 2, listeners)).await {
             Ok(status) => Stopped::Exited(status),
             Err(_) => {
                 let killed = async {
@@ -146,22 +159,26 @@ impl Child {
         &self,
         signal: Signal,
         patience: Duration,
-        is_listening: impl Fn() -> bool,
+        listeners: impl Fn() -> Vec<u64>,
     ) -> ExitStatus {
         let handles = |process: &Process| process.handles(signal);
-        // A stopped process handles no signal until it continues.
-        let both = [signal, Signal::SIGCONT];
-        let send =
-            |pids: Vec<Pid>| pids.into_iter().for_each(|pid| both.iter().for_each(|it| _ = kill(pid, *it)));
-        let (mut stop, first) = Stop::begin(&self.processes(), handles);
+        // A launcher may translate the signal.
+        let has_signal = |process: &Process| process.has_pending(&[signal, SIGTERM, SIGINT, SIGQUIT, SIGHUP]);
+        // A suspended process handles no signal until it continues.
+        let both = [signal, SIGCONT];
+        let (all, sockets) = (self.processes(), listeners());
+        let listens =
+            |it: &Process| it.sockets().is_some_and(|own| own.iter().any(|it| sockets.contains(it)));
+        let (mut stop, first) = Stop::begin(&all, handles, listens);
+        let (held, hold) = (stop.held(), HOLD_MAX.min(patience));
+        suspend(&held, hold / 2).await;
         let is_blind = !processes::is_available();
         if is_blind {
             both.iter().for_each(|signal| _ = killpg(self.main, *signal));
-        } else if !first.is_empty() {
-            send(first);
-            let _ = killpg(self.main, Signal::SIGCONT);
         }
-        let (started, mut status, mut is_patient) = (Instant::now(), None, true);
+        send(first, &both);
+        send(all.iter().map(|it| it.pid).filter(|pid| !held.contains(pid)), &[SIGCONT]);
+        let (started, mut status, mut is_holding, mut is_patient) = (Instant::now(), None, true, true);
         loop {
             let pause = (started.elapsed() / 10).clamp(POLL_INTERVAL, POLL_INTERVAL * 10);
             match status {
@@ -173,10 +190,19 @@ impl Child {
             if let Some(status) = status.filter(|_| is_empty) {
                 return status;
             }
-            send(stop.orphans(&left, handles));
-            if is_patient && started.elapsed() >= patience {
+            let reached = stop.passed_on(&left, has_signal);
+            send(stop.orphans(&left, handles), &both);
+            if !reached.is_empty() {
+                // These may be launchers too, which need a moment to react.
+                send(reached, &[SIGCONT]);
+            } else if is_holding && started.elapsed() >= hold {
+                is_holding = false;
+                send(stop.end_hold(&left, handles, Process::is_shell), &[signal]);
+                // su and sudo suspend themselves with their child.
+                send(left.iter().map(|it| it.pid).filter(|_| !held.is_empty()), &[SIGCONT]);
+            } else if is_patient && started.elapsed() >= patience {
                 is_patient = false;
-                send(stop.overdue(&left, handles, is_listening()));
+                send(stop.overdue(&left, handles, !listeners().is_empty()), &both);
             }
         }
     }
@@ -184,8 +210,8 @@ impl Child {
     /// Sends SIGKILL to all processes, and returns whether it saw any.
     fn kill(&self) -> bool {
         let left = self.processes();
-        let _ = killpg(self.main, Signal::SIGKILL); // fails if the group is empty
-        left.iter().for_each(|process| _ = kill(process.pid, Signal::SIGKILL));
+        let _ = killpg(self.main, SIGKILL); // fails if the group is empty
+        left.iter().for_each(|process| _ = kill(process.pid, SIGKILL));
         !left.is_empty()
     }
 }
@@ -196,11 +222,25 @@ impl Drop for Child {
             self.kill();
         }
         if let Some(guard) = &mut self.guard
+            && (self.is_gone.get() || !self.has_removal)
             && let Ok(None) = guard.try_wait()
         {
             let _ = guard.start_kill();
         }
         self.family.remove(self.main);
+    }
+}
+
+fn send(pids: impl IntoIterator<Item = Pid>, signals: &[Signal]) {
+    pids.into_iter().for_each(|pid| signals.iter().for_each(|signal| _ = kill(pid, *signal)));
+}
+
+/// Sends SIGSTOP, and waits up to `limit` for its effect. Until then, a later signal could overtake it.
+async fn suspend(pids: &[Pid], limit: Duration) {
+    let end = Instant::now() + limit;
+    let sent: Vec<Pid> = pids.iter().copied().filter(|pid| kill(*pid, SIGSTOP).is_ok()).collect();
+    while sent.iter().any(|pid| processes::is_active(*pid)) && Instant::now() < end {
+        sleep(POLL_INTERVAL / 10).await;
     }
 }
 

@@ -2,20 +2,16 @@
 
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
 
 use flux_runtime::systemd;
 use tokio::sync::mpsc;
 
-use super::control::{Order, Request};
+use super::control::{Request, next_launch};
 use super::family::Family;
 use super::flags::Port;
 use super::launch::Launch;
-use super::replica::{NotReady, Replica};
+use super::replica::{NotReady, Replica, exit};
 use crate::cli::{CliError, Session};
-
-/// The default of `--start-timeout` for the first copy, which has no predecessor to fall back on.
-const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) struct Supervisor<'a, 's> {
     pub session: &'a Session<'s>,
@@ -38,8 +34,9 @@ impl<'a, 's> Supervisor<'a, 's> {
     pub async fn run(&self, launch: Launch, mut requests: mpsc::Receiver<Request>) -> Result<(), CliError> {
         let stop = &self.session.stop;
         launch.flags.instance.warn_about_spaces(self.session);
-        let limit = launch.flags.start_timeout.unwrap_or(FIRST_START_TIMEOUT);
-        let mut current = Replica::start(self.session, &self.family, Rc::new(launch)).await?;
+        let limit = launch.flags.first_start_timeout();
+        let start = Box::pin(Replica::start(self.session, &self.family, Rc::new(launch)));
+        let Some(mut current) = stop.run_until_cancelled(start).await.transpose()? else { return Ok(()) };
         match stop.run_until_cancelled(Box::pin(current.become_ready(limit))).await {
             Some(Ok(())) => systemd::ready(),
             None => {}
@@ -50,21 +47,22 @@ impl<'a, 's> Supervisor<'a, 's> {
             }
         }
         loop {
-            let Request { order, reply } = tokio::select! {
+            let Request { order, caller, reply } = tokio::select! {
                 biased;
                 status = current.exited() => return exit(current.clean_up(status).await.code),
                 () = stop.cancelled() => return exit(current.retire().await),
                 Some(request) = requests.recv() => request,
             };
             systemd::reloading();
+            let launch = next_launch(current.launch(), order, caller);
             let replacement = tokio::select! {
-                replacement = Box::pin(self.replace(current, order)) => replacement,
+                replacement = Box::pin(self.replace(current, launch)) => replacement,
                 never = systemd::keep_waiting() => match never {},
             };
             let outcome;
             (current, outcome) = match replacement {
                 Replacement::Done(new) => {
-                    let outcome = format!("{} is serving", new.id());
+                    let outcome = new.serving();
                     (new, Ok(outcome))
                 }
                 Replacement::Failed(old, reason) => {
@@ -82,25 +80,31 @@ impl<'a, 's> Supervisor<'a, 's> {
         }
     }
 
-    /// Replaces `old` with a new copy, which is started from `order` if there is one.
-    async fn replace(&self, mut old: Replica<'a, 's>, order: Option<Order>) -> Replacement<'a, 's> {
-        let launch = match order.map(Order::launch).transpose() {
-            Ok(launch) => launch.map_or_else(|| old.launch().clone(), Rc::new),
+    /// Replaces `old` with a new copy.
+    async fn replace(
+        &self,
+        mut old: Replica<'a, 's>,
+        launch: Result<Launch, CliError>,
+    ) -> Replacement<'a, 's> {
+        let launch = match launch {
+            Ok(launch) => Rc::new(launch),
             Err(error) => return self.failed(old, error),
         };
-        let (flags, service) = (&launch.flags, &old.launch().flags.instance.service);
-        if flags.port != Some(Port::Auto) {
+        let flags = &launch.flags;
+        if flags.port() != Some(Port::Auto) {
             let reason = "replacing the program needs --port auto";
             self.session.log(&format!("ignoring SIGHUP or reload: {reason}"));
             return Replacement::Failed(old, reason.to_owned());
         }
-        if flags.instance.service != *service {
-            let reason =
-                format!("this process runs the service {service:?}, not {:?}", flags.instance.service);
-            return self.failed(old, CliError::Other(reason));
-        }
-        let limit = flags.start_timeout.unwrap_or(flags.deadline);
-        let mut new = match Replica::start(self.session, &self.family, launch).await {
+        let limit = flags.replacement_timeout();
+        let stopping = || CliError::Other("the service is stopping".to_owned());
+        // The start is slow if it pulls an image.
+        let started = tokio::select! {
+            status = old.exited() => return Replacement::Exited(old.clean_up(status).await.code),
+            started = Box::pin(Replica::start(self.session, &self.family, launch)) => started,
+            () = self.session.stop.cancelled() => Err(stopping()),
+        };
+        let mut new = match started {
             Ok(new) => new,
             Err(error) => return self.failed(old, error),
         };
@@ -109,13 +113,11 @@ impl<'a, 's> Supervisor<'a, 's> {
                 return Replacement::Exited(tokio::join!(old.clean_up(status), new.retire()).0.code);
             }
             ready = new.become_ready_to_replace(limit) => ready,
-            () = self.session.stop.cancelled() => {
-                Err(NotReady::Failed(CliError::Other("the service is stopping".to_owned())))
-            }
+            () = self.session.stop.cancelled() => Err(NotReady::Failed(stopping())),
         };
         let (old, reason) = match ready {
             Ok(()) => {
-                return while_serving(new, old.retire())
+                return while_serving(new, Box::pin(old.retire()))
                     .await
                     .map_or_else(Replacement::Exited, |(new, _)| Replacement::Done(new));
             }
@@ -130,7 +132,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                 (old, reason)
             }
         };
-        while_serving(old, new.retire())
+        while_serving(old, Box::pin(new.retire()))
             .await
             .map_or_else(Replacement::Exited, |(old, _)| Replacement::Failed(old, reason))
     }
@@ -142,8 +144,7 @@ impl<'a, 's> Supervisor<'a, 's> {
 
     /// Logs why a replacement failed, and returns the reason.
     fn log_failure(&self, old: &Replica<'_, '_>, error: CliError) -> String {
-        let (_, what, hint) = error.explain(self.session.endpoints);
-        [&what, &hint].iter().filter(|text| !text.is_empty()).for_each(|text| self.session.log(text));
+        let (_, what) = self.session.log_error(error);
         self.session.log(&format!("the replacement failed, and {} keeps serving", old.id()));
         what
     }
@@ -159,8 +160,4 @@ async fn while_serving<'a, 's, T>(
         ended = &mut other => Ok((serving, ended)),
         status = serving.exited() => Err(tokio::join!(serving.clean_up(status), other).0.code),
     }
-}
-
-fn exit(code: u8) -> Result<(), CliError> {
-    if code == 0 { Ok(()) } else { Err(CliError::Exit(code)) }
 }

@@ -23,7 +23,7 @@ use tower::ServiceExt;
 use super::{Http, ROOT, Secured};
 
 /// The grant of each token. Every request is about the service `web`.
-const GRANTS: [&str; 12] = [
+const GRANTS: [&str; 13] = [
     "read",
     "read:we*",
     "read:other",
@@ -34,6 +34,7 @@ const GRANTS: [&str; 12] = [
     "operate",
     "operate:web",
     "operate:other",
+    "deploy:web",
     "admin:web",
     "admin",
 ];
@@ -54,6 +55,7 @@ const MONITOR: Allowed = AllBut(&["register:web", "register:other"]);
 const REGISTER: Allowed = Only(&["register:web", "admin:web"]);
 const STATUS: Allowed = Only(&["register:web", "operate", "operate:web", "admin:web"]);
 const OPERATE: Allowed = Only(&["operate", "operate:web", "admin:web"]);
+const DEPLOY: Allowed = Only(&["deploy:web", "admin:web"]);
 const BALANCE: Allowed = Only(&["balance", "balance:web", "admin:web"]);
 /// For an id that is not on the roster. `scopes` checks who may remove an actual participant.
 const LEAVE: Allowed =
@@ -69,8 +71,19 @@ const RULES: &[(Allowed, &[&str])] = &[
     // These show each token only its own services.
     (AnyToken, &["GET /v1/instances", "GET /v1/services", "Registry/ListServices", "GET /v1/discovery/prometheus"]),
     (AnyToken, &["GET /api/v1/services", "GET /api/v1/services/", "GET /v1/rotation", "GET /v1/barriers"]),
+    (AnyToken, &["GET /v1/traffic"]),
+    (READ, &["Traffic/ListTraffic"]),
     (AnyToken, &["GET /v1/balancers", "Deploys/ListParticipants", "GET /v1/settings", "Deploys/ListServiceSettings", "Settings/ListSettings"]),
     (AnyToken, &["POST /v1/settings/wait", "Deploys/WaitSettings"]),
+    (AnyToken, &["GET /v1/tables/{table}/rows", "Tables/ReadRows", "POST /v1/tables/{table}/wait", "Tables/WaitTable"]),
+    (AnyToken, &["GET /v1/reports", "Tables/ListReports"]),
+    (AnyToken, &["GET /v1/routes"]),
+    (READ, &["Routes/ListRoutes"]),
+    // The service has no routes to remove. `routes` checks the grants for hosts.
+    (STATUS, &["PUT /v1/services/{service}/routes", "Routes/SetRoutes"]),
+    (BALANCE, &["POST /v1/reports", "Tables/Report"]),
+    // `tables` checks the grant `certificates`.
+    (ADMIN, &["POST /v1/tables/{table}/rows", "Tables/WriteRows", "POST /v1/tables/{table}/restore", "Tables/RestoreRows"]),
     (MONITOR, &["GET /metrics", "GET /actuator/prometheus", "GET /v1/status", "Admin/Status"]),
     (MONITOR, &["GET /v1/cluster", "Overview/ListNodes"]),
     (READ, &["GET /v1/services/{service}", "Registry/List", "Catalog/ListInstances"]),
@@ -89,6 +102,13 @@ const RULES: &[(Allowed, &[&str])] = &[
     (STATUS, &["PUT /v1/instances/{id}/status", "Registry/SetStatus", "POST /v1/instances/{id}/drain", "Deploys/Drain"]),
     (OPERATE, &["PATCH /v1/services/{service}/settings", "Deploys/SetServiceSettings", "Settings/UpdateSettings"]),
     (BALANCE, &["PUT /v1/balancers/{id}", "Deploys/Join", "POST /v1/balancers/{id}/acknowledge", "Deploys/Acknowledge"]),
+    (OPERATE, &["PUT /v1/services/{service}/pause", "Pauses/SetPause"]),
+    (AnyToken, &["GET /v1/deploys"]),
+    (READ, &["Rollouts/ListDeploys"]),
+    (REGISTER, &["PUT /v1/services/{service}/followers/{id}", "Rollouts/Follow"]),
+    (DEPLOY, &["POST /v1/services/{service}/deploys", "Rollouts/StartDeploy"]),
+    (DEPLOY, &["POST /v1/services/{service}/promote", "Rollouts/PromoteDeploy"]),
+    (DEPLOY, &["POST /v1/services/{service}/rollback", "Rollouts/RollBackDeploy"]),
     (LEAVE, &["DELETE /v1/balancers/{id}", "Deploys/Leave"]),
     (ADMIN, &["POST /v1/members", "Admin/AddLearner", "POST /v1/members/{id}/promote", "Admin/Promote"]),
     (ADMIN, &["DELETE /v1/members/{id}", "Admin/RemoveMember", "POST /v1/leases/release", "Admin/ReleaseLeases"]),
@@ -97,6 +117,12 @@ const RULES: &[(Allowed, &[&str])] = &[
     (ADMIN, &["POST /v1/snapshot/restore", "Admin/Restore", "POST /v1/admin/restore-tokens", "Auth/RestoreTokens"]),
     (ADMIN, &["POST /v1/tokens", "Auth/CreateToken", "GET /v1/tokens", "Auth/ListTokens"]),
     (ADMIN, &["DELETE /v1/tokens/{name}", "Auth/RevokeToken"]),
+    (ADMIN, &["GET /v1/hosts", "Hosts/ListHosts", "DELETE /v1/hosts/{name}", "Hosts/RemoveHost"]),
+    (ADMIN, &["POST /v1/invitations", "Hosts/CreateInvitation", "DELETE /v1/invitations/{id}", "Hosts/RevokeInvitation"]),
+    // These refuse every caller without an invitation or a host's token. The tests of the package `cluster` check that.
+    (Everyone, &["POST /v1/join", "Admission/JoinHost"]),
+    (AnyToken, &["POST /v1/service-tokens/{service}", "Hosts/AddServiceToken"]),
+    (AnyToken, &["DELETE /v1/service-tokens/{service}", "Hosts/RevokeServiceTokens"]),
 ];
 
 /// A node id that is no member, so that the calls of administrators change nothing.
@@ -133,7 +159,8 @@ async fn every_call_follows_its_rule_for_every_role() {
     let differing: Vec<_> = named.symmetric_difference(&ruled).collect();
     assert!(differing.is_empty(), "calls without a rule, or rules without a call: {differing:?}");
 
-    let secured = Secured::start(3, &[]).await;
+    // The load must not cause an election, because a node without a leader may respond before it checks the grant.
+    let secured = Secured::start(3, &["--election-min-ms=5000", "--election-max-ms=7000"]).await;
     let mut callers = vec![("none", String::new()), ("revoked", secured.token("gone", &["admin"]).await)];
     secured.revoke("gone").await;
     for (number, grant) in GRANTS.into_iter().enumerate() {
@@ -242,6 +269,7 @@ async fn all_calls() -> Vec<Call> {
 /// Replaces the parameters of a route pattern.
 fn fill(route: &str, id: &str) -> String {
     let route = route.replace("/members/{id}", &format!("/members/{NO_NODE}")).replace("{id}", id);
+    let route = route.replace("{table}", "routes");
     route.replace("{service}", "web").replace("{name}", "absent").replace("{*file}", "index.html")
 }
 
@@ -255,11 +283,16 @@ async fn rest(Target { node, id, peer }: &Target<'_>, token: &str, route: &str) 
         "PUT /v1/instances/{id}/status" => json!({ "status": "UP" }),
         "PUT /v1/balancers/{id}" => json!({ "service": "web" }),
         "POST /v1/balancers/{id}/acknowledge" => json!({ "seq": 1 }),
+        "PUT /v1/services/{service}/routes" => json!({ "clearRoutes": true }),
+        "POST /v1/reports" => json!({ "acknowledgement": { "id": id, "seq": 1 } }),
+        "POST /v1/services/{service}/deploys" => json!({ "version": "v1" }),
+        "PUT /v1/services/{service}/followers/{id}" => json!({ "knownRevision": u64::MAX.to_string() }),
         "POST /v1/members" => {
             json!({ "id": 1, "name": "spare", "peer": peer, "grpc": peer, "rest": peer })
         }
         "POST /v1/leader/transfer" | "POST /v1/cluster/leader" => json!({ "to": NO_NODE }),
         "POST /v1/snapshot/restore" => json!({ "mode": "KEEP" }),
+        "PUT /v1/services/{service}/pause" => json!({ "state": "running" }),
         "POST /v1/tokens" => json!({ "name": "spare", "grants": ["read"] }),
         _ if route.ends_with("/wait") || route.ends_with("/drain") => json!({ "deadlineMs": 0 }),
         _ => json!({}),
@@ -317,8 +350,13 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("id" | "instanceId", Kind::String) => text(&target.id),
             // An existing id with another name cannot be added.
             ("id", _) if descriptor.name() == "Member" => Value::U64(1),
-            ("id" | "to", _) => Value::U64(NO_NODE),
+            ("id" | "to", Kind::Uint64) => Value::U64(NO_NODE),
+            ("version", _) if descriptor.name() == "StartDeployRequest" => text("v1"),
+            ("known_revision", _) => Value::U64(u64::MAX),
             ("service" | "serviceName" | "instanceName", _) => text("web"),
+            ("state", _) if descriptor.name() == "SetPauseRequest" => text("running"),
+            ("clear_routes", _) => Value::Bool(true),
+            ("table", _) => text("routes"),
             ("url", _) => text("http://127.0.0.1:1"),
             ("healthPath", _) => text("/"),
             ("name", _) => text("spare"),
@@ -328,9 +366,10 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("seq", _) => Value::U64(1),
             ("deadline_ms", _) => Value::U32(0),
             ("status" | "mode", _) => Value::EnumNumber(1),
-            ("instance" | "member" | "beats" | "open" | "register", Kind::Message(inner)) => {
-                Value::Message(sample(inner, target))
-            }
+            (
+                "acknowledgement" | "instance" | "member" | "beats" | "open" | "register",
+                Kind::Message(inner),
+            ) => Value::Message(sample(inner, target)),
             _ => continue,
         };
         message.set_field(&field, if field.is_list() { Value::List(vec![value]) } else { value });
