@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use proto::registry::v1 as pb;
 use proto::registry::v1::registry_client::RegistryClient;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Status, transport::Channel};
 
 use super::{
@@ -25,11 +25,14 @@ pub(super) const NAME: &str = "scale";
 const FEW: u64 = 1_000;
 /// Concurrent callers for filling the catalogs and for writing.
 const CALLERS: usize = 64;
+/// A new node has returned the memory of its start by then. jemalloc takes 10 s.
+const SETTLED_AFTER: Duration = Duration::from_secs(12);
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
     // Assumes 2,500 writes per second to fill the large catalog, the small one, etcd and the event history.
     Duration::from_secs(run.instances() * 4 / 2_500)
         + run.window().mul_f64(1.15) * run.rounds() * 6
+        + SETTLED_AFTER
         + Duration::from_secs(20)
 }
 
@@ -41,6 +44,8 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     fill(Unary::callers(&many.clients(run.connections()).await?, CALLERS), 0..run.instances()).await?;
     let rate = run.instances() as f64 / begun.elapsed().as_secs_f64();
     run.line(Line::info(NAME, format!("{} instances registered", run.instances()), vec![rate], "/s"));
+    sleep_until(begun + SETTLED_AFTER).await;
+    idle_memory(run, &few, etcd.as_ref())?;
     // Give the small catalog as many writes, so that its event history and log are equally full.
     for _ in 0..run.instances() / FEW {
         fill(Unary::callers(&few.clients(run.connections()).await?, CALLERS), 0..FEW).await?;
@@ -161,6 +166,15 @@ async fn writes(run: &mut Run<'_>, many: &Nodes, few: &Nodes) -> Result<()> {
             .with_bound(Bound::AtLeast { must: 0.9, goal: 0.97 })
             .with_detail(format!("{} vs {}, unary, {CALLERS} callers", of(0), of(1))),
     );
+    Ok(())
+}
+
+/// Measures the memory of nodes that have had no requests.
+fn idle_memory(run: &mut Run<'_>, nodes: &Nodes, etcd: Option<&etcd::Etcd>) -> Result<()> {
+    let largest = |rss: Vec<f64>| rss.into_iter().fold(0.0, f64::max);
+    let beside = etcd.map_or(String::new(), |etcd| format!("; etcd {:.0} MiB", largest(etcd.rss_mib())));
+    let line = Line::info(NAME, "memory of an idle node", vec![largest(nodes.rss_mib()?)], "MiB");
+    run.line(line.with_detail(format!("the largest of three{beside}")));
     Ok(())
 }
 
