@@ -70,8 +70,12 @@ enum Section {
     Http2,
     /// CPU time of HTTP/2 requests over TLS to HTTP/1 backends.
     Http2Tls,
-    /// CPU time of HTTP/2 requests to HTTP/2 backends. Unlike gRPC calls, they have no body or trailers.
+    /// CPU time of HTTP/2 requests to HTTP/2 backends: GETs, and gRPC calls with a body and trailers.
     H2c,
+    /// CPU time of requests that each open a TLS connection.
+    Reconnects,
+    /// CPU time without io_uring, as in most containers.
+    NoIoUring,
     /// CPU time of compressing a page with gzip.
     Gzip,
     /// CPU time of TCP listeners.
@@ -97,8 +101,9 @@ impl Section {
         match self {
             Section::Http1 => workloads().len() as u32 * proxies,
             Section::Downloads | Section::Http2 | Section::Http2Tls | Section::Latency => proxies,
-            Section::H2c | Section::Gzip => proxies.min(2),
-            Section::Tcp => 2 * proxies.min(2),
+            Section::Reconnects | Section::NoIoUring => proxies,
+            Section::Gzip => proxies.min(2),
+            Section::H2c | Section::Tcp => 2 * proxies.min(2),
             Section::Passwords => 4,
             Section::Memory => 0,
             Section::Full | Section::Slow => 2,
@@ -236,6 +241,8 @@ impl<'a> Run<'a> {
                 Section::Http2 => self.compare(&proxies, &HTTP2, HTTP2_TO_HTTP1).await?,
                 Section::Http2Tls => self.http2_tls(dir, &addresses, found).await?,
                 Section::H2c => self.h2c(dir, found).await?,
+                Section::Reconnects => Box::pin(self.reconnects(dir, &addresses, found)).await?,
+                Section::NoIoUring => Box::pin(self.no_io_uring(dir, &addresses, found)).await?,
                 Section::Gzip => self.gzip(dir, &addresses, found).await?,
                 Section::Tcp => self.tcp(dir, &addresses, found).await?,
                 Section::Passwords => self.passwords(dir, &addresses).await?,
@@ -270,6 +277,33 @@ impl<'a> Run<'a> {
         let proxies = Proxy::all(dir, Setup::H2c, &addresses, found).await?;
         let work = Workload { what: "HTTP/2 GET 1 KiB to HTTP/2 backends", ..HTTP2 };
         self.compare(&proxies, &work, Comparison::Haproxy(at_most(1.15, 1.0))).await?;
+        let calls = Workload { what: "gRPC calls of 1 KiB", posts: true, ..HTTP2 };
+        self.compare(&proxies, &calls, Comparison::Haproxy(at_most(0.8, 0.8))).await?;
+        shut_down(proxies).await
+    }
+
+    /// The clients resume their sessions. They are few, because rustls keeps only eight tickets for a server.
+    async fn reconnects(&mut self, dir: &Path, addresses: &[SocketAddr], found: &[Baseline]) -> Result<()> {
+        let dir = dir.join("reconnects");
+        let certificate = Certificate::issue(&dir.join("certificate"))?;
+        let mut proxies = Proxy::all(&dir, Setup::Tls(&certificate), addresses, found).await?;
+        for proxy in &mut proxies {
+            proxy.tls = Some(certificate.http1_client()?);
+        }
+        let work = Workload {
+            what: "GET 1 KiB, one TLS connection per request",
+            connections: 4,
+            closes: true,
+            ..GET
+        };
+        self.compare_cpu(&proxies, &work, Comparison::Nginx(at_most(0.9, 0.9))).await?;
+        shut_down(proxies).await
+    }
+
+    async fn no_io_uring(&mut self, dir: &Path, addresses: &[SocketAddr], found: &[Baseline]) -> Result<()> {
+        let proxies = Proxy::all(dir, Setup::NoIoUring, addresses, found).await?;
+        let work = Workload { what: "GET 1 KiB without io_uring", ..GET };
+        self.compare_cpu(&proxies, &work, Comparison::Nginx(at_most(0.85, 0.85))).await?;
         shut_down(proxies).await
     }
 

@@ -132,10 +132,10 @@ impl Registry {
 pub(super) struct Proxy {
     pub name: &'static str,
     pub address: SocketAddr,
-    /// The address for HTTP/2.
+    /// The address for HTTP/2 and for TLS.
     http2: SocketAddr,
     /// Present if that address uses TLS.
-    tls: Option<Arc<flux_tls::Client>>,
+    pub tls: Option<Arc<flux_tls::Client>>,
     pub pid: i32,
     process: Process,
 }
@@ -163,6 +163,8 @@ pub(super) enum Setup<'a> {
     Tcp,
     /// Basic authentication below `/private`.
     Passwords,
+    /// The defaults, with ordinary writes in place of io_uring.
+    NoIoUring,
 }
 
 impl Setup<'_> {
@@ -179,6 +181,7 @@ impl Setup<'_> {
             Setup::Gzip(_) => "gzip",
             Setup::Tcp => "tcp",
             Setup::Passwords => "passwords",
+            Setup::NoIoUring => "no-io-uring",
         };
         let dir = parent.join(format!("{name}-{setup}"));
         std::fs::create_dir_all(&dir)?;
@@ -206,6 +209,7 @@ impl Setup<'_> {
                  - {{match: {{path: /private}}, service: bench, policy: staff}}\n- {{service: bench}}\n",
                 dir.join("users").display()
             )),
+            Setup::NoIoUring => Some("ioUring: false\n".to_owned()),
             Setup::Bare | Setup::SlowClients | Setup::Downloads => None,
             Setup::Full => {
                 let elsewhere: String = (0..20)
@@ -420,7 +424,7 @@ impl Proxy {
     /// Returns clients that send `work` to this proxy.
     pub fn callers(&self, work: &Workload) -> Callers {
         Callers::new(
-            if work.http2_streams.is_some() { self.http2 } else { self.address },
+            if work.http2_streams.is_some() || self.tls.is_some() { self.http2 } else { self.address },
             self.tls.clone(),
             work,
         )

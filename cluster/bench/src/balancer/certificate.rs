@@ -19,6 +19,7 @@ pub(super) struct Certificate {
     pub bundle: PathBuf,
     /// Offers only HTTP/2.
     pub client: Arc<Client>,
+    ca: PathBuf,
 }
 
 impl Certificate {
@@ -29,8 +30,14 @@ impl Certificate {
         let issued = Authority::create(dir, issue::CA_LIFETIME)?.issue(&request)?;
         let (files, bundle) = (issued.write(dir, Overwrite::Refuse)?, dir.join("bundle.pem"));
         std::fs::write(&bundle, issued.cert_pem + &issued.key_pem)?;
-        let ca = Some(issue::files(dir, "ca").cert);
-        let client = Client::load(ClientSettings { ca, identity: None, alpn: vec![flux_tls::H2] })?;
-        Ok(Certificate { files, bundle, client: Arc::new(client) })
+        let ca = issue::files(dir, "ca").cert;
+        let client =
+            Client::load(ClientSettings { ca: Some(ca.clone()), identity: None, alpn: vec![flux_tls::H2] })?;
+        Ok(Certificate { files, bundle, client: Arc::new(client), ca })
+    }
+
+    /// Returns a client for HTTP/1 with its own cache of sessions.
+    pub fn http1_client(&self) -> Result<Arc<Client>> {
+        Ok(Arc::new(Client::load(ClientSettings { ca: Some(self.ca.clone()), ..ClientSettings::default() })?))
     }
 }

@@ -20,7 +20,8 @@ const GZIP: Workload =
     Workload { what: "GET 50 KiB with gzip, 16 connections", connections: 16, response_bytes: PAGE, ..GET };
 
 impl Run<'_> {
-    async fn compare_cpu(
+    /// Measures only the CPU time of one workload.
+    pub(super) async fn compare_cpu(
         &mut self,
         proxies: &[Proxy],
         work: &Workload,

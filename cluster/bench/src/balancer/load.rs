@@ -4,11 +4,18 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
 use futures_util::future::try_join_all;
-use http_body_util::{BodyExt as _, Empty, Full};
-use hyper::{body::Bytes, server::conn::http2, service::service_fn};
+use http_body_util::{
+    BodyExt as _, Full, StreamBody,
+    combinators::{BoxBody, MapFrame},
+};
+use hyper::{
+    body::{Bytes, Frame, Incoming},
+    server::conn::http2,
+    service::service_fn,
+};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
     task::{AbortHandle, JoinSet},
     time::Instant,
@@ -27,6 +34,14 @@ pub(super) const PAGE: usize = 50 << 10;
 /// The size of a download in bytes.
 pub(super) const HUGE: usize = 1 << 20;
 
+/// A gRPC message that has [`SMALL`] bytes with its prefix.
+static MESSAGE: [u8; SMALL] = {
+    let (mut message, len) = ([0; SMALL], (SMALL as u16 - 5).to_be_bytes());
+    message[3] = len[0];
+    message[4] = len[1];
+    message
+};
+
 /// The path of each body size. The last also serves all other paths, such as those of health checks.
 const PATHS: [(&str, usize); 4] = [("/huge", HUGE), ("/page", PAGE), ("/large", LARGE), ("/small", SMALL)];
 
@@ -35,6 +50,7 @@ const PATHS: [(&str, usize); 4] = [("/huge", HUGE), ("/page", PAGE), ("/large", 
 pub(super) struct Workload {
     pub what: &'static str,
     pub connections: usize,
+    /// Whether requests have a body. With HTTP/2, they are then gRPC calls.
     pub posts: bool,
     pub response_bytes: usize,
     /// Whether each request uses a new connection.
@@ -77,6 +93,8 @@ struct Caller {
     request: Vec<u8>,
     response_bytes: usize,
     closes: bool,
+    /// If set, each request has a new TLS connection.
+    tls: Option<Arc<flux_tls::Client>>,
     stream: Option<TcpStream>,
     bytes: Vec<u8>,
 }
@@ -84,7 +102,7 @@ struct Caller {
 impl Caller {
     fn new(address: SocketAddr, work: &Workload) -> Caller {
         let (request, response_bytes, closes) = (work.request(), work.response_bytes, work.closes);
-        Caller { address, request, response_bytes, closes, stream: None, bytes: vec![0; 96 << 10] }
+        Caller { address, request, response_bytes, closes, tls: None, stream: None, bytes: vec![0; 96 << 10] }
     }
 
     /// Sends one request and reads the whole response.
@@ -97,11 +115,22 @@ impl Caller {
                 stream
             }
         };
-        stream.write_all(&self.request).await?;
-        if self.response_bytes == PAGE {
-            read_compressed(&mut stream, &mut self.bytes).await?;
+        if let Some(tls) = self.tls.clone() {
+            let mut stream = Box::new(tls.connect(&self.address.ip().to_string(), stream).await?);
+            return self.exchange(&mut stream).await;
+        }
+        self.exchange(&mut stream).await?;
+        if !self.closes {
             self.stream = Some(stream);
-            return Ok(());
+        }
+        Ok(())
+    }
+
+    async fn exchange(&mut self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<()> {
+        stream.write_all(&self.request).await?;
+        stream.flush().await?;
+        if self.response_bytes == PAGE {
+            return read_compressed(stream, &mut self.bytes).await.map(drop);
         }
         let (mut have, mut want) = (0, usize::MAX);
         while have < want {
@@ -124,15 +153,12 @@ impl Caller {
                 want = head + 4 + self.response_bytes;
             }
         }
-        if !self.closes {
-            self.stream = Some(stream);
-        }
         Ok(())
     }
 }
 
 /// Reads a chunked gzip response into `bytes`, and returns the length of its body with the chunk sizes.
-async fn read_compressed(stream: &mut TcpStream, bytes: &mut [u8]) -> Result<usize> {
+async fn read_compressed(stream: &mut (impl AsyncRead + Unpin), bytes: &mut [u8]) -> Result<usize> {
     let (mut have, mut head) = (0, None);
     while !bytes[..have].ends_with(b"\r\n0\r\n\r\n") {
         match stream.read(&mut bytes[have..]).await? {
@@ -187,12 +213,14 @@ pub(super) async fn idle(address: SocketAddr) -> Result<TcpStream> {
     caller.stream.context("the connection was not kept alive")
 }
 
-type Sender = hyper::client::conn::http2::SendRequest<Empty<Bytes>>;
+/// Hides the length of a body, which gRPC clients do not announce.
+type Unchanged = fn(Frame<Bytes>) -> Frame<Bytes>;
+type Sender = hyper::client::conn::http2::SendRequest<MapFrame<Full<Bytes>, Unchanged>>;
 
 /// The clients of one workload. Their connections are reused across calls.
 pub(super) struct Callers {
     address: SocketAddr,
-    /// If set, HTTP/2 connections use TLS.
+    /// If set, connections use TLS.
     tls: Option<Arc<flux_tls::Client>>,
     work: Workload,
     idle: Vec<Caller>,
@@ -231,9 +259,7 @@ impl Callers {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let uri: http::Uri = format!("{scheme}://{}/small", self.address).parse()?;
         let task_for = |sender: &Sender| {
-            try_join_all(
-                (0..streams).map(|_| stream_loop(sender.clone(), uri.clone(), self.work.response_bytes, end)),
-            )
+            try_join_all((0..streams).map(|_| stream_loop(sender.clone(), uri.clone(), self.work, end)))
         };
         let tasks = self.senders.iter().map(task_for).collect();
         Ok(gather(tasks, self.work.what, window).await?.iter().flatten().sum())
@@ -273,7 +299,10 @@ impl Callers {
         T: Send + 'static,
         F: Future<Output = Result<(Caller, T)>> + Send + 'static,
     {
-        self.idle.resize_with(self.work.connections, || Caller::new(self.address, &self.work));
+        self.idle.resize_with(self.work.connections, || Caller {
+            tls: self.tls.clone(),
+            ..Caller::new(self.address, &self.work)
+        });
         let tasks = (0..).zip(self.idle.drain(..)).map(|(nth, caller)| task_for(nth, caller)).collect();
         let (callers, seen) = gather(tasks, self.work.what, window).await?.into_iter().unzip();
         self.idle = callers;
@@ -295,22 +324,56 @@ async fn connect_http2(address: SocketAddr, tls: Option<&flux_tls::Client>) -> R
     Ok(sender)
 }
 
-async fn stream_loop(mut sender: Sender, uri: http::Uri, response_bytes: usize, end: Instant) -> Result<u64> {
+async fn stream_loop(mut sender: Sender, uri: http::Uri, work: Workload, end: Instant) -> Result<u64> {
     let mut completed = 0;
     while Instant::now() < end {
-        let request = hyper::Request::get(uri.clone()).body(Empty::new())?;
+        let (head, body) = match work.posts {
+            true => {
+                let head = hyper::Request::post(uri.clone()).header("content-type", "application/grpc");
+                (head.header("te", "trailers"), Full::new(Bytes::from_static(&MESSAGE)))
+            }
+            false => (hyper::Request::get(uri.clone()), Full::default()),
+        };
+        let unchanged: Unchanged = |frame| frame;
+        let request = head.body(body.map_frame(unchanged))?;
         sender.ready().await?;
         let response = sender.send_request(request).await?;
         if response.status() != hyper::StatusCode::OK {
             bail!("unexpected status {}", response.status());
         }
-        let body = response.into_body().collect().await?.to_bytes();
-        if body.len() != response_bytes {
-            bail!("the response body has {} bytes, expected {response_bytes}", body.len());
+        let body = response.into_body().collect().await?;
+        if work.posts
+            && body
+                .trailers()
+                .and_then(|trailers| trailers.get("grpc-status"))
+                .is_none_or(|status| status != "0")
+        {
+            bail!("the call did not end with grpc-status 0");
+        }
+        let len = body.to_bytes().len();
+        if len != work.response_bytes {
+            bail!("the response body has {len} bytes, expected {}", work.response_bytes);
         }
         completed += 1;
     }
     Ok(completed)
+}
+
+/// Answers a POST as a unary gRPC call, and any other request with the small body.
+async fn respond_http2(
+    request: hyper::Request<Incoming>,
+) -> hyper::Result<hyper::Response<BoxBody<Bytes, Infallible>>> {
+    if request.method() != http::Method::POST {
+        return Ok(hyper::Response::new(Full::new(Bytes::from_static(&[b'x'; SMALL])).boxed()));
+    }
+    request.into_body().collect().await?;
+    let mut trailers = http::HeaderMap::new();
+    trailers.insert("grpc-status", http::HeaderValue::from_static("0"));
+    let frames = [Frame::data(Bytes::from_static(&MESSAGE)), Frame::trailers(trailers)];
+    let mut response =
+        hyper::Response::new(BoxBody::new(StreamBody::new(futures_util::stream::iter(frames.map(Ok)))));
+    response.headers_mut().insert("content-type", http::HeaderValue::from_static("application/grpc"));
+    Ok(response)
 }
 
 async fn gather<T: 'static>(mut callers: JoinSet<Result<T>>, what: &str, window: Duration) -> Result<Vec<T>> {
@@ -347,12 +410,10 @@ impl Backend {
         Self::listen(move |stream| serve(stream, responses)).await
     }
 
-    /// Starts an HTTP/2 backend without TLS that serves only the small body.
+    /// Starts an HTTP/2 backend without TLS that serves only the small body and gRPC calls.
     pub async fn start_http2() -> Result<Backend> {
         Self::listen(|stream| async move {
-            let respond = service_fn(|_| async {
-                Ok::<_, Infallible>(hyper::Response::new(Full::new(Bytes::from_static(&[b'x'; SMALL]))))
-            });
+            let respond = service_fn(respond_http2);
             // A proxy may close the connection at any time.
             drop(
                 http2::Builder::new(TokioExecutor::new())
