@@ -6,6 +6,7 @@
 //! reliable than throughput.
 
 pub(crate) mod baselines;
+mod catalogs;
 mod certificate;
 mod churn;
 mod edge;
@@ -90,6 +91,10 @@ enum Section {
     Full,
     /// Throughput while many other services keep changing.
     Changes,
+    /// Idle CPU time and throughput with many instances that no route selects and that refuse connections.
+    Unrouted,
+    /// Latency with many routed endpoints, during a scrape and changes.
+    Scrapes,
     /// Latency while slow clients never finish their request headers.
     // This section runs last, because closing thousands of connections keeps the machine busy for a while.
     Slow,
@@ -107,6 +112,7 @@ impl Section {
             Section::Passwords => 4,
             Section::Memory => 0,
             Section::Full | Section::Slow => 2,
+            Section::Unrouted | Section::Scrapes => 3,
             Section::Changes => 5,
         }
     }
@@ -190,7 +196,10 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let mut run = Run { args, note, report, begun: Instant::now() };
     let peers = found.iter().filter(|baseline| baseline.version.is_some()).count() as u32;
     let windows: u32 = run.sections().map(|section| section.windows(1 + peers)).sum();
-    let total = Duration::from_millis(args.window_ms) * args.rounds * windows + Duration::from_secs(45);
+    let large =
+        run.sections().filter(|section| matches!(section, Section::Unrouted | Section::Scrapes)).count();
+    let setup = Duration::from_secs(45) + catalogs::SETUP_TIME * large as u32;
+    let total = Duration::from_millis(args.window_ms) * args.rounds * windows + setup;
     note(&format!("estimated duration: {} s", total.as_secs()));
     run.report.load.push(("before".into(), machine::load_average()));
     let measured = tokio::time::timeout(2 * total + Duration::from_secs(60), run.measure(dir.path(), &found));
@@ -250,6 +259,8 @@ impl<'a> Run<'a> {
                 Section::Memory => self.memory(&proxies).await?,
                 Section::Full => self.full(dir, &addresses, &proxies[0]).await?,
                 Section::Changes => self.with_churn(dir, &addresses, &proxies[0]).await?,
+                Section::Unrouted => Box::pin(self.unrouted(dir, &addresses, &proxies[0])).await?,
+                Section::Scrapes => Box::pin(self.scrapes(dir, &addresses)).await?,
                 Section::Slow => self.with_slow_clients(dir, &addresses, &proxies[0]).await?,
             }
         }
@@ -326,8 +337,8 @@ impl<'a> Run<'a> {
     async fn with_churn(&mut self, dir: &Path, addresses: &[SocketAddr], alone: &Proxy) -> Result<()> {
         let (with_churn, registry) = Box::pin(Proxy::ours(dir, Setup::ManyServices, addresses)).await?;
         let (elsewhere, standalone) = Box::pin(Registry::standalone(dir)).await?;
-        let own = Services::register(registry, addresses[0]).await?;
-        let others = Services::register(standalone, addresses[0]).await?;
+        let own = Services::register(registry, addresses[0], 10_000).await?;
+        let others = Services::register(standalone, addresses[0], 10_000).await?;
         let sides = [
             Side { proxy: &with_churn, changing: Some(&own) },
             Side { proxy: alone, changing: Some(&others) },

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use super::{
     certificate::Certificate,
-    flood,
+    churn, flood,
     load::{self, Callers, Workload},
 };
 use crate::{
@@ -165,6 +165,10 @@ pub(super) enum Setup<'a> {
     Passwords,
     /// The defaults, with ordinary writes in place of io_uring.
     NoIoUring,
+    /// A route to one service, with the default health checks.
+    OneRouted,
+    /// A route to each of many services.
+    AllRouted,
 }
 
 impl Setup<'_> {
@@ -182,6 +186,8 @@ impl Setup<'_> {
             Setup::Tcp => "tcp",
             Setup::Passwords => "passwords",
             Setup::NoIoUring => "no-io-uring",
+            Setup::OneRouted => "one-routed",
+            Setup::AllRouted => "all-routed",
         };
         let dir = parent.join(format!("{name}-{setup}"));
         std::fs::create_dir_all(&dir)?;
@@ -210,6 +216,12 @@ impl Setup<'_> {
                 dir.join("users").display()
             )),
             Setup::NoIoUring => Some("ioUring: false\n".to_owned()),
+            Setup::OneRouted => Some("routes:\n- {service: bench}\n".to_owned()),
+            Setup::AllRouted => {
+                let route = |n| format!("- {{match: {{host: s{n}.example}}, service: other-{n}}}\n");
+                let others: String = (0..churn::SERVICES).map(route).collect();
+                Some(format!("healthCheckInterval: 1h\nroutes:\n{others}- {{service: bench}}\n"))
+            }
             Setup::Bare | Setup::SlowClients | Setup::Downloads => None,
             Setup::Full => {
                 let elsewhere: String = (0..20)
@@ -437,6 +449,16 @@ impl Proxy {
             idle.push(load::idle(self.address).await?);
         }
         Ok(idle)
+    }
+
+    /// Returns the address of the balancer's admin API.
+    pub fn admin(&self) -> Result<SocketAddr> {
+        let Process::Ours(cluster) = &self.process else { bail!("{} has no admin API", self.name) };
+        let admin = cluster.specs()?.into_iter().find_map(|spec| match spec.kind {
+            Kind::Balancer { admin, .. } => admin.trim_start_matches("http://").parse().ok(),
+            _ => None,
+        });
+        admin.context("no balancer is running")
     }
 
     /// Stops the proxy.

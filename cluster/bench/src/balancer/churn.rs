@@ -1,6 +1,9 @@
 //! Service churn: many registered services, with instances that keep deregistering and registering.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -9,9 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::baselines::Registry;
 
-const SERVICES: usize = 1_000;
-/// Instances per service.
-const INSTANCES: usize = 10;
+pub(super) const SERVICES: usize = 1_000;
 /// Concurrent registrations during setup.
 const CONCURRENCY: usize = 64;
 /// Interval between changes, for 100 changes per second.
@@ -22,6 +23,7 @@ const INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct Services {
     registry: Registry,
     address: SocketAddr,
+    instances: usize,
 }
 
 /// A running task that changes the services.
@@ -35,15 +37,19 @@ fn name(n: usize) -> (String, String) {
     (format!("other-{}", n % SERVICES), format!("other-{}-{}", n % SERVICES, n / SERVICES))
 }
 
-/// Gives each instance of a service its own base path, because the balancer uses only one record per URL.
+/// Gives each instance of a service its own base path, because the balancer uses only one record per URL. If `address`
+/// is unspecified, each instance gets its own loopback address instead, so that none supersedes another that refuses.
 fn place(address: SocketAddr, n: usize) -> String {
-    format!("{address}/{}", n / SERVICES)
+    match address.ip().is_unspecified() {
+        true => format!("{}:{}", Ipv4Addr::from(0x7f10_0001 + n as u32), address.port()),
+        false => format!("{address}/{}", n / SERVICES),
+    }
 }
 
 impl Services {
-    /// Registers all instances with the address `address`.
-    pub async fn register(registry: Registry, address: SocketAddr) -> Result<Services> {
-        let all = stream::iter(0..SERVICES * INSTANCES).map(|n| {
+    /// Registers this many `instances` at `address`, spread over all services.
+    pub async fn register(registry: Registry, address: SocketAddr, instances: usize) -> Result<Services> {
+        let all = stream::iter(0..instances).map(|n| {
             let registry = registry.clone();
             async move {
                 let (service, id) = name(n);
@@ -51,19 +57,20 @@ impl Services {
             }
         });
         all.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
-        Ok(Services { registry, address })
+        Ok(Services { registry, address, instances })
     }
 
     /// Deregisters and registers one instance after another, until [`Churn::end`] is called.
     pub fn change(&self) -> Churn {
         let stop = CancellationToken::new();
         let (registry, address, stopped) = (self.registry.clone(), self.address, stop.clone());
+        let instances = self.instances;
         let task = tokio::spawn(async move {
             let mut ticks = tokio::time::interval(INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
             let mut changes = 0;
             // Stop only after a complete pair, so that all instances are registered afterwards.
-            for n in (0..SERVICES * INSTANCES).cycle().skip(fastrand::usize(..SERVICES * INSTANCES)) {
+            for n in (0..instances).cycle().skip(fastrand::usize(..instances)) {
                 if stopped.is_cancelled() {
                     break;
                 }

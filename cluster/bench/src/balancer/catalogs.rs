@@ -1,0 +1,126 @@
+//! The sections for large catalogs: instances that no route selects, and many that are routed.
+
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::Path,
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{TcpSocket, TcpStream},
+    time::{Instant, sleep},
+};
+
+use super::{
+    AT_RATE, CPU, LATENCY, RATE, RATES, Run, at_most,
+    baselines::{Proxy, Setup},
+    churn::Services,
+    load::GET,
+    of_side, ratios,
+    rounds::{self, Sample, Side},
+};
+use crate::{
+    machine,
+    report::{Bound, Line, median, quantile, with_unit},
+};
+
+const UNROUTED: usize = 20_000;
+const ROUTED: usize = 50_000;
+
+/// The time allowed for registering a catalog and checking it once.
+pub(super) const SETUP_TIME: Duration = Duration::from_secs(90);
+
+/// The time for the balancer to finish with the last changes before a quiet measurement.
+const SETTLE: Duration = Duration::from_secs(1);
+
+impl Run<'_> {
+    /// Measures a balancer that routes one service while all other instances refuse connections.
+    pub(super) async fn unrouted(
+        &mut self,
+        dir: &Path,
+        addresses: &[SocketAddr],
+        small: &Proxy,
+    ) -> Result<()> {
+        // This socket never listens. It keeps other programs from listening on its port.
+        let refusing = TcpSocket::new_v4()?;
+        refusing.bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
+        let (proxy, registry) = Box::pin(Proxy::ours(dir, Setup::OneRouted, addresses)).await?;
+        Services::register(registry, refusing.local_addr()?, UNROUTED).await?;
+        sleep(SETTLE).await;
+        let mut percents = Vec::new();
+        for _ in 0..self.args.rounds {
+            let (before, begun) = (machine::tree_cpu_time(proxy.pid), Instant::now());
+            sleep(self.window()).await;
+            let used = machine::tree_cpu_time(proxy.pid).saturating_sub(before);
+            percents.push(100.0 * used.div_duration_f64(begun.elapsed()));
+        }
+        let what = "20 000 unrouted instances that refuse connections";
+        let idle = Line::info(CPU, format!("idle, with {what}: share of a core"), percents, "%");
+        self.line(idle.with_bound(at_most(2.0, 2.0)));
+        let rounds = self.rounds(&[Side::from(&proxy), small.into()], &GET).await?;
+        let rates = [0, 1].map(|side| of_side(&rounds, side, Sample::rate));
+        let [with, without] = rates.each_ref().map(|rates| with_unit(median(rates), "/s"));
+        let line =
+            Line::info(RATES, format!("GET 1 KiB with {what}: vs none"), ratios(&rates[0], &rates[1]), "x");
+        let shown = format!("with {with}, without {without}; the two balancers share the CPUs");
+        self.line(line.with_bound(Bound::AtLeast { must: 0.95, goal: 0.95 }).with_detail(shown));
+        self.progress("with unrouted instances");
+        proxy.shutdown().await
+    }
+
+    /// Compares a window that has one scrape and 100 changes a second with a quiet one. They are not interleaved, because
+    /// a scrape outlasts a slice.
+    pub(super) async fn scrapes(&mut self, dir: &Path, addresses: &[SocketAddr]) -> Result<()> {
+        let (proxy, registry) = Box::pin(Proxy::ours(dir, Setup::AllRouted, addresses)).await?;
+        let (services, admin) = (Services::register(registry, addresses[0], ROUTED).await?, proxy.admin()?);
+        let deadline = Instant::now() + SETUP_TIME;
+        while endpoints_up(&scrape(admin).await?) < ROUTED {
+            ensure!(Instant::now() < deadline, "the balancer has not checked {ROUTED} endpoints in time");
+            sleep(SETTLE).await;
+        }
+        let (proxies, window) = ([&proxy], self.window());
+        let (mut with, mut without) = (Vec::new(), Vec::new());
+        for _ in 0..self.args.rounds {
+            sleep(SETTLE).await;
+            without.push(quantile(
+                &rounds::round_at_rate(&proxies, &AT_RATE, RATE, window, |_| ()).await?[0],
+                0.99,
+            ));
+            let (churn, scraping) = (services.change(), tokio::spawn(scrape(admin)));
+            with.push(quantile(
+                &rounds::round_at_rate(&proxies, &AT_RATE, RATE, window, |_| ()).await?[0],
+                0.99,
+            ));
+            churn.end().await?;
+            scraping.await??;
+        }
+        let what =
+            format!("{}, 50 000 routed endpoints, a scrape and 100 changes/s: p99 vs neither", AT_RATE.what);
+        let shown = format!("with {:.2} ms, without {:.2} ms", median(&with), median(&without));
+        let line = Line::info(LATENCY, what, ratios(&with, &without), "x");
+        self.line(line.with_bound(at_most(1.5, 1.5)).with_detail(shown));
+        self.progress("with a scrape of many endpoints");
+        proxy.shutdown().await
+    }
+}
+
+/// Returns the response to a scrape, which is larger than the `cluster` package's client accepts.
+async fn scrape(admin: SocketAddr) -> Result<Vec<u8>> {
+    let (mut stream, mut response) = (TcpStream::connect(admin).await?, Vec::new());
+    stream
+        .write_all(format!("GET /metrics HTTP/1.1\r\nhost: {admin}\r\nconnection: close\r\n\r\n").as_bytes())
+        .await?;
+    tokio::time::timeout(SETUP_TIME, stream.read_to_end(&mut response))
+        .await
+        .context("a scrape timed out")??;
+    ensure!(response.starts_with(b"HTTP/1.1 200 "), "a scrape failed");
+    Ok(response)
+}
+
+fn endpoints_up(scrape: &[u8]) -> usize {
+    let text = String::from_utf8_lossy(scrape);
+    let count = text.lines().find_map(|line| line.strip_prefix("balancer_endpoints{state=\"up\"} "));
+    count.and_then(|count| count.parse().ok()).unwrap_or(0)
+}
