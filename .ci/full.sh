@@ -50,7 +50,9 @@ build_release() {
 benchmark_smoke_tests() {
     PATH=$(.ci/need --conda consul=1.7.3):$PATH
     "$bin/cluster" bench registry --quick --require-etcd --require-consul
-    "$bin/cluster" bench balancer --rounds 1 --window-ms 100 --resting 1000 --require-peers
+    local peer path=$PATH
+    for peer in nginx=1.31.1 traefik=3.7.1 caddy=2.11.2; do path=$(.ci/need --conda "$peer"):$path; done
+    PATH=$path "$bin/cluster" bench balancer --rounds 1 --window-ms 100 --resting 1000 --require-peers
     "$bin/cluster" bench routes --changes 10 --rounds 1
 }
 

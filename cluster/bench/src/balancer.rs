@@ -13,6 +13,7 @@ mod edge;
 mod figures;
 mod flood;
 mod load;
+mod others;
 mod rounds;
 pub(crate) mod routes;
 mod slow;
@@ -77,6 +78,8 @@ enum Section {
     Reconnects,
     /// CPU time without io_uring, as in most containers.
     NoIoUring,
+    /// CPU time against Traefik and Caddy, if they are in PATH.
+    Others,
     /// CPU time of compressing a page with gzip.
     Gzip,
     /// CPU time of TCP listeners.
@@ -112,7 +115,7 @@ impl Section {
             Section::Passwords => 4,
             Section::Memory => 0,
             Section::Full | Section::Slow => 2,
-            Section::Unrouted | Section::Scrapes => 3,
+            Section::Others | Section::Unrouted | Section::Scrapes => 3,
             Section::Changes => 5,
         }
     }
@@ -252,6 +255,7 @@ impl<'a> Run<'a> {
                 Section::H2c => self.h2c(dir, found).await?,
                 Section::Reconnects => Box::pin(self.reconnects(dir, &addresses, found)).await?,
                 Section::NoIoUring => Box::pin(self.no_io_uring(dir, &addresses, found)).await?,
+                Section::Others => Box::pin(self.others(dir, &addresses)).await?,
                 Section::Gzip => self.gzip(dir, &addresses, found).await?,
                 Section::Tcp => self.tcp(dir, &addresses, found).await?,
                 Section::Passwords => self.passwords(dir, &addresses).await?,

@@ -45,7 +45,7 @@ const TTL_MS: u32 = 3_600_000;
 const NGINX_DOWNLOADS: &str = "proxy_buffering off; proxy_buffer_size 256k; proxy_buffers 4 256k;";
 
 /// Returns the version in the first line that `program flag` prints, or `None` if the program is not installed.
-fn version(program: &str, flag: &str) -> Option<String> {
+pub(super) fn version(program: &str, flag: &str) -> Option<String> {
     let output = Command::new(program).arg(flag).stdin(Stdio::null()).output().ok()?;
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8_lossy(&text).into_owned();
@@ -55,7 +55,7 @@ fn version(program: &str, flag: &str) -> Option<String> {
 }
 
 /// Returns the last line of a log, for an error message.
-fn last_log_line(log: &Path) -> String {
+pub(super) fn last_log_line(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     format!("last log line: {:?}", text.lines().last().unwrap_or_default())
 }
@@ -404,7 +404,8 @@ impl Proxy {
             .with_context(|| last_log_line(&log))
     }
 
-    async fn theirs(
+    /// Takes over a started program, and waits until it serves requests.
+    pub async fn theirs(
         name: &'static str,
         setup: Setup<'_>,
         ports: [u16; 2],

@@ -14,6 +14,8 @@ pub(super) enum Comparison {
     Haproxy(Bound),
     /// Compare with nginx only.
     Nginx(Bound),
+    /// Compare with each of these programs, without a bound.
+    Unbounded(&'static [&'static str]),
 }
 
 /// The measurements of each proxy, by round.
@@ -29,14 +31,17 @@ pub(super) struct Figures<'a> {
 impl Figures<'_> {
     /// Returns the ratios to the baselines, or the absolute result if no baseline is installed.
     pub fn lines(&self, comparison: Comparison) -> Vec<Line> {
-        let versus = |name, bound| self.versus(name, &[name], bound);
+        let versus = |name, bound| self.versus(name, &[name], Some(bound));
         let lines = match comparison {
-            Comparison::Each { haproxy, nginx } => [versus("haproxy", haproxy), versus("nginx", nginx)],
+            Comparison::Each { haproxy, nginx } => vec![versus("haproxy", haproxy), versus("nginx", nginx)],
             Comparison::Better(bound) => {
-                [self.versus("the better baseline", &["haproxy", "nginx"], bound), None]
+                vec![self.versus("the better baseline", &["haproxy", "nginx"], Some(bound))]
             }
-            Comparison::Haproxy(bound) => [versus("haproxy", bound), None],
-            Comparison::Nginx(bound) => [versus("nginx", bound), None],
+            Comparison::Haproxy(bound) => vec![versus("haproxy", bound)],
+            Comparison::Nginx(bound) => vec![versus("nginx", bound)],
+            Comparison::Unbounded(names) => {
+                names.iter().map(|&name| self.versus(name, &[name], None)).collect()
+            }
         };
         let mut lines: Vec<Line> = lines.into_iter().flatten().collect();
         if lines.is_empty() {
@@ -49,10 +54,10 @@ impl Figures<'_> {
 
     /// Returns the ratio to the best of the baselines `names`, labelled `called`, or `None` if none of them is
     /// installed.
-    fn versus(&self, called: &str, names: &[&str], bound: Bound) -> Option<Line> {
+    fn versus(&self, called: &str, names: &[&str], bound: Option<Bound>) -> Option<Line> {
         let better: fn(f64, f64) -> f64 = match bound {
-            Bound::AtLeast { .. } => f64::max,
-            Bound::AtMost { .. } => f64::min,
+            Some(Bound::AtLeast { .. }) => f64::max,
+            Some(Bound::AtMost { .. }) | None => f64::min,
         };
         let ratio = |round: &Vec<f64>| {
             let theirs = self.proxies.iter().zip(round).filter(|(proxy, _)| names.contains(&proxy.name));
@@ -60,7 +65,7 @@ impl Figures<'_> {
         };
         let ratios = self.rounds.iter().map(ratio).collect::<Option<Vec<f64>>>()?;
         let line = Line::info(self.section, format!("{}: vs {called}", self.what), ratios, "x");
-        Some(line.with_bound(bound).with_detail(self.shown()))
+        Some(bound.into_iter().fold(line, Line::with_bound).with_detail(self.shown()))
     }
 
     /// Formats the median of each proxy.
