@@ -383,7 +383,7 @@ impl Proxy {
             .map(|kind| format!("    {kind}_temp_path {}/tmp/{kind};\n", dir.display()))
             .collect();
         let config = format!(
-            "daemon off;\nworker_processes 2;\npid {dir}/pid;\nerror_log {dir}/error.log;\n\
+            "daemon off;\nuser nobody nogroup;\nworker_processes 2;\npid {dir}/pid;\nerror_log {dir}/error.log;\n\
              events {{ worker_connections 12000; }}\n\
              http {{\n    access_log off;\n    keepalive_requests 1000000000;\n    tcp_nodelay on;\n{temporary}\
              \x20   upstream b {{\n{servers}        keepalive 256;\n        keepalive_requests 1000000000;\n    }}\n\

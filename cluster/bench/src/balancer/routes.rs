@@ -286,7 +286,7 @@ async fn time_nginx_reloads(dir: &Path, count: usize) -> Result<Line> {
     let (address, file) = (free_addresses(1)?[0], dir.join("nginx.conf"));
     // Has the hosts from `first` on, and returns the last of them.
     let write = |first: usize| {
-        let mut text = "daemon off; pid nginx.pid; error_log stderr; events {}\n\
+        let mut text = "daemon off; user nobody nogroup; pid nginx.pid; error_log stderr; events {}\n\
                         http { access_log off; server_names_hash_max_size 65536; server_names_hash_bucket_size 128;\n"
             .to_owned();
         for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"] {
