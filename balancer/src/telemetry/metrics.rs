@@ -19,8 +19,8 @@ mod traffic;
 mod tests;
 
 pub use local::LocalSeries;
-use series::Series;
 pub use series::method_index;
+use series::{Scrape, Series};
 pub use traffic::{Bucket, RouteTraffic, Traffic};
 
 /// The `backend_id` of requests that reached no backend.
@@ -152,6 +152,8 @@ pub struct Metrics {
     /// Open client connections, including upgraded ones.
     pub connections: IntGauge,
     series: Mutex<Series>,
+    /// Locked before `series`, and never by a request.
+    scrape: Mutex<Scrape>,
 }
 
 impl Default for Metrics {
@@ -312,6 +314,7 @@ impl Metrics {
             spans_dropped: counter(r, "balancer_spans_dropped_total", "Spans that could not be exported"),
             connections: gauge(r, "balancer_downstream_connections", "Open client connections"),
             series: Mutex::new(Series::new()),
+            scrape: Mutex::default(),
             registry: registry.clone(),
         };
         metrics.preset();

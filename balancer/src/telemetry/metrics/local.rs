@@ -49,12 +49,23 @@ pub struct LocalSeriesSet(Vec<Weak<LocalSeries>>);
 impl LocalSeriesSet {
     /// Creates a local series that flushes its samples to `durations` and their count to `total`.
     pub fn add(&mut self, durations: &Histogram, total: Option<IntCounter>) -> Arc<LocalSeries> {
+        let local = Arc::new(LocalSeries { durations: Mutex::new(durations.local()), total });
+        self.track(&local);
+        local
+    }
+
+    /// Refers to `local`, which may also belong to another set.
+    pub fn track(&mut self, local: &Arc<LocalSeries>) {
         if self.0.len() == self.0.capacity() {
             self.0.retain(|local| local.strong_count() > 0);
         }
-        let local = Arc::new(LocalSeries { durations: Mutex::new(durations.local()), total });
-        self.0.push(Arc::downgrade(&local));
-        local
+        self.0.push(Arc::downgrade(local));
+    }
+
+    /// Takes over the series of `other`, and forgets those that no worker holds.
+    pub fn absorb(&mut self, other: LocalSeriesSet) {
+        self.0.extend(other.0);
+        self.0.retain(|local| local.strong_count() > 0);
     }
 
     /// Adds the pending samples of every local series to its shared series.

@@ -1,4 +1,6 @@
 //! Creates, renders and removes the series that belong to a backend, service or route.
+//!
+//! Requests lock [`Series`], so a scrape holds it only briefly. [`Scrape`] keeps series from being removed meanwhile.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -23,14 +25,12 @@ pub struct Series {
     backends: HashMap<String, Backend>,
     /// The backends that have series of each route.
     by_route: HashMap<Arc<str>, HashSet<String>>,
-    /// The worker-local parts of `balancer_upstream_seconds`, by service.
-    upstream: HashMap<String, LocalSeriesSet>,
+    /// The worker-local series that were created since the last scrape.
+    new_locals: LocalSeriesSet,
     /// The services of the last table passed to [`Metrics::follow`].
     services: Services,
     /// The routes of that table, or `None` before the first table.
     routes: Option<Arc<Routes>>,
-    /// The labels of `balancer_healthy_endpoints` at the last scrape.
-    counted_services: Vec<Arc<str>>,
     /// The totals of removed series.
     gone: Traffic,
 }
@@ -39,13 +39,15 @@ impl Series {
     pub fn new() -> Series {
         Series { backends: HashMap::from([(NO_BACKEND.to_owned(), Backend::default())]), ..Series::default() }
     }
+}
 
-    /// Adds all worker-local counts to the shared series.
-    fn flush(&self) {
-        let requests =
-            self.backends.values().flat_map(|backend| backend.routes.values()).map(|of| &of.locals);
-        requests.chain(self.upstream.values()).for_each(LocalSeriesSet::flush);
-    }
+/// The state that only scrapes and the control task use.
+#[derive(Default)]
+pub struct Scrape {
+    /// The worker-local series as of the last scrape.
+    locals: LocalSeriesSet,
+    /// The labels of `balancer_healthy_endpoints` at the last scrape.
+    counted_services: Vec<Arc<str>>,
 }
 
 #[derive(Default)]
@@ -67,6 +69,7 @@ impl Metrics {
     /// Tracks the backends that `table` adds, and removes the series of those that it drops. Only changed services are
     /// examined.
     pub fn follow(&self, table: &Table) {
+        let _scrape = self.scrape();
         let mut series = self.series();
         self.follow_routes(&mut series, table);
         let before = std::mem::replace(&mut series.services, table.services.clone());
@@ -88,7 +91,6 @@ impl Metrics {
             }
         }
         for name in table.changed.iter().filter(|name| !table.services.contains_key(*name)) {
-            series.upstream.remove(&**name);
             // This fails only if the service never received a request.
             let _ = self.upstream.remove_label_values(&[name]);
         }
@@ -156,6 +158,7 @@ impl Metrics {
             known.labels.push(entry);
             series.by_route.entry(route.name.clone()).or_default().insert(backend.to_owned());
         }
+        series.new_locals.track(&local);
         Some(local)
     }
 
@@ -163,10 +166,8 @@ impl Metrics {
     /// so cache the result.
     pub fn upstream(&self, service: &str) -> Option<Arc<LocalSeries>> {
         let mut series = self.series();
-        series.services.contains_key(service).then(|| {
-            let locals = series.upstream.entry(service.to_owned()).or_default();
-            locals.add(&self.upstream.with_label_values(&[service]), None)
-        })
+        let exists = series.services.contains_key(service);
+        exists.then(|| series.new_locals.add(&self.upstream.with_label_values(&[service]), None))
     }
 
     /// Updates the gauges from `table` and `age`, and renders all metrics in the Prometheus text format.
@@ -176,20 +177,27 @@ impl Metrics {
             self.endpoints.with_label_values(&[health.name()]).set(count as i64);
         }
         self.pool_age.set(age.map_or(f64::INFINITY, |age| age.as_secs_f64()));
-        let mut series = self.series();
-        self.count_healthy(&mut series, table);
+        let mut scrape = self.scrape();
+        self.count_healthy(&mut scrape, table);
         // `table` may already be outdated. Do not recreate the series of a backend that a newer table removed.
-        let is_tracked = |e: &&Entry| {
+        let followed = self.series().services.clone();
+        let is_tracked = |e: &Entry| {
+            let series = self.series();
             let known = series.backends.get(&*e.endpoint.id);
             known.is_some_and(|backend| *backend.authority == *e.endpoint.authority)
         };
-        for entry in table.entries().filter(is_tracked) {
-            let labels = [&*entry.endpoint.authority, &*entry.endpoint.id];
-            self.backend_status.with_label_values(&labels).set(i64::from(entry.health == HealthStatus::Up));
-            self.backend_active.with_label_values(&labels).set(i64::from(entry.endpoint.in_flight()));
+        for (service, pool) in table.services.iter() {
+            let is_current = followed.get(service).is_some_and(|known| Arc::ptr_eq(known, pool));
+            for entry in pool.entries().iter().filter(|entry| is_current || is_tracked(entry)) {
+                let labels = [&*entry.endpoint.authority, &*entry.endpoint.id];
+                self.backend_status
+                    .with_label_values(&labels)
+                    .set(i64::from(entry.health == HealthStatus::Up));
+                self.backend_active.with_label_values(&labels).set(i64::from(entry.endpoint.in_flight()));
+            }
         }
-        series.flush();
-        drop(series);
+        self.flush(&mut scrape);
+        drop(scrape);
         let mut out = String::new();
         let families = self.registry.gather();
         if let Err(error) = TextEncoder::new().encode_utf8(&families, &mut out) {
@@ -199,7 +207,7 @@ impl Metrics {
     }
 
     /// Sets `balancer_healthy_endpoints` for each service that has endpoints or that a route names.
-    fn count_healthy(&self, series: &mut Series, table: &Table) {
+    fn count_healthy(&self, scrape: &mut Scrape, table: &Table) {
         let selectors = table.routes.selectors().iter().chain(table.routes.subsets().map(|of| &of.selector));
         let named = selectors.filter_map(|selector| selector.service.clone());
         let mut counts: HashMap<Arc<str>, usize> = named.map(|service| (service, 0)).collect();
@@ -209,23 +217,30 @@ impl Metrics {
                 pool.entries().iter().filter(|e| e.health == HealthStatus::Up).count(),
             );
         }
-        for gone in series.counted_services.iter().filter(|service| !counts.contains_key(*service)) {
+        for gone in scrape.counted_services.iter().filter(|service| !counts.contains_key(*service)) {
             // This fails only if the series is already absent.
             let _ = self.healthy_endpoints.remove_label_values(&[&**gone]);
         }
         for (service, count) in &counts {
             self.healthy_endpoints.with_label_values(&[&**service]).set(*count as i64);
         }
-        series.counted_services = counts.into_keys().collect();
+        scrape.counted_services = counts.into_keys().collect();
     }
 
     /// Returns the totals of all requests since startup.
     pub fn traffic(&self) -> Traffic {
-        let series = self.series();
-        series.flush();
-        let mut traffic = series.gone.clone();
+        let mut scrape = self.scrape();
+        self.flush(&mut scrape);
+        let mut traffic = self.series().gone.clone();
         traffic.add_all(&self.request_duration.collect());
         traffic
+    }
+
+    /// Adds all worker-local counts to the shared series.
+    fn flush(&self, scrape: &mut Scrape) {
+        let new = std::mem::take(&mut self.series().new_locals);
+        scrape.locals.absorb(new);
+        scrape.locals.flush();
     }
 
     fn remove(&self, id: &str, backend: Backend, series: &mut Series) {
@@ -255,6 +270,10 @@ impl Metrics {
         let _ = self.backend_active.remove_label_values(&[authority, id]);
     }
 
+    fn scrape(&self) -> MutexGuard<'_, Scrape> {
+        self.scrape.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn series(&self) -> MutexGuard<'_, Series> {
         // The data is consistent after every statement, so a poisoned lock is safe to use.
         self.series.lock().unwrap_or_else(PoisonError::into_inner)
@@ -268,4 +287,28 @@ pub fn method_index(method: &http::Method) -> usize {
 
 fn method_name(index: usize) -> &'static str {
     METHODS.get(index).copied().unwrap_or("OTHER")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn request_gets_its_series_during_a_scrape_and_the_next_one_counts_it() {
+        let (metrics, table) = (Metrics::new(), Table::default());
+        let scrape = metrics.scrape();
+        let local = metrics.request(table.routes.get(0), 0, 200, NO_BACKEND).unwrap();
+        local.observe(Duration::ZERO);
+        drop(scrape);
+        for count in [1, 2] {
+            let text = metrics.render(&table, None);
+            let is_counted = |line: &str| {
+                line.contains("status=\"200\"")
+                    && line.starts_with("loadbalancer_total_requests{")
+                    && line.ends_with(&format!(" {count}"))
+            };
+            assert!(text.lines().any(is_counted), "{text}");
+            local.observe(Duration::ZERO);
+        }
+    }
 }
