@@ -1,10 +1,11 @@
 //! Tracks which endpoints are down or draining, for the requests that are already in flight there.
 //!
-//! Each worker compares the table with the previous one a few times a second. Requests register nowhere: when an endpoint
-//! with requests in flight changes, the worker wakes all of its tasks, and each looks up its own endpoint.
+//! Each worker compares the table with the previous one a few times a second, and examines the services that differ.
+//! Requests register nowhere: when an endpoint with requests in flight changes, the worker wakes all of its tasks, and
+//! each looks up its own endpoint.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -35,6 +36,32 @@ struct State {
     endpoint: Arc<Endpoint>,
     give_up_at: Option<Instant>,
     draining_since: Option<Instant>,
+    /// Whether the table has this endpoint. If not, the state lasts only while it has requests.
+    is_listed: bool,
+    /// The service in which its instance was last found.
+    service: Arc<str>,
+}
+
+/// Returns the services that have another pool in the two tables, or a pause in either.
+fn changed_services(previous: Option<&Table>, table: &Table) -> BTreeSet<Arc<str>> {
+    let Some(previous) = previous else { return table.services.keys().cloned().collect() };
+    let mut changed: BTreeSet<Arc<str>> =
+        previous.pauses.keys().chain(table.pauses.keys()).cloned().collect();
+    let mut old = previous.services.iter().peekable();
+    for (service, pool) in table.services.iter() {
+        while let Some((gone, _)) = old.next_if(|(other, _)| *other < service) {
+            changed.insert(gone.clone());
+        }
+        if !old.next_if(|(other, _)| *other == service).is_some_and(|(_, was)| Arc::ptr_eq(was, pool)) {
+            changed.insert(service.clone());
+        }
+    }
+    changed.extend(old.map(|(gone, _)| gone.clone()));
+    changed
+}
+
+fn entries_of<'a>(table: &'a Table, services: &'a BTreeSet<Arc<str>>) -> impl Iterator<Item = &'a Entry> {
+    services.iter().filter_map(|service| table.services.get(service)).flat_map(|pool| pool.entries())
 }
 
 impl EndpointMonitor {
@@ -55,21 +82,26 @@ impl EndpointMonitor {
         if previous.as_ref().is_some_and(|previous| Arc::ptr_eq(previous, table)) {
             return false;
         }
-        let before = self.states.take();
+        let (mut states, mut has_news) = (self.states.borrow_mut(), false);
+        let mut changed = changed_services(previous.as_deref(), table);
+        changed.extend(states.values().filter(|state| !state.is_listed).map(|state| state.service.clone()));
+        let before: HashMap<u64, State> =
+            states.extract_if(|_, state| changed.contains(&state.service)).collect();
         let known = |key: &u64| before.get(key).map_or((None, None), |s| (s.give_up_at, s.draining_since));
         // The endpoints with requests in flight by instance, minus those that the loop finds in the table.
         let mut removed: HashMap<u64, Vec<&Arc<Endpoint>>> = HashMap::new();
-        let listed = previous.iter().flat_map(|previous| previous.entries()).map(|entry| &entry.endpoint);
+        let listed =
+            previous.iter().flat_map(|previous| entries_of(previous, &changed)).map(|entry| &entry.endpoint);
         for endpoint in
             listed.chain(before.values().map(|state| &state.endpoint)).filter(|e| e.in_flight() > 0)
         {
             removed.entry(endpoint.id_hash).or_default().push(endpoint);
         }
-        let (mut states, mut has_news) = (self.states.borrow_mut(), false);
         let is_paused = |endpoint: &Endpoint| {
             table.pauses.get(&endpoint.service).is_some_and(|pause| pause.mode.is_total())
         };
-        let mut record = |endpoint: &Arc<Endpoint>, health: Option<HealthStatus>| {
+        let mut record = |endpoint: &Arc<Endpoint>, entry: Option<&Entry>| {
+            let health = entry.map(|entry| entry.health);
             let old = known(&endpoint.key);
             let (give_up_at, draining_since) = match health {
                 Some(HealthStatus::Failing | HealthStatus::Down) => (old.0.or(Some(now + DOWN_GRACE)), None),
@@ -79,17 +111,24 @@ impl EndpointMonitor {
             };
             let draining_since = draining_since.or_else(|| is_paused(endpoint).then(|| old.1.unwrap_or(now)));
             has_news |= (give_up_at, draining_since) != old && endpoint.in_flight() > 0;
-            states.insert(endpoint.key, State { endpoint: endpoint.clone(), give_up_at, draining_since });
+            let is_listed = entry.is_some_and(|entry| entry.endpoint.key == endpoint.key);
+            if !is_listed || (give_up_at, draining_since) != (None, None) {
+                let service = entry.map_or(endpoint, |entry| &entry.endpoint).service.clone();
+                let state =
+                    State { endpoint: endpoint.clone(), give_up_at, draining_since, is_listed, service };
+                states.insert(endpoint.key, state);
+            }
         };
-        for Entry { endpoint, health, .. } in table.entries() {
+        for entry in entries_of(table, &changed) {
+            let Entry { endpoint, health, .. } = entry;
             if *health != HealthStatus::Up || is_paused(endpoint) {
-                record(endpoint, Some(*health));
+                record(endpoint, Some(entry));
             }
             // An instance gets a new endpoint when its host name resolves differently. The old one shares its state.
             let Some(busy) = removed.get_mut(&endpoint.id_hash) else { continue };
             for same in busy.extract_if(.., |other| other.address == endpoint.address) {
                 if same.key != endpoint.key {
-                    record(same, Some(*health));
+                    record(same, Some(entry));
                 }
             }
         }

@@ -44,3 +44,28 @@ fn replaced_endpoint_shares_the_state_of_its_instance() {
         assert_eq!((monitor.give_up_at(1), monitor.draining_since(1)), (None, since));
     }
 }
+
+#[test]
+fn only_changed_services_are_examined_and_the_others_keep_their_states() {
+    let pool = |key: u64, service: &str| {
+        let endpoint = Arc::new(Endpoint::new(key, service, service, Address::parse("http://a:1").unwrap()));
+        Arc::new(Pool::new(1, vec![Entry::new(endpoint, 1, HealthStatus::Down, String::new())]))
+    };
+    let (mut first, monitor, now) = (Table::default(), EndpointMonitor::default(), Instant::now());
+    for (key, service) in [(1, "a"), (2, "b"), (3, "c"), (4, "e")] {
+        first.services.insert_mut(service.into(), pool(key, service));
+    }
+    let mut second = first.clone();
+    second.services.remove_mut("a");
+    second.services.remove_mut("e");
+    second.services.insert_mut("c".into(), pool(5, "c"));
+    second.services.insert_mut("d".into(), pool(6, "d"));
+    let changed = changed_services(Some(&first), &second);
+    assert_eq!(Vec::from_iter(changed.iter().map(|service| &**service)), ["a", "c", "d", "e"]);
+
+    let later = now + Duration::from_secs(10);
+    monitor.update(&Arc::new(first), now);
+    monitor.update(&Arc::new(second), later);
+    let want = [None, Some(now + DOWN_GRACE), Some(later + DOWN_GRACE)];
+    assert_eq!([1, 2, 6].map(|key| monitor.give_up_at(key)), want);
+}
