@@ -9,12 +9,16 @@ use super::sessions::KeptSessions;
 use crate::pool::{Endpoint, Entry, HealthStatus, Protocol, RAMP_FULL, RotationRules};
 use crate::report::{Failure, Report};
 
+/// A failing endpoint is probed after this fraction of the time for which it has failed. That delays noticing its
+/// recovery, or the end of a slow start of its process, by no more than 3%.
+const BACKOFF_DIVISOR: u32 = 30;
+
 /// Settings for active and passive health checks.
 #[derive(Clone, Debug)]
 pub struct Policy {
     /// The probe interval for a healthy endpoint.
     pub interval: Duration,
-    /// The probe interval after a failed probe, if shorter than `interval`.
+    /// The shortest probe interval after a failed probe, if shorter than `interval`.
     pub fast_interval: Duration,
     /// The probe path for instances without their own.
     pub health_path: String,
@@ -127,6 +131,8 @@ pub struct EndpointState {
     pub probe_running: Option<u64>,
     /// Whether the last probe failed only after a long wait, as that of a silent host does.
     pub is_probe_slow: bool,
+    /// The time of the first failed probe since one passed or the instance registered.
+    pub failing_since: Option<Instant>,
     /// Set if the endpoint is stale, because the catalog was reset to empty. It is removed at this time.
     pub expires_at: Option<Instant>,
     /// How often the catalog had been reset to empty when the record was last received.
@@ -174,6 +180,7 @@ impl EndpointState {
             probe_not_before: now,
             probe_running: None,
             is_probe_slow: false,
+            failing_since: None,
             expires_at: None,
             epoch: 0,
             superseded: None,
@@ -202,8 +209,7 @@ impl EndpointState {
         if self.outlier.uneject() || matches!(self.verdict, Verdict::Down | Verdict::Failing) {
             self.set_verdict(Verdict::Unproven, "the host has a new address, not probed yet".into(), now);
         }
-        self.probe_due = now;
-        self.probe_running = None;
+        (self.probe_due, self.probe_running, self.failing_since) = (now, None, None);
     }
 
     /// Requests a new lookup of the host name, because the instance may have moved.
@@ -262,7 +268,7 @@ impl EndpointState {
             self.set_verdict(Verdict::Unproven, "back in service, not probed yet".into(), now);
         }
         if is_new_incarnation || probe_changed || !was_probed {
-            (self.is_verified, self.probe_failure) = (false, None);
+            (self.is_verified, self.probe_failure, self.failing_since) = (false, None, None);
             self.probe_due = now;
             self.probe_running = None;
         }
@@ -401,11 +407,23 @@ impl EndpointState {
             }
         };
         self.probe_failure = Some(failure);
+        self.failing_since.get_or_insert(now);
         self.refresh_host();
+    }
+
+    /// Returns the time until the next probe, after one has finished.
+    pub fn probe_interval(&self, policy: &Policy, now: Instant) -> Duration {
+        if self.verdict == Verdict::Up && self.contrary_probes == 0 {
+            return policy.interval;
+        }
+        let failed_for =
+            self.failing_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
+        (failed_for / BACKOFF_DIVISOR).max(policy.fast_interval).min(policy.interval)
     }
 
     fn probe_passed(&mut self, policy: &Policy, now: Instant) {
         (self.is_verified, self.probe_failure, self.starting_since) = (true, None, None);
+        self.failing_since = None;
         if self.verdict == Verdict::Up {
             (self.contrary_probes, self.connect_failures, self.first_reset) = (0, 0, None);
             return;

@@ -194,9 +194,7 @@ impl State {
                 self.pools.touch(member);
             }
             self.occupancy.note_refusal(member);
-            let settled = member.verdict == Verdict::Up && member.contrary_probes == 0;
-            let interval = if settled { policy.interval } else { policy.interval.min(policy.fast_interval) };
-            member.probe_due = now + jittered(interval, rng);
+            member.probe_due = now + jittered(member.probe_interval(policy, now), rng);
             let changed = before != member.verdict;
             if changed {
                 // Start the slow-start ramp now. Otherwise the endpoint would get its full share until the next tick.

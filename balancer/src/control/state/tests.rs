@@ -12,6 +12,7 @@ use crate::report::Failure;
 use crate::route::{Routes, Selector};
 use crate::table::Services;
 
+mod backoff;
 mod barriers;
 mod same_address;
 mod silent_hosts;
