@@ -37,7 +37,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::pool::{AllowedNetworks, HealthStatus, PendingQueue, UpstreamTls};
+use crate::pool::{AllowedNetworks, Entry, HealthStatus, PendingQueue, UpstreamTls};
 use crate::report::Report;
 use crate::route::Routes;
 use crate::table::Table;
@@ -251,7 +251,7 @@ impl Control {
 
     async fn next(&mut self) -> Input {
         let publish_at = match self.state.has_changes() {
-            true => Some(self.next_table),
+            true => Some(self.table_due()),
             false => self.state.next_recount().into_iter().chain(self.pauses.next_recount()).min(),
         };
         // At the probe limit, a finishing probe wakes the loop, so the deadline is not needed.
@@ -401,7 +401,7 @@ impl Control {
             }
         }
         self.metrics.ejections.inc_by(self.state.ejections().saturating_sub(self.metrics.ejections.get()));
-        if self.next_table <= now {
+        if self.table_due() <= now {
             self.publish();
         }
         self.acknowledge(now);
@@ -416,11 +416,16 @@ impl Control {
         self.save();
     }
 
-    /// Sets the `probed` flag once the published table has no unproven endpoint. It may scan all endpoints, so it runs
+    /// Returns the earliest time at which to publish the changes.
+    fn table_due(&self) -> Instant {
+        self.state.awaits_probes_until().map_or(self.next_table, |until| until.max(self.next_table))
+    }
+
+    /// Sets the `probed` flag once no endpoint of the table awaits a check. It may scan all endpoints, so it runs
     /// once per table and counts as part of the build time.
     fn update_probed(&self) {
         let is_first = self.discovery.is_known() && !self.discovery.probed.initialized();
-        if is_first && self.table.load().entries().all(|e| e.health != HealthStatus::Unproven) {
+        if is_first && !self.table.load().entries().any(Entry::awaits_check) {
             let _ = self.discovery.probed.set(());
         }
     }

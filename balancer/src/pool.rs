@@ -63,12 +63,28 @@ pub struct Entry {
     pub why: String,
     /// Whether the endpoint is draining but still serves its sticky sessions.
     pub keeps_sessions: bool,
+    /// Whether a route uses its service. If not, it gets no health checks and stays unproven.
+    pub is_routed: bool,
 }
 
 impl Entry {
     /// Creates an entry with its full weight and no zone.
     pub fn new(endpoint: Arc<Endpoint>, weight: u32, health: HealthStatus, why: String) -> Entry {
-        Entry { endpoint, weight, ramp: RAMP_FULL, zone: Arc::from(""), health, why, keeps_sessions: false }
+        Entry {
+            endpoint,
+            weight,
+            ramp: RAMP_FULL,
+            zone: Arc::from(""),
+            health,
+            why,
+            keeps_sessions: false,
+            is_routed: true,
+        }
+    }
+
+    /// Whether its first health check is still to come.
+    pub fn awaits_check(&self) -> bool {
+        self.is_routed && self.health == HealthStatus::Unproven
     }
 
     /// Whether keys are hashed to this endpoint. Keys of a draining endpoint move once its sessions end.

@@ -101,6 +101,11 @@ impl Reloader {
         *self.strategy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the routes of the latest configuration.
+    pub fn routes(&self) -> Arc<Routes> {
+        self.routes.borrow().clone()
+    }
+
     /// Reloads the configuration on request. On failure, logs the error and keeps the current configuration.
     pub async fn reload(self: &Arc<Self>) -> Result<Outcome, Error> {
         let reloader = self.clone();

@@ -233,7 +233,7 @@ async fn drain(_: SameOrigin, State(Api { admin, .. }): State<Api>) -> Response 
 
 /// Reloads the configuration, as SIGHUP does, and returns the outcome.
 async fn reload(_: SameOrigin, State(api): State<Api>) -> Result<Response, Problem> {
-    match api.admin.reloader.reload().await {
+    match api.admin.reload().await {
         Ok(outcome) => Ok(json(StatusCode::OK, &outcome)),
         Err(error) => {
             Err(Problem::bad_configuration(format!("{error}; the previous configuration stays active")))

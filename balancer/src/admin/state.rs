@@ -8,8 +8,9 @@ use arc_swap::ArcSwap;
 use tokio_util::sync::CancellationToken;
 
 use crate::admin_tokens::AdminTokens;
+use crate::config;
 use crate::control::DiscoveryStatus;
-use crate::reload::Reloader;
+use crate::reload::{Outcome, Reloader};
 use crate::table::Table;
 use crate::telemetry::metrics::Metrics;
 
@@ -42,6 +43,19 @@ pub struct Admin {
 }
 
 impl Admin {
+    /// Reloads the configuration, and waits briefly until the workers have its routes. Newly routed endpoints are checked
+    /// before that.
+    pub async fn reload(&self) -> Result<Outcome, config::Error> {
+        const WAIT_MAX: Duration = Duration::from_secs(1);
+        const POLL_INTERVAL: Duration = Duration::from_millis(2);
+        let (outcome, began) = (self.reloader.reload().await?, Instant::now());
+        let is_published = || self.table.load().routes.has_same_file(&self.reloader.routes());
+        while !is_published() && began.elapsed() < WAIT_MAX {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(outcome)
+    }
+
     /// Renders all metrics in the Prometheus text format.
     pub fn exposition(&self) -> String {
         self.metrics.render(&self.table.load(), self.discovery.age())

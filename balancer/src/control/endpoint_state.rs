@@ -131,6 +131,8 @@ pub struct EndpointState {
     pub probe_running: Option<u64>,
     /// Whether the last probe failed only after a long wait, as that of a silent host does.
     pub is_probe_slow: bool,
+    /// Whether a route uses its service. If not, it is not probed.
+    pub is_routed: bool,
     /// The time of the first failed probe since one passed or the instance registered.
     pub failing_since: Option<Instant>,
     /// Set if the endpoint is stale, because the catalog was reset to empty. It is removed at this time.
@@ -180,6 +182,7 @@ impl EndpointState {
             probe_not_before: now,
             probe_running: None,
             is_probe_slow: false,
+            is_routed: true,
             failing_since: None,
             expires_at: None,
             epoch: 0,
@@ -227,6 +230,16 @@ impl EndpointState {
             (self.refused_at, self.sessions) = (None, None);
         }
         self.superseded = superseded;
+    }
+
+    /// Starts or stops the probes. Either way, its health is unknown.
+    pub fn set_routed(&mut self, is_routed: bool, now: Instant) {
+        self.is_routed = is_routed;
+        self.outlier.uneject();
+        self.set_verdict(Verdict::Unproven, "newly routed, not probed yet".into(), now);
+        (self.probe_due, self.probe_running, self.is_probe_slow) = (now, None, false);
+        (self.is_verified, self.probe_failure, self.failing_since) = (false, None, None);
+        (self.refused_at, self.consecutive_failures) = (None, 0);
     }
 
     /// Whether `record` and `protocol` describe the same endpoint, so that its health state remains valid.
@@ -282,6 +295,7 @@ impl EndpointState {
             ramp: self.ramp,
             zone: self.zone.clone(),
             keeps_sessions: self.sessions.is_some(),
+            is_routed: self.is_routed,
             ..Entry::new(self.endpoint.clone(), weight, health, why)
         }
     }
@@ -301,7 +315,7 @@ impl EndpointState {
         (self.ramp < RAMP_FULL).then(|| self.since + window * u32::from(self.ramp + 1) / u32::from(RAMP_FULL))
     }
 
-    /// Whether the endpoint is health-checked: its record is valid and current, and it is in service.
+    /// Whether the endpoint is health-checked if it is routed: its record is valid and current, and it is in service.
     pub fn is_probed(&self) -> bool {
         self.unusable.is_none() && self.superseded.is_none() && self.record.intent == InstanceStatus::Serve
     }
@@ -327,7 +341,7 @@ impl EndpointState {
     /// Returns two deadlines: the next probe, and the next timer (end of ejection, removal as stale, slow-start step,
     /// return of a superseded record, or check for idle sessions).
     pub fn due(&self, slow_start: Duration) -> [Option<Instant>; 2] {
-        let awaits_probe = self.is_probed() && self.probe_running.is_none();
+        let awaits_probe = self.is_probed() && self.is_routed && self.probe_running.is_none();
         let timers = [
             self.outlier.ejected_until(),
             self.expires_at,
@@ -368,6 +382,7 @@ impl EndpointState {
             InstanceStatus::Maintain => {
                 return (HealthStatus::Maintenance, "marked for maintenance in the registry".into());
             }
+            InstanceStatus::Serve if !self.is_routed => return (HealthStatus::Unproven, "not routed".into()),
             InstanceStatus::Serve => {}
         }
         let health = match self.verdict {

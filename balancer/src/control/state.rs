@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use flux_probe::{Definition, Kind};
 use tokio::sync::mpsc;
 
+use self::routed::Routed;
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Verdict};
 use super::hosts::Hosts;
@@ -32,6 +33,7 @@ pub use super::endpoint_state::{Policy, ProbeResult};
 
 mod pauses;
 mod records;
+mod routed;
 mod routes;
 
 #[cfg(test)]
@@ -110,6 +112,7 @@ pub struct State {
     health_changes: Vec<HealthChange>,
     /// The services in which an instance with route tags has changed.
     retagged: BTreeSet<Arc<str>>,
+    routed: Routed,
 }
 
 impl State {
@@ -134,6 +137,7 @@ impl State {
             ejections: 0,
             health_changes: Vec::new(),
             retagged: BTreeSet::new(),
+            routed: Routed::default(),
         }
     }
 
@@ -204,6 +208,7 @@ impl State {
         });
         let Some(changed) = changed.flatten() else { return };
         self.obstacles.touch(&ticket.id);
+        self.routed.unchecked.remove(&ticket.id);
         if changed {
             self.record_health_change(&ticket.id);
         }
@@ -237,6 +242,7 @@ impl State {
             self.endpoints.count_requests(now);
         }
         self.pools.tick(now);
+        self.stop_unrouted_probes(now);
         self.hosts.sweep(now, |name| self.occupancy.on_host(name).next().is_some());
         for id in self.endpoints.due_timers(now).cloned().collect::<Vec<_>>() {
             if self.endpoints.by_id().get(&id).is_some_and(|m| m.expires_at.is_some_and(|at| at <= now)) {
@@ -378,6 +384,7 @@ impl State {
     }
 
     fn table(&mut self) -> Table {
+        self.routed.end_wait();
         self.obstacles.reopen(&self.endpoints);
         self.pools.table(&self.endpoints, &self.policy, self.revision)
     }

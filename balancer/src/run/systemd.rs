@@ -28,7 +28,7 @@ pub async fn reload(admin: Arc<Admin>) {
         systemd::reloading();
     }
     // `reload` logs its own errors.
-    let _ = admin.reloader.reload().await;
+    let _ = admin.reload().await;
     if was_running && is_running() {
         systemd::ready();
     }

@@ -155,6 +155,6 @@ async fn dead_record_sends_nothing_to_another_service_on_its_address() {
     eventually("the endpoint is down", async || lb.endpoint("b0", "state").await == "down").await;
     let stranger = Backend::at("stranger", backends[0].address);
     registry.register_as("stranger", &stranger.url(), &json!({"service": "billing"}));
-    eventually("the other service is up", async || lb.endpoint("stranger", "state").await == "up").await;
+    lb.wait_for_check("stranger").await;
     assert_eq!((client::get(lb.http, "/").await.unwrap().status, stranger.requests()), (503, 0));
 }

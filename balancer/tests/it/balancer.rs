@@ -130,6 +130,14 @@ impl Balancer {
         .await;
     }
 
+    /// Waits until the endpoint `id` is up, or is listed without a check because no route uses it.
+    pub async fn wait_for_check(&self, id: &str) {
+        eventually(&format!("{id} is up or not routed"), async || {
+            self.endpoint(id, "state").await == "up" || self.endpoint(id, "why").await == "not routed"
+        })
+        .await;
+    }
+
     /// Fetches `/metrics` from the admin port.
     pub async fn metrics(&self) -> String {
         client::get(self.admin, "/metrics").await.expect("the admin server should respond").text()

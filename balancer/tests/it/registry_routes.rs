@@ -30,12 +30,12 @@ impl System {
         System { registry, lb, backends: Vec::new(), config, keys: AtomicUsize::new(0) }
     }
 
-    /// Registers a backend with more instance `fields`, and waits until it is healthy. Its service is `id` up to a hyphen.
+    /// Registers a backend with more instance `fields`, and waits for its check. Its service is `id` up to a hyphen.
     pub async fn add(&mut self, id: &str, mut fields: Value) {
         let backend = Backend::start(id);
         fields["service"] = id.split('-').next().into();
         self.registry.register_as(id, &backend.url(), &fields);
-        eventually("the instance is healthy", async || self.lb.endpoint(id, "state").await == "up").await;
+        self.lb.wait_for_check(id).await;
         self.backends.push(backend);
         self.obstacle(id).await;
     }
@@ -278,4 +278,20 @@ async fn routes_survive_a_kill_while_the_registry_is_down() {
     let registry = stopped.restart().await;
     registry.tables().delete("routes", "web\t0");
     eventually("the route is gone", async || answer(&lb, "shop.test/", &[]).await == "404").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instance_is_checked_only_while_a_route_uses_its_service() {
+    let mut s = System::start("registryRoutes: true").await;
+    s.add("web-1", json!({})).await;
+    assert_eq!(s.lb.endpoint("web-1", "why").await, "not routed");
+    let healthy = "balancer_healthy_endpoints{service=\"web\"}";
+    assert!(!s.lb.metrics().await.contains(healthy));
+
+    let key = s.store("web", json!({"match": {"host": "shop.test"}})).await;
+    assert_eq!(s.get("shop.test/").await, "web-1 /");
+    s.lb.wait_for_rotation(&["web-1"]).await;
+    assert!(s.lb.metrics().await.contains(healthy));
+    s.delete(&key).await;
+    assert_eq!(s.lb.endpoint("web-1", "why").await, "not routed");
 }

@@ -44,7 +44,7 @@ async fn system() -> System {
     std::fs::write(&file, config(&registry, "a", "")).unwrap();
     let lb = Balancer::spawn(&["--config", file.to_str().unwrap()], "").await;
     for id in ["a", "b"] {
-        eventually("the endpoint is up", async || lb.endpoint(id, "state").await == "up").await;
+        lb.wait_for_check(id).await;
     }
     System { registry, backends, file, lb, _dir: dir }
 }

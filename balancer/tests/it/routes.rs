@@ -26,7 +26,7 @@ pub async fn system(instances: &[&str], settings: &str) -> (Registry, Vec<Backen
     let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\n{settings}", registry.url());
     let lb = Balancer::spawn(&[], &config).await;
     for backend in &backends {
-        eventually("the endpoint is up", async || lb.endpoint(&backend.id, "state").await == "up").await;
+        lb.wait_for_check(&backend.id).await;
     }
     (registry, backends, lb)
 }

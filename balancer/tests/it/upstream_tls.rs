@@ -106,6 +106,7 @@ async fn every_protocol_works_over_mutual_tls() {
 routes:
   - {{ match: {{ path: /h2 }}, service: h2, rewrite: {{ stripPrefix: true }} }}
   - {{ match: {{ path: /grpc.health.v1.Health }}, service: grpc }}
+  - {{ match: {{ path: /tcp }}, service: tcp }}
   - {{ match: {{ path: /copied }}, service: web, mirror: {{ service: shadow }} }}
   - {{ service: web }}
 ",

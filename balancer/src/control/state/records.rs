@@ -25,6 +25,7 @@ impl State {
     pub(super) fn review(&mut self, id: &str, now: Instant) {
         // The new routes may select other instances.
         self.obstacles.touch(id);
+        self.review_routing(id, now);
         let member = &self.endpoints.by_id()[id];
         if member.endpoint.protocol != self.protocol(&member.record) {
             self.recreate(id, now);
@@ -112,6 +113,7 @@ impl State {
         if let Some(member) = before.filter(|member| member.is_same_endpoint(&record, protocol)) {
             self.occupancy.remove(member);
             self.endpoints.change(&id, |member| member.update(record, now));
+            self.review_routing(&id, now);
         } else {
             self.remove(&id, now);
             let member = self.new_member(record, now);
@@ -217,7 +219,8 @@ impl State {
 
     fn new_member(&mut self, record: Record, now: Instant) -> EndpointState {
         let (endpoint, unusable) = self.new_endpoint(&record);
-        EndpointState::new(endpoint, record, unusable, &self.policy, now)
+        let is_routed = self.is_routed(&record, &endpoint.service);
+        EndpointState { is_routed, ..EndpointState::new(endpoint, record, unusable, &self.policy, now) }
     }
 
     /// Creates an endpoint with a new key. Also returns the reason why its URL cannot be used, if there is one.

@@ -14,6 +14,7 @@ use crate::table::Services;
 
 mod backoff;
 mod barriers;
+mod routed;
 mod same_address;
 mod silent_hosts;
 mod traffic;

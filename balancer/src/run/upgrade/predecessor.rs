@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::protocol::{GO, OFFER_VARIABLE, Offer, Ready};
 use crate::admin::Admin;
 use crate::net::listeners::{ListenerSockets, Listeners};
-use crate::pool::HealthStatus;
+use crate::pool::Entry;
 use crate::run::inherited;
 
 /// How long to wait for the first health checks. It exceeds their default timeout, and clients do not wait meanwhile.
@@ -88,7 +88,7 @@ async fn can_serve(admin: &Admin, needs_registry: bool) {
         false => admin.discovery.known().await,
     }
     admin.discovery.pauses().await;
-    let is_probed = || admin.table.load().entries().all(|entry| entry.health != HealthStatus::Unproven);
+    let is_probed = || !admin.table.load().entries().any(Entry::awaits_check);
     let probed = async {
         while !is_probed() {
             sleep(PROBES_POLL_INTERVAL).await;

@@ -206,12 +206,13 @@ impl Metrics {
         out
     }
 
-    /// Sets `balancer_healthy_endpoints` for each service that has endpoints or that a route names.
+    /// Sets `balancer_healthy_endpoints` for each service that a route uses. The others are not checked.
     fn count_healthy(&self, scrape: &mut Scrape, table: &Table) {
         let selectors = table.routes.selectors().iter().chain(table.routes.subsets().map(|of| &of.selector));
         let named = selectors.filter_map(|selector| selector.service.clone());
         let mut counts: HashMap<Arc<str>, usize> = named.map(|service| (service, 0)).collect();
-        for (service, pool) in table.services.iter() {
+        let routed = table.services.iter().filter(|(_, pool)| pool.entries().iter().any(|e| e.is_routed));
+        for (service, pool) in routed {
             counts.insert(
                 service.clone(),
                 pool.entries().iter().filter(|e| e.health == HealthStatus::Up).count(),

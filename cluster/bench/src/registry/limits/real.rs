@@ -1,6 +1,6 @@
 //! Measures one real balancer that loads the whole catalog and checks the health of every instance.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use cluster::{Cluster, Kind, Options, Ports};
@@ -27,7 +27,11 @@ pub(super) async fn measure(
     std::fs::create_dir_all(&dir)?;
     let config = dir.join("balancer.yaml");
     let interval = if run.args.quick { "healthCheckInterval: 500ms\n" } else { "" };
-    std::fs::write(&config, format!("{interval}routes:\n- {{service: {}}}\n", service(0)))?;
+    // Only routed services are checked.
+    let services: BTreeSet<String> = (0..size.instances).map(service).collect();
+    let routes: Vec<String> =
+        services.iter().map(|name| format!("- {{match: {{path: /{name}}}, service: {name}}}\n")).collect();
+    std::fs::write(&config, format!("{interval}routes:\n{}", routes.concat()))?;
     let dir = dir.join("cluster");
     let options = Options {
         nodes: 1,
