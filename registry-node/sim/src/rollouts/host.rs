@@ -188,7 +188,7 @@ impl State {
         let version = Some(&*assigned.version).filter(|version| !version.is_empty()).unwrap_or("v0");
         self.copies.retain(|copy| match copy.state {
             CopyState::Stopping => now < copy.due,
-            CopyState::Failed => copy.deploy_id == assigned.deploy_id,
+            CopyState::Failed => assigned.deploy_id != 0 && copy.deploy_id == assigned.deploy_id,
             _ => true,
         });
         let is_ready =
@@ -204,7 +204,7 @@ impl State {
                 (copy.state, copy.due) = (CopyState::Stopping, now + actor.up_to_ms(500));
                 replacement = replacement.or(copy.was_current.then(|| version.to_owned()));
             } else if copy.state == CopyState::Starting && now >= copy.due {
-                let fails = copy.version != version && actor.rng.u32(..12) == 0;
+                let fails = Some(&*copy.version) == candidate && actor.rng.u32(..12) == 0;
                 copy.state = if fails { CopyState::Failed } else { CopyState::Ready };
             }
         }
