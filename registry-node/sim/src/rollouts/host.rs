@@ -188,6 +188,8 @@ impl State {
         let version = Some(&*assigned.version).filter(|version| !version.is_empty()).unwrap_or("v0");
         self.copies.retain(|copy| match copy.state {
             CopyState::Stopping => now < copy.due,
+            // Like `run`, it tries a failed candidate again once that is the recorded version.
+            CopyState::Failed if copy.version == version => false,
             CopyState::Failed => assigned.deploy_id != 0 && copy.deploy_id == assigned.deploy_id,
             _ => true,
         });
@@ -209,8 +211,7 @@ impl State {
             }
         }
         for wanted in [Some(version), candidate.filter(|_| is_ready)].into_iter().flatten() {
-            let is_usable = |copy: &Replica| copy.state != CopyState::Failed || wanted != version;
-            if !self.copies.iter().any(|copy| copy.version == wanted && is_usable(copy)) {
+            if !self.copies.iter().any(|copy| copy.version == wanted) {
                 let (state, deploy_id, due) =
                     (CopyState::Starting, assigned.deploy_id, now + actor.up_to_ms(200));
                 self.copies.push(Replica {
