@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use super::{
     certificate::Certificate,
-    churn, flood,
+    flood,
     load::{self, Callers, Workload},
 };
 use crate::{
@@ -43,6 +43,9 @@ const CONNECTIONS_MAX: usize = 9_500;
 const TTL_MS: u32 = 3_600_000;
 /// nginx's directives for large responses. By default it reads 32 KiB at a time and may write to a temporary file.
 const NGINX_DOWNLOADS: &str = "proxy_buffering off; proxy_buffer_size 256k; proxy_buffers 4 256k;";
+
+/// The number of other services in a large catalog.
+pub(super) const SERVICES: usize = 1_000;
 
 /// Returns the version in the first line that `program flag` prints, or `None` if the program is not installed.
 pub(super) fn version(program: &str, flag: &str) -> Option<String> {
@@ -219,7 +222,7 @@ impl Setup<'_> {
             Setup::OneRouted => Some("routes:\n- {service: bench}\n".to_owned()),
             Setup::AllRouted => {
                 let route = |n| format!("- {{match: {{host: s{n}.example}}, service: other-{n}}}\n");
-                let others: String = (0..churn::SERVICES).map(route).collect();
+                let others: String = (0..SERVICES).map(route).collect();
                 Some(format!("healthCheckInterval: 1h\nroutes:\n{others}- {{service: bench}}\n"))
             }
             Setup::Bare | Setup::SlowClients | Setup::Downloads => None,

@@ -10,9 +10,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::baselines::Registry;
+use super::baselines::{Registry, SERVICES};
 
-pub(super) const SERVICES: usize = 1_000;
 /// Concurrent registrations during setup.
 const CONCURRENCY: usize = 64;
 /// Interval between changes, for 100 changes per second.
