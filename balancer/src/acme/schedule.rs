@@ -27,7 +27,7 @@ const ISSUED_MAX: usize = 4;
 /// The time until the renewal window is requested again, if the authority does not say.
 const CHECK_PAUSE: u64 = 6 * HOUR;
 
-/// How long a row that nobody needs is kept after its certificate has expired.
+/// How long an unused row is kept after its certificate has expired.
 const RETENTION: u64 = DAY;
 
 /// A lease is not taken over while its holder still changes the row at this pace.
