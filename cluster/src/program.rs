@@ -1,6 +1,12 @@
 //! The name by which the user started this program, and the search for other installed programs.
 
-use std::{env, os::unix::fs::PermissionsExt as _, path::PathBuf};
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    os::unix::fs::PermissionsExt as _,
+    path::PathBuf,
+    process::Command,
+};
 
 /// Returns whether Cargo started this program, as `cargo cluster` does.
 pub fn is_run_by_cargo() -> bool {
@@ -16,7 +22,7 @@ pub(crate) fn command() -> String {
 }
 
 /// Returns the absolute path of the executable `name` in the directories of `PATH`.
-pub(crate) fn find(name: &str) -> Option<PathBuf> {
+pub fn find(name: &str) -> Option<PathBuf> {
     let is_executable = |path: &PathBuf| {
         path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
     };
@@ -31,4 +37,22 @@ pub(crate) fn shell_word(text: &str) -> String {
         return text.to_owned();
     }
     format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// Returns a command that runs `program`, by default `cargo`, without the variables of an enclosing `cargo run`.
+pub fn cargo(program: Option<OsString>) -> Command {
+    let mut command = Command::new(program.unwrap_or_else(|| "cargo".into()));
+    for (name, _) in env::vars_os().filter(|(name, _)| is_package_variable(name)) {
+        command.env_remove(name);
+    }
+    command
+}
+
+/// Returns whether `cargo run` sets this variable to describe the package that it runs. Some build scripts, such as
+/// ring's, watch these variables, so passing them on would rebuild dependencies.
+fn is_package_variable(name: &OsStr) -> bool {
+    name.to_str().is_some_and(|name| {
+        ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_"].iter().any(|prefix| name.starts_with(prefix))
+            || ["CARGO_CRATE_NAME", "CARGO_PRIMARY_PACKAGE", "OUT_DIR"].contains(&name)
+    })
 }

@@ -26,11 +26,16 @@ pub fn role_main() -> Option<ExitCode> {
             }
         }),
         "balancer" => Some(run("balancer", args, balancer::main)),
-        "backend" => Some(run("backend", args, backend::main)),
+        "backend" => Some(backend_main()),
         "release" => Some(run("release", args, backend::release::main)),
         "registryctl" => Some(flux::cli::main(std::env::args_os().skip(1).collect())),
         _ => None,
     }
+}
+
+/// Runs the role `backend`. Unlike [`role_main`], it does not link the servers into the caller.
+pub fn backend_main() -> ExitCode {
+    run("backend", std::env::args_os().skip(2), backend::main)
 }
 
 /// Returns whether a cluster started this process.

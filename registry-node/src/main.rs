@@ -9,7 +9,7 @@ use clap::Parser;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Without a background thread, jemalloc returns freed memory only while the program allocates, so an idle node keeps it.
-/// The `cluster` program and the registry's benchmarks use the same options.
+/// The `cluster` program uses the same options.
 #[cfg(all(feature = "jemalloc", target_os = "linux"))]
 #[expect(unsafe_code, reason = "jemalloc reads its options from this symbol")]
 #[used]

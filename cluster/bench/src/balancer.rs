@@ -145,7 +145,7 @@ const DOWNLOADS: Workload =
 
 /// The bounds on the CPU time for HTTP/2 clients and HTTP/1 backends, with and without TLS.
 const HTTP2_TO_HTTP1: Comparison =
-    Comparison::Each { haproxy: at_most(1.15, 0.9), nginx: at_most(0.95, 0.95) };
+    Comparison::Each { haproxy: at_most(1.15, 0.85), nginx: at_most(0.95, 0.95) };
 
 /// The HTTP/2 workload, with at least as many concurrent requests as the 64-connection HTTP/1 workloads.
 const HTTP2: Workload = Workload {

@@ -3,7 +3,7 @@
 use std::{
     fs::File,
     os::unix::process::CommandExt as _,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Child, Command, Stdio},
 };
 
@@ -15,7 +15,7 @@ pub(crate) fn spawn(program: &str, args: Vec<String>, log: &Path) -> Result<Chil
     let start = || {
         std::fs::create_dir_all(log.parent().unwrap_or(Path::new(".")))?;
         let output = File::create(log)?;
-        let mut command = match which("setpriv") {
+        let mut command = match cluster::internal::find_program("setpriv") {
             Some(setpriv) => {
                 let mut command = Command::new(setpriv);
                 command.args(["--pdeathsig", "KILL", "--", program]);
@@ -32,9 +32,4 @@ pub(crate) fn spawn(program: &str, args: Vec<String>, log: &Path) -> Result<Chil
             .spawn()
     };
     start().with_context(|| format!("cannot start {program}"))
-}
-
-fn which(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|dir| dir.join(program)).find(|path| path.is_file())
 }

@@ -1,7 +1,6 @@
 //! `cluster-bench`: the benchmarks, usually started as `cargo cluster bench`. See `docs/internals/benchmarks.md`.
 //!
-//! The servers under test run from this executable, so they share its build profile and allocator. A benchmark stops
-//! every process that it started, even if it fails or is interrupted.
+//! A benchmark stops every process that it started, even if it fails or is interrupted.
 //!
 //! | Module | Job |
 //! |---|---|
@@ -11,6 +10,7 @@
 //! | `certificates` | Measures a balancer with many automatic certificates, against HAProxy |
 //! | `drains` | Times drain barriers, for `registry` and `deploys` |
 //! | `machine` | Reads CPU and memory usage from the kernel |
+//! | `servers` | Finds and runs `registry-node` and `balancer` |
 //! | `external`, `net` | Start third-party programs; find ports and open connections |
 //! | `report` | Compares results with their bounds and formats them |
 
@@ -26,6 +26,7 @@ mod machine;
 mod net;
 mod registry;
 mod report;
+mod servers;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -93,7 +94,7 @@ impl Bench {
 fn main() -> ExitCode {
     // Otherwise `balancer` is the benchmark, not the server.
     if is_cluster_process()
-        && let Some(code) = cluster::role_main()
+        && let Some(code) = servers::role_main()
     {
         return code;
     }
@@ -112,6 +113,7 @@ fn main() -> ExitCode {
 }
 
 async fn run(cli: &Cli) -> Result<()> {
+    servers::prepare()?;
     let mut signals = Signals::new()?;
     let report = tokio::select! {
         // Dropping this future kills the processes that it started.

@@ -1,11 +1,11 @@
 //! `bench`: replaces this process with `cluster-bench`, building it first if necessary.
 //!
 //! The benchmarks are a separate package, so that `up` does not wait for them to compile. `cluster-bench` runs the
-//! servers from its own executable, so the build profile of this program has no effect on the results.
+//! servers that were built with it, so the build profile of this program has no effect on the results.
 
 use std::{
     env,
-    ffi::{OsStr, OsString},
+    ffi::OsString,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::Command,
@@ -22,7 +22,7 @@ mod tests;
 const BENCH: &str = "cluster-bench";
 
 const REMEDY: &str = "install it with `cargo install --locked --git URL cluster-bench`, or in a source checkout, \
-                      build it with `cargo build --release -p cluster-bench` and run it directly";
+                      build it with `cargo build --release -p cluster-bench -p cluster` and run it directly";
 
 /// Executes `cluster-bench` with `args`. Returns only if it cannot be started.
 pub(super) fn exec(args: &[OsString]) -> Error {
@@ -80,24 +80,12 @@ impl Installation {
         let Some(checkout) = self.checkout else {
             bail!("cannot find a release build of {BENCH} or its source code; {REMEDY}");
         };
-        let mut command = Command::new(self.cargo.unwrap_or_else(|| "cargo".into()));
+        let mut command = program::cargo(self.cargo);
         command.args(["run", "--release", "-p", BENCH, "--"]);
         // Keep the working directory if possible, so that a relative CARGO_TARGET_DIR or TMPDIR keeps its meaning.
         if !env::current_dir().is_ok_and(|dir| dir.starts_with(&checkout)) {
             command.current_dir(checkout);
         }
-        for (name, _) in env::vars_os().filter(|(name, _)| is_package_variable(name)) {
-            command.env_remove(name);
-        }
         Ok(command)
     }
-}
-
-/// Returns whether `cargo run` sets this variable to describe the package that it runs. Some build scripts, such as
-/// ring's, watch these variables, so passing them on would rebuild dependencies.
-fn is_package_variable(name: &OsStr) -> bool {
-    name.to_str().is_some_and(|name| {
-        ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_"].iter().any(|prefix| name.starts_with(prefix))
-            || ["CARGO_CRATE_NAME", "CARGO_PRIMARY_PACKAGE", "OUT_DIR"].contains(&name)
-    })
 }

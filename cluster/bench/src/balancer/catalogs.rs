@@ -106,15 +106,20 @@ impl Run<'_> {
     }
 }
 
-/// Returns the response to a scrape, which is larger than the `cluster` package's client accepts.
+/// Returns the start of the response to a scrape, and discards the rest. Storing megabytes would stall the load generator.
 async fn scrape(admin: SocketAddr) -> Result<Vec<u8>> {
     let (mut stream, mut response) = (TcpStream::connect(admin).await?, Vec::new());
     stream
         .write_all(format!("GET /metrics HTTP/1.1\r\nhost: {admin}\r\nconnection: close\r\n\r\n").as_bytes())
         .await?;
-    tokio::time::timeout(SETUP_TIME, stream.read_to_end(&mut response))
-        .await
-        .context("a scrape timed out")??;
+    let read = async {
+        (&mut stream).take(64 * 1024).read_to_end(&mut response).await?;
+        while stream.read(&mut [0; 8192]).await? > 0 {
+            tokio::task::yield_now().await;
+        }
+        anyhow::Ok(())
+    };
+    tokio::time::timeout(SETUP_TIME, Box::pin(read)).await.context("a scrape timed out")??;
     ensure!(response.starts_with(b"HTTP/1.1 200 "), "a scrape failed");
     Ok(response)
 }

@@ -22,8 +22,6 @@ use crate::{
 pub(super) const VALUE_BYTES: usize = 256;
 /// Instances per service.
 pub(super) const PER_SERVICE: u64 = 100;
-/// The jemalloc options of `registry-node`. They are not built in, because this program also runs the balancers.
-const ALLOCATOR_OPTIONS: &str = "background_thread:true,max_background_threads:1";
 /// A lease TTL that is longer than any run.
 const TTL_MS: u32 = 3_600_000;
 /// The size of a large record. A few thousand of them fill the event history.
@@ -128,7 +126,6 @@ impl Nodes {
         loop {
             attempt += 1;
             let options = Options {
-                env: [("_RJEM_MALLOC_CONF".to_owned(), ALLOCATOR_OPTIONS.to_owned())].into(),
                 balancers: 0,
                 backends: 0,
                 // A directory stores its ports, so each attempt uses a new one.

@@ -1,14 +1,23 @@
 //! Tests of the command line.
 
-use std::process::Command;
+use std::{fs, os::unix::fs::symlink, process::Command};
 
-/// `balancer` names both a benchmark and the server that the launcher starts from the same executable.
+/// `balancer` names both a benchmark and the server that the launcher starts through the same executable.
 #[test]
-fn balancer_is_the_benchmark_unless_the_launcher_starts_it() {
-    for (launcher, expected) in [(None, "--rounds"), (Some(("CLUSTER_DETACHED", "1")), "--strategy")] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-bench"));
-        let output = command.args(["balancer", "--help"]).envs(launcher).output().expect("the binary runs");
-        let help = String::from_utf8_lossy(&output.stdout);
-        assert!(help.contains(expected), "{help}");
+fn balancer_is_the_benchmark_unless_the_launcher_starts_it() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let bench = dir.path().join("cluster-bench");
+    fs::hard_link(env!("CARGO_BIN_EXE_cluster-bench"), &bench)?;
+    let run = |launcher: Option<(&str, &str)>| {
+        let output = Command::new(&bench).args(["balancer", "-h"]).env_clear().envs(launcher).output()?;
+        anyhow::Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
+    };
+    let launcher = Some(("CLUSTER_DETACHED", "1"));
+    assert!(run(None)?.contains("--rounds"));
+    assert!(run(launcher)?.contains("cannot find balancer beside"));
+    for (program, arguments) in [("cluster", "balancer -h\n"), ("balancer", "-h\n")] {
+        symlink("/bin/echo", dir.path().join(program))?;
+        assert_eq!(run(launcher)?, arguments);
     }
+    Ok(())
 }
