@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::io::AsyncReadExt;
-use tokio_rustls::{StartHandshake, TlsAcceptor};
+use tokio_rustls::StartHandshake;
 use tokio_util::either::Either;
 
 use super::client_hello::{Hello, HelloReader};
@@ -13,7 +13,7 @@ use super::proxy_protocol;
 use super::socket::Socket;
 use super::stream::Stream;
 use super::tls::automatic::Automatic;
-use super::tls::{CertificateError, Certificates};
+use super::tls::{CertificateError, Certificates, TlsAcceptor};
 use crate::config::listeners::Listener;
 use crate::route::tcp::TcpTarget;
 
@@ -100,11 +100,11 @@ impl Acceptor {
         if let Some(target) = &targets.all {
             return Ok(forward(socket, target, None, Vec::new()));
         }
-        let accept = if targets.passthrough.is_empty() {
+        let stream = if targets.passthrough.is_empty() {
             let Some((_, acceptor)) = &self.tls else {
                 return Ok(Established::Http(Either::Left(socket), client));
             };
-            acceptor.accept(socket)
+            acceptor.accept(socket).await
         } else {
             let Hello { name, bytes, accepted } = *Box::pin(read_hello(&mut socket)).await?;
             if let Some(target) = name.as_deref().and_then(|name| targets.for_name(name)) {
@@ -116,9 +116,9 @@ impl Acceptor {
                     name.unwrap_or_default()
                 ));
             };
-            StartHandshake::from_parts(accepted, socket).into_stream(acceptor.config().clone())
+            acceptor.finish(StartHandshake::from_parts(accepted, socket)).await
         };
-        let stream = accept.await.map_err(|e| e.to_string())?;
+        let stream = stream.map_err(|e| e.to_string())?;
         Ok(Established::Http(Either::Right(Box::new(stream)), client))
     }
 }

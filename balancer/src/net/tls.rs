@@ -21,6 +21,7 @@ use crate::config::listeners::{Certificate, Tls};
 
 pub mod automatic;
 mod chain;
+mod handshake;
 mod issuers;
 mod tickets;
 
@@ -30,6 +31,7 @@ mod tests;
 use automatic::Automatic;
 use chain::{Chain, Support};
 pub use flux_tls::Error as CertificateError;
+pub use handshake::TlsAcceptor;
 
 /// ALPN protocols, in order of preference.
 const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", b"http/1.0"];
@@ -140,7 +142,7 @@ impl Certificates {
     }
 
     /// Builds a TLS acceptor that uses these certificates.
-    pub fn acceptor(&self, automatic: &Arc<Automatic>) -> tokio_rustls::TlsAcceptor {
+    pub fn acceptor(&self, automatic: &Arc<Automatic>) -> TlsAcceptor {
         let versions: &[&rustls::SupportedProtocolVersion] = match self.settings.allow_tls12 {
             true => &[&rustls::version::TLS13, &rustls::version::TLS12],
             false => &[&rustls::version::TLS13],
@@ -151,14 +153,16 @@ impl Certificates {
             }
             false => self.resolver.clone(),
         };
-        let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(flux_tls::provider()))
-            .with_protocol_versions(versions)
-            .expect("ring supports TLS 1.2 and 1.3")
-            .with_no_client_auth()
-            .with_cert_resolver(resolver);
-        config.ticketer = automatic.tickets.clone();
-        config.alpn_protocols = PROTOCOLS.iter().map(|p| p.to_vec()).collect();
-        tokio_rustls::TlsAcceptor::from(Arc::new(config))
+        TlsAcceptor::new(|provider| {
+            let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(provider))
+                .with_protocol_versions(versions)
+                .expect("ring supports TLS 1.2 and 1.3")
+                .with_no_client_auth()
+                .with_cert_resolver(resolver.clone());
+            config.ticketer = automatic.tickets.clone();
+            config.alpn_protocols = PROTOCOLS.iter().map(|p| p.to_vec()).collect();
+            config
+        })
     }
 }
 

@@ -86,21 +86,48 @@ impl ServerCertVerifier for Offers {
     }
 }
 
-/// Returns the subject of the certificate that a client gets. The client does not list the curve P-384.
-async fn served(certificates: &Certificates, host: &'static str, schemes: &[SignatureScheme]) -> String {
+/// Connects as a client that lists `groups`, and sends a key share for the first.
+async fn connect(
+    certificates: &Certificates,
+    host: &'static str,
+    schemes: &[SignatureScheme],
+    groups: &[NamedGroup],
+) -> std::io::Result<rustls::ClientConnection> {
     let mut provider = flux_tls::provider();
-    provider.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    provider.kx_groups.retain(|group| groups.contains(&group.name()));
+    provider.kx_groups.sort_by_key(|group| group.name() != groups[0]);
     let config = rustls::ClientConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
         .unwrap()
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Offers(schemes.to_vec())))
         .with_no_client_auth();
-    let (client, server) = tokio::io::duplex(1 << 16);
+    let ((client, server), acceptor) = (tokio::io::duplex(1 << 16), certificates.acceptor(&Arc::default()));
     let client = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(host.try_into().unwrap(), client);
-    match tokio::join!(client, certificates.acceptor(&Arc::default()).accept(server)) {
-        (Ok(client), _) => subject(&client.get_ref().1.peer_certificates().unwrap()[0]),
-        (Err(error), _) => error.to_string(),
+    Ok(tokio::join!(client, Box::pin(acceptor.accept(server))).0?.into_inner().1)
+}
+
+/// Returns the subject of the certificate that a client gets. The client does not list the curve P-384.
+async fn served(certificates: &Certificates, host: &'static str, schemes: &[SignatureScheme]) -> String {
+    match connect(certificates, host, schemes, &[NamedGroup::X25519, NamedGroup::secp256r1]).await {
+        Ok(client) => subject(&client.peer_certificates().unwrap()[0]),
+        Err(error) => error.to_string(),
+    }
+}
+
+#[tokio::test]
+async fn key_exchange_takes_one_round_trip_and_p384_is_the_last_choice() {
+    use NamedGroup::{X25519, secp256r1, secp384r1};
+    let (dir, key) = (tempfile::tempdir().unwrap(), KeyPair::generate().unwrap());
+    let pem = CertificateParams::new(["a.example".to_owned()]).unwrap().self_signed(&key).unwrap().pem();
+    let files = vec![write(dir.path(), "a", &pem, &key)];
+    let certificates =
+        Certificates::load(&Tls { certificates: files, allow_tls12: true, auto: false }).unwrap();
+    for groups in [&[X25519, secp256r1, secp384r1][..], &[secp256r1, secp384r1, X25519], &[secp384r1]] {
+        let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
+        let client = connect(&certificates, "a.example", &schemes, groups).await.unwrap();
+        assert_eq!(client.negotiated_key_exchange_group().unwrap().name(), groups[0]);
+        assert_eq!(client.handshake_kind(), Some(rustls::HandshakeKind::Full));
     }
 }
 
