@@ -92,11 +92,11 @@ fn run_worker(
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build_local(Default::default())?;
     let (worker, ready) = (Rc::new(Worker::new(shared)), shared.open.clone());
-    match shared.io_uring.then(Ring::new) {
-        Some(Ok(ring)) => drop(runtime.spawn_local(worker.write_batch.clone().run(ring))),
-        Some(Err(error)) => info!(%error, "io_uring is unavailable; this worker uses ordinary writes"),
-        None => {}
-    }
+    let ring = shared.io_uring.then(Ring::new).and_then(|ring| {
+        ring.inspect_err(|error| info!(%error, "io_uring is unavailable; this worker uses ordinary writes"))
+            .ok()
+    });
+    runtime.spawn_local(worker.write_batch.clone().run(ring));
     runtime.block_on(async move {
         let deadlines = worker.deadlines.clone();
         let background = [

@@ -80,7 +80,16 @@ impl Http2Fields {
 
     fn keep<'a>(&mut self, parts: impl IntoIterator<Item = &'a [u8]>) -> Bytes {
         parts.into_iter().for_each(|part| self.spare.extend_from_slice(part));
-        self.spare.split().freeze()
+        // Constants spare the most frequent values two atomic operations.
+        let constant: &'static [u8] = match &self.spare[..] {
+            b"0" => b"0",
+            b"http" => b"http",
+            b"https" => b"https",
+            b"application/grpc" => b"application/grpc",
+            _ => return self.spare.split().freeze(),
+        };
+        self.spare.clear();
+        Bytes::from_static(constant)
     }
 
     fn append(&mut self, name: &[u8], value: Bytes) -> Option<()> {

@@ -5,8 +5,8 @@
 //! waits for future writes.
 //!
 //! A [`Socket`] behaves like a buffered writer that flushes itself. Bytes that the kernel does not accept from a batch
-//! return to their socket and use an ordinary write, which handles backpressure and errors. Without a [`Ring`], only
-//! the cost differs.
+//! return to their socket and use an ordinary write, which handles backpressure and errors. Without a [`Ring`], each
+//! write is a system call. Making them in a row still takes less CPU time than making them between other work.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::future::poll_fn;
@@ -19,6 +19,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
 use futures_util::FutureExt;
+use nix::libc::{MSG_MORE, MSG_NOSIGNAL};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
@@ -154,7 +155,7 @@ impl AsyncWrite for Socket {
     ) -> Poll<io::Result<usize>> {
         ready!(self.state.borrow_mut().poll_flush(cx))?;
         let len = slices.iter().map(|slice| slice.len()).sum();
-        if !std::mem::take(&mut self.batches_next) || len > SHORT_BYTES_MAX || !self.batch.is_open() {
+        if !std::mem::take(&mut self.batches_next) || len > SHORT_BYTES_MAX || !self.batch.is_running.get() {
             return self.poll_write_at_once(cx, slices, len);
         }
         self.state.borrow_mut().written = Written::Queued { writer: cx.waker().clone(), is_awaited: false };
@@ -210,6 +211,7 @@ impl State {
 /// The queued writes of one worker. Writes are batched only while [`WriteBatch::run`] is running.
 #[derive(Default)]
 pub struct WriteBatch {
+    is_running: Cell<bool>,
     ring: RefCell<Option<Ring>>,
     /// Fewer than [`SENDS_MAX`] writes, at most one per socket.
     writes: RefCell<Vec<Write>>,
@@ -224,14 +226,15 @@ pub struct WriteBatch {
 struct Write {
     to: Rc<RefCell<State>>,
     place: Range<usize>,
-    is_last: bool,
+    flags: i32,
 }
 
 impl WriteBatch {
-    /// Sends batches through `ring` and never returns. Run it as its own task: the first queued write wakes it, so it
+    /// Sends batches and never returns. Run it as its own task: the first queued write wakes it, so it
     /// runs after all tasks that were ready at that time.
-    pub async fn run(self: Rc<Self>, ring: Ring) {
-        self.ring.replace(Some(ring));
+    pub async fn run(self: Rc<Self>, ring: Option<Ring>) {
+        self.ring.replace(ring);
+        self.is_running.set(true);
         poll_fn(|cx| {
             self.send();
             self.sender.set(Some(cx.waker().clone()));
@@ -240,13 +243,11 @@ impl WriteBatch {
         .await
     }
 
-    fn is_open(&self) -> bool {
-        self.ring.borrow().is_some()
-    }
-
     fn queue(&self, to: &Socket, slices: &[IoSlice<'_>]) {
         let place = gather(slices, &mut self.bytes.borrow_mut());
-        self.writes.borrow_mut().push(Write { to: to.state.clone(), place, is_last: to.is_last });
+        // `MSG_MORE` holds the data back, so that it shares a segment with the FIN.
+        let flags = MSG_NOSIGNAL | if to.is_last { MSG_MORE } else { 0 };
+        self.writes.borrow_mut().push(Write { to: to.state.clone(), place, flags });
         if self.writes.borrow().len() == SENDS_MAX {
             self.send();
         } else if let Some(sender) = self.sender.take() {
@@ -255,17 +256,23 @@ impl WriteBatch {
     }
 
     fn send(&self) {
-        let Some(ring) = self.ring.take() else { return };
         let (mut writes, mut bytes) = (self.writes.borrow_mut(), self.bytes.borrow_mut());
-        let messages = writes.iter().map(|Write { to, place, is_last }| Message {
-            socket: to.borrow().tcp.as_raw_fd(),
-            bytes: &bytes[place.clone()],
-            is_last: *is_last,
-        });
         let mut taken = [0; SENDS_MAX];
-        match ring.send(messages, &mut taken) {
-            Ok(ring) => *self.ring.borrow_mut() = Some(ring),
-            Err(error) => warn!(%error, "io_uring failed; this worker continues without it"),
+        if let Some(ring) = self.ring.take() {
+            let messages = writes.iter().map(|Write { to, place, flags }| Message {
+                socket: to.borrow().tcp.as_raw_fd(),
+                bytes: &bytes[place.clone()],
+                flags: *flags,
+            });
+            match ring.send(messages, &mut taken) {
+                Ok(ring) => *self.ring.borrow_mut() = Some(ring),
+                Err(error) => warn!(%error, "io_uring failed; this worker continues without it"),
+            }
+        } else {
+            for (Write { to, place, flags }, taken) in writes.iter().zip(&mut taken) {
+                let sent = SockRef::from(&to.borrow().tcp).send_with_flags(&bytes[place.clone()], *flags);
+                *taken = sent.unwrap_or(0);
+            }
         }
         for (Write { to, place, .. }, taken) in writes.drain(..).zip(taken) {
             to.borrow_mut().sent(&bytes[place][taken..]);

@@ -11,7 +11,7 @@ use std::io;
 use std::os::fd::RawFd;
 
 use io_uring::{IoUring, opcode, types};
-use nix::libc::{MSG_DONTWAIT, MSG_MORE, MSG_NOSIGNAL};
+use nix::libc::MSG_DONTWAIT;
 
 /// Maximum sends per call. Each send delays the first one by a few microseconds, and larger batches save almost
 /// nothing.
@@ -23,8 +23,8 @@ pub struct Message<'a> {
     pub socket: RawFd,
     /// The data to send.
     pub bytes: &'a [u8],
-    /// Whether to hold the data back so that it shares a segment with the FIN.
-    pub is_last: bool,
+    /// The flags of send(2).
+    pub flags: i32,
 }
 
 /// An io_uring instance. Only the thread that created it may use it.
@@ -48,8 +48,8 @@ impl Ring {
         taken: &mut [usize; SENDS_MAX],
     ) -> io::Result<Ring> {
         let mut queue = self.0.submission();
-        for (nth, Message { socket, bytes, is_last }) in messages.enumerate() {
-            let flags = MSG_DONTWAIT | MSG_NOSIGNAL | if is_last { MSG_MORE } else { 0 };
+        for (nth, Message { socket, bytes, flags }) in messages.enumerate() {
+            let flags = flags | MSG_DONTWAIT;
             let send = opcode::Send::new(types::Fd(socket), bytes.as_ptr(), bytes.len() as u32).flags(flags);
             // SAFETY: the bytes are borrowed until this function returns. By then each send has completed, or has never been
             // submitted and is gone with the ring.

@@ -8,19 +8,18 @@ use tokio::task::{LocalSet, spawn_local, yield_now};
 
 use super::*;
 
-/// Runs `test` as a task alongside a running write batch.
-pub async fn check(test: impl AsyncFnOnce(Rc<WriteBatch>) + 'static) {
-    let ring = match Ring::new() {
-        Ok(ring) => ring,
-        Err(error) => {
-            assert!(std::env::var_os("CI").is_none(), "io_uring is unavailable: {error}");
-            return eprintln!("skipped: io_uring is unavailable: {error}");
-        }
-    };
-    let (tasks, batch) = (LocalSet::new(), Rc::<WriteBatch>::default());
-    tasks.spawn_local(batch.clone().run(ring));
-    let test = tasks.run_until(tasks.spawn_local(async move { test(batch).await }));
-    tokio::time::timeout(Duration::from_secs(60), test).await.expect("the test timed out").unwrap();
+/// Runs `test` as a task alongside a running write batch, with and without io_uring.
+pub async fn check(test: impl AsyncFnOnce(Rc<WriteBatch>) + Clone + 'static) {
+    let ring = Ring::new().inspect_err(|error| {
+        assert!(std::env::var_os("CI").is_none(), "io_uring is unavailable: {error}");
+        eprintln!("testing only ordinary writes: io_uring is unavailable: {error}");
+    });
+    for ring in [ring.ok(), None] {
+        let (tasks, batch, test) = (LocalSet::new(), Rc::<WriteBatch>::default(), test.clone());
+        tasks.spawn_local(batch.clone().run(ring));
+        let test = tasks.run_until(tasks.spawn_local(async move { test(batch).await }));
+        tokio::time::timeout(Duration::from_secs(60), test).await.expect("the test timed out").unwrap();
+    }
 }
 
 /// Returns a socket with a small send buffer that batches its first write, and its peer.
