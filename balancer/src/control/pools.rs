@@ -241,10 +241,10 @@ impl Pools {
             None => !touched.is_empty(),
         };
         let pool = |selector: &Selector, before: Option<&Arc<Pool>>| match (selector, before) {
+            (_, Some(pool)) if !is_touched(&selector.service) => pool.clone(),
             (Selector { service: Some(service), version: None, tag: None }, _) => {
                 services.get(service).cloned().unwrap_or_default()
             }
-            (_, Some(pool)) if !is_touched(&selector.service) => pool.clone(),
             _ => build(selector, before),
         };
         *pools = routes.selectors().iter().enumerate().map(|(n, s)| pool(s, pools.get(n))).collect();

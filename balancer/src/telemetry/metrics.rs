@@ -11,6 +11,7 @@ use prometheus::{
     Gauge, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
 };
 
+mod backends;
 mod local;
 mod series;
 mod traffic;
@@ -72,7 +73,6 @@ pub enum MirrorResult {
 const MIRROR_RESULTS: [&str; 6] = ["answered", "server_error", "failed", "incomplete", "no_endpoint", "full"];
 
 const REQUEST_LABELS: [&str; 5] = ["path", "method", "status", "backend_id", "strategy"];
-const BACKEND_LABELS: [&str; 2] = ["backend_host", "backend_id"];
 const BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
 /// The metrics of response compression.
@@ -102,8 +102,6 @@ pub struct Metrics {
     request_duration: HistogramVec,
     requests: IntCounterVec,
     upstream: HistogramVec,
-    backend_status: IntGaugeVec,
-    backend_active: IntGaugeVec,
     endpoints: IntGaugeVec,
     healthy_endpoints: IntGaugeVec,
     pool_revision: IntGauge,
@@ -187,18 +185,6 @@ impl Metrics {
                     .buckets(BUCKETS.into()),
                     &["service"],
                 ),
-            ),
-            backend_status: gauges(
-                r,
-                "loadbalancer_backend_status",
-                "1 if the backend is up",
-                &BACKEND_LABELS,
-            ),
-            backend_active: gauges(
-                r,
-                "loadbalancer_backend_active_connections",
-                "Requests in flight to the backend",
-                &BACKEND_LABELS,
             ),
             endpoints: gauges(r, "balancer_endpoints", "Endpoints by health state", &["state"]),
             healthy_endpoints: gauges(r, "balancer_healthy_endpoints", "Endpoints that are up", &["service"]),

@@ -9,6 +9,7 @@ use std::collections::{HashMap, HashSet};
 use std::io::{self, ErrorKind};
 use std::mem::MaybeUninit;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use balancer_http1::{HeadScanner, Response};
@@ -61,6 +62,8 @@ pub struct ConnectionPool {
     pooled: RefCell<HashMap<u64, Vec<IdleConnection>, RandomState>>,
     /// Multiplexed HTTP/2 connections.
     shared: h2c::Connections,
+    /// The services that the worker has connected to. A sweep examines no others.
+    services: Rc<RefCell<HashSet<Arc<str>>>>,
     buffers: Rc<BufferPool>,
     batch: Rc<WriteBatch>,
     head_bytes_max: usize,
@@ -80,6 +83,7 @@ impl ConnectionPool {
         ConnectionPool {
             pooled: RefCell::default(),
             shared: h2c::Connections::new(limits.upstream_idle, limits.buffer_bytes_max),
+            services: Rc::default(),
             buffers,
             batch,
             head_bytes_max: limits.buffer_bytes_max,
@@ -97,6 +101,7 @@ impl ConnectionPool {
         let pool = Rc::new(ConnectionPool {
             pooled: RefCell::default(),
             shared: h2c::Connections::new(self.idle, self.head_bytes_max),
+            services: self.services.clone(),
             buffers: self.buffers.clone(),
             batch: self.batch.clone(),
             idle_max: self.idle_max.min(PRIVATE_IDLE_MAX),
@@ -170,6 +175,7 @@ impl ConnectionPool {
         limit: Duration,
     ) -> Result<UpstreamConnection, ConnectError> {
         let key = endpoint.key;
+        self.services.borrow_mut().insert(endpoint.service.clone());
         if endpoint.protocol.is_http2() {
             let permit = tokio::time::timeout(limit, self.shared.permit(key, open(endpoint, true))).await;
             let permit = permit.map_err(|_| ConnectError::Timeout(limit))??;
@@ -254,7 +260,10 @@ impl ConnectionPool {
     pub fn sweep(&self, table: &Table) {
         let now = clock::now();
         let (mut keys, mut down) = (HashSet::new(), HashSet::new());
-        for entry in table.entries() {
+        let mut services = self.services.borrow_mut();
+        services.retain(|service| table.services.contains_key(service));
+        let pools = services.iter().filter_map(|service| table.services.get(service));
+        for entry in pools.flat_map(|pool| pool.entries()) {
             keys.insert(entry.endpoint.key);
             if matches!(entry.health, HealthStatus::Failing | HealthStatus::Down) {
                 down.insert(entry.endpoint.key);

@@ -11,8 +11,8 @@ use prometheus::core::{Collector, Metric};
 
 use super::local::{LocalSeries, LocalSeriesSet};
 use super::traffic::Traffic;
-use super::{Metrics, NO_BACKEND};
-use crate::pool::{Entry, HealthStatus, Pool, hash};
+use super::{Metrics, NO_BACKEND, backends};
+use crate::pool::{HealthStatus, Pool, hash};
 use crate::route::{Route, Routes};
 use crate::table::{Services, Table};
 
@@ -52,7 +52,6 @@ pub struct Scrape {
 
 #[derive(Default)]
 struct Backend {
-    authority: String,
     /// The request series, by route name.
     routes: HashMap<Arc<str>, Requests>,
 }
@@ -79,14 +78,9 @@ impl Metrics {
         let current: HashSet<&str> =
             fresh.iter().flat_map(|pool| pool.entries()).map(|e| &*e.endpoint.id).collect();
         let stale = stale.iter().flat_map(|pool| pool.entries()).map(|e| &*e.endpoint.id);
-        for id in stale.filter(|id| !current.contains(id)) {
-            if id == NO_BACKEND {
-                // An instance may have the id `none`. Keep the request series, which also count requests without a
-                // backend.
-                let authority =
-                    series.backends.get_mut(id).map(|backend| std::mem::take(&mut backend.authority));
-                self.remove_gauges(id, &authority.unwrap_or_default());
-            } else if let Some(backend) = series.backends.remove(id) {
+        // An instance may have the id `none`. Keep those series, which also count requests without a backend.
+        for id in stale.filter(|id| !current.contains(id) && *id != NO_BACKEND) {
+            if let Some(backend) = series.backends.remove(id) {
                 self.remove(id, backend, &mut series);
             }
         }
@@ -94,11 +88,9 @@ impl Metrics {
             // This fails only if the service never received a request.
             let _ = self.upstream.remove_label_values(&[name]);
         }
-        for entry in fresh.iter().flat_map(|pool| pool.entries()) {
-            let backend = series.backends.entry(entry.endpoint.id.to_string()).or_default();
-            if *backend.authority != *entry.endpoint.authority {
-                self.remove_gauges(&entry.endpoint.id, &backend.authority);
-                backend.authority = entry.endpoint.authority.to_string();
+        for id in current {
+            if !series.backends.contains_key(id) {
+                series.backends.insert(id.to_owned(), Backend::default());
             }
         }
         self.pool_revision.set(table.revision as i64);
@@ -172,30 +164,14 @@ impl Metrics {
 
     /// Updates the gauges from `table` and `age`, and renders all metrics in the Prometheus text format.
     pub fn render(&self, table: &Table, age: Option<Duration>) -> String {
+        let states: Vec<HealthStatus> = table.entries().map(|entry| entry.health).collect();
         for health in HealthStatus::ALL {
-            let count = table.entries().filter(|e| e.health == health).count();
+            let count = states.iter().filter(|state| **state == health).count();
             self.endpoints.with_label_values(&[health.name()]).set(count as i64);
         }
         self.pool_age.set(age.map_or(f64::INFINITY, |age| age.as_secs_f64()));
         let mut scrape = self.scrape();
         self.count_healthy(&mut scrape, table);
-        // `table` may already be outdated. Do not recreate the series of a backend that a newer table removed.
-        let followed = self.series().services.clone();
-        let is_tracked = |e: &Entry| {
-            let series = self.series();
-            let known = series.backends.get(&*e.endpoint.id);
-            known.is_some_and(|backend| *backend.authority == *e.endpoint.authority)
-        };
-        for (service, pool) in table.services.iter() {
-            let is_current = followed.get(service).is_some_and(|known| Arc::ptr_eq(known, pool));
-            for entry in pool.entries().iter().filter(|entry| is_current || is_tracked(entry)) {
-                let labels = [&*entry.endpoint.authority, &*entry.endpoint.id];
-                self.backend_status
-                    .with_label_values(&labels)
-                    .set(i64::from(entry.health == HealthStatus::Up));
-                self.backend_active.with_label_values(&labels).set(i64::from(entry.endpoint.in_flight()));
-            }
-        }
         self.flush(&mut scrape);
         drop(scrape);
         let mut out = String::new();
@@ -203,6 +179,9 @@ impl Metrics {
         if let Err(error) = TextEncoder::new().encode_utf8(&families, &mut out) {
             tracing::warn!(%error, "cannot render metrics");
         }
+        // `table` may already be outdated, and have backends whose other series are gone.
+        let followed = self.series().services.clone();
+        backends::render(&followed, &mut out);
         out
     }
 
@@ -245,7 +224,6 @@ impl Metrics {
     }
 
     fn remove(&self, id: &str, backend: Backend, series: &mut Series) {
-        self.remove_gauges(id, &backend.authority);
         for (route, requests) in backend.routes {
             requests.locals.flush();
             for (strategy, method, status) in requests.labels {
@@ -264,11 +242,6 @@ impl Metrics {
         // These calls fail only if the series is already absent.
         let _ = self.request_duration.remove_label_values(labels);
         let _ = self.requests.remove_label_values(labels);
-    }
-
-    fn remove_gauges(&self, id: &str, authority: &str) {
-        let _ = self.backend_status.remove_label_values(&[authority, id]);
-        let _ = self.backend_active.remove_label_values(&[authority, id]);
     }
 
     fn scrape(&self) -> MutexGuard<'_, Scrape> {

@@ -36,6 +36,16 @@ fn scrape_with_old_table_does_not_restore_removed_series() {
     assert!(metrics.render(&now, None).contains("10.0.0.1:2"));
 }
 
+#[test]
+fn backend_id_is_escaped() {
+    let (metrics, mut state) = (Metrics::new(), State::new(Policy::default()));
+    let table = registered("a\\\"\né", 1, &mut state);
+    metrics.follow(&table);
+    let text = metrics.render(&table, None);
+    let line = r#"loadbalancer_backend_status{backend_host="10.0.0.1:1",backend_id="a\\\"\né"} 0"#;
+    assert!(text.lines().any(|other| other == line), "{text}");
+}
+
 /// Requests without a backend are counted under the id `none`, whose series must never be removed.
 #[test]
 fn instance_named_none_keeps_the_no_backend_series() {
