@@ -4,6 +4,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{SetOnce, watch};
+use tokio::time::{sleep, timeout};
+
+/// How long a start from the saved state waits to reach the registry, where a service may have been paused since.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// How long it then waits for the pauses.
+const PAUSES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A cloneable view of the registry watch: whether a catalog is available, and how old it is.
 #[derive(Clone)]
@@ -43,13 +50,16 @@ impl DiscoveryStatus {
         self.probed.wait().await;
     }
 
-    /// Waits until the published table has the registry's pauses, for at most a second. Without a registry, the
-    /// saved ones apply at once.
+    /// Waits until the published table has the registry's pauses. Without a registry, the saved ones apply.
     pub async fn pauses(&self) {
-        let is_connected = self.status.borrow().connected;
-        if is_connected || self.received.initialized() {
-            let _ = tokio::time::timeout(Duration::from_secs(1), self.pauses_known.cancelled()).await;
-        }
+        let mut status = self.status.clone();
+        let connected = async { status.wait_for(|status| status.connected).await.is_ok() };
+        let give_up = async {
+            if self.received.initialized() || timeout(CONNECT_TIMEOUT, connected).await == Ok(true) {
+                sleep(PAUSES_TIMEOUT).await;
+            }
+        };
+        self.pauses_known.run_until_cancelled(give_up).await;
     }
 
     /// Returns the time since the last contact with the registry or, for a restored catalog, since it was saved.
@@ -68,5 +78,38 @@ impl DiscoveryStatus {
     /// Returns the state of the connection to the registry.
     pub fn status(&self) -> flux::WatchStatus {
         self.status.borrow().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn start_from_the_saved_state_waits_for_the_pauses_of_a_reachable_registry() {
+        const NEVER: u64 = 60_000;
+        for (connects_ms, arrive_ms, opens_ms) in [(100, 400, 400), (100, NEVER, 1_100), (NEVER, NEVER, 250)]
+        {
+            let (connection, status) = watch::channel(flux::WatchStatus {
+                connected: false,
+                transport: flux::Transport::Auto,
+                endpoint: String::new(),
+                revision: 0,
+                last_heard: Instant::now(),
+            });
+            let (received, restored, probed, pauses_known) = Default::default();
+            let access_error = watch::channel(None).1;
+            let discovery =
+                DiscoveryStatus { received, restored, probed, pauses_known, status, access_error };
+            let (known, began) = (discovery.pauses_known.clone(), tokio::time::Instant::now());
+            tokio::spawn(async move {
+                sleep(Duration::from_millis(connects_ms)).await;
+                connection.send_modify(|status| status.connected = true);
+                sleep(Duration::from_millis(arrive_ms - connects_ms)).await;
+                known.cancel();
+            });
+            discovery.pauses().await;
+            assert_eq!(began.elapsed(), Duration::from_millis(opens_ms));
+        }
     }
 }

@@ -6,6 +6,7 @@ use balancer_http1::{Name, Request};
 use http::StatusCode;
 
 use super::context::RequestContext;
+use super::downstream::Downstream;
 use super::local_reply::LocalReply;
 use crate::policy::{BasicAuth, Busy, Credentials};
 use crate::telemetry::access::reason::Reason;
@@ -19,22 +20,29 @@ const BUSY_DELAY: Duration = Duration::from_secs(1);
 /// The reason for the access log, and the reply.
 type Refusal = (Reason, LocalReply);
 
-/// Returns the reply to `request` if a policy does not admit it.
-pub async fn authenticate(
-    context: &mut RequestContext,
-    request: &Request,
-    client: ClientInfo<'_>,
-) -> Option<LocalReply> {
+/// The result of [`authenticate`].
+pub enum Access {
+    Admitted,
+    Refused(LocalReply),
+    /// The client left while an authentication service was paused.
+    ClientLeft,
+}
+
+/// Applies each policy that authenticates to the request of `downstream`.
+pub async fn authenticate(context: &mut RequestContext, downstream: &mut impl Downstream) -> Access {
     let local = context.local.clone();
     // The time spent here is not the endpoint's.
     context.metrics.end_attempt();
     for policy in local.table.routes.get(context.route_index).policies.iter().filter(|p| p.authenticates()) {
         let mut result = Ok(());
         if let Some(basic) = &policy.basic_auth {
-            result = check_password(context, basic, request, &client).await;
+            result = check_password(context, basic, downstream.request(), &downstream.client()).await;
         }
         if let (Ok(()), Some(auth)) = (&result, &policy.forward_auth) {
-            result = forward::ask(context, auth, request, &client).await;
+            let Some(answer) = forward::ask(context, auth, downstream).await else {
+                return Access::ClientLeft;
+            };
+            result = answer;
         }
         let label = match &result {
             Ok(()) => "admitted",
@@ -45,10 +53,10 @@ pub async fn authenticate(
         if let Err((reason, reply)) = result {
             context.log_field("policy", &policy.name);
             context.reject(reason);
-            return Some(reply);
+            return Access::Refused(reply);
         }
     }
-    None
+    Access::Admitted
 }
 
 async fn check_password(

@@ -3,7 +3,7 @@
 //! | phase | function | what happens |
 //! |---|---|---|
 //! | 1. Route | [`Exchange::new`] | Match a route and start the request's telemetry. |
-//! | 2. Filter | [`local_reply::filter_request`] | Apply policies and limits, and answer requests that need no endpoint. |
+//! | 2. Filter | [`Exchange::filter`] | Apply policies and limits, and answer requests that need no endpoint. |
 //! | 3. Select | [`UpstreamSelector`] | Pick an endpoint. Wait if all are at their limit, or the service is paused. |
 //! | 4. Connect | [`Exchange::connect`] | Take an idle connection or open a new one. |
 //! | 5. Send | [`Exchange::poll_response_head`] | Send the request, forward 1xx responses, wait for the final head. |
@@ -23,6 +23,7 @@ use std::time::Duration;
 use balancer_http1::{Framing, Response};
 use http::StatusCode;
 
+use super::access::{self, Access};
 use super::context::RequestContext;
 use super::downstream::{Downstream, Outcome, UpstreamResponse};
 use super::failover::Failover;
@@ -33,7 +34,7 @@ use super::relay::{ClientError, Download, DownloadError, ReplayBuffer, Upload, U
 use super::select::{Selection, UpstreamSelector};
 use super::stream_drain::{BodyCloser, Phase, StreamDrain};
 use super::worker::{ExchangeBuffers, Worker};
-use super::{access, debug_headers, https, mirror, pages};
+use super::{debug_headers, https, mirror, pages};
 use crate::pool::Endpoint;
 use crate::report::Failure;
 use crate::telemetry::access::reason::Reason;
@@ -107,21 +108,17 @@ impl<'a, D: Downstream> Exchange<'a, D> {
 
     /// Runs phases 2 to 6.
     pub async fn run(&mut self) -> Outcome {
-        let (request, client) = (self.downstream.request(), self.downstream.client());
-        let must_redirect = self.downstream.redirects_to_https() && client.scheme != "https";
-        let mut reply = https::filter(&self.context.worker.automatic, request, must_redirect)
-            .or_else(|| local_reply::filter_request(&mut self.context, request, &client));
-        if reply.is_none() && self.context.route().policies.iter().any(|policy| policy.authenticates()) {
-            reply = Box::pin(access::authenticate(&mut self.context, request, client)).await;
-        }
-        let mut selection =
-            match reply.or_else(|| local_reply::answer(self.context.route(), request, &client)) {
-                Some(reply) => Selection::LocalReply(reply),
-                None => match self.selector.bound(&mut self.context, self.downstream.bindings()) {
-                    Some(selection) => selection,
-                    None => self.selector.first(&mut self.context),
-                },
-            };
+        let mut selection = match self.filter() {
+            Some(reply) => Selection::LocalReply(reply),
+            None if self.context.route().policies.iter().any(|policy| policy.authenticates()) => {
+                match Box::pin(access::authenticate(&mut self.context, &mut self.downstream)).await {
+                    Access::Admitted => self.first_selection(),
+                    Access::Refused(reply) => Selection::LocalReply(reply),
+                    Access::ClientLeft => return self.client_closed(),
+                }
+            }
+            None => self.first_selection(),
+        };
         let mut is_retry = false;
         loop {
             let endpoint = match selection {
@@ -167,6 +164,22 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             };
             is_retry = true;
         }
+    }
+
+    /// Phase 2, up to the authentication.
+    fn filter(&mut self) -> Option<LocalReply> {
+        let (request, client) = (self.downstream.request(), self.downstream.client());
+        let must_redirect = self.downstream.redirects_to_https() && client.scheme != "https";
+        https::filter(&self.context.worker.automatic, request, must_redirect)
+            .or_else(|| local_reply::filter_request(&mut self.context, request, &client))
+    }
+
+    /// Returns the route's own reply to an admitted request, or else starts phase 3.
+    fn first_selection(&mut self) -> Selection {
+        local_reply::answer(self.context.route(), self.downstream.request(), &self.downstream.client())
+            .map(Selection::LocalReply)
+            .or_else(|| self.selector.bound(&mut self.context, self.downstream.bindings()))
+            .unwrap_or_else(|| self.selector.first(&mut self.context))
     }
 
     /// Phase 3: waits in the pending queue. Ready with `None` if the client closes the connection.

@@ -1,7 +1,6 @@
 //! Forward authentication: asks another service whether a request may pass.
 
 use std::net::IpAddr;
-use std::task::Poll;
 use std::time::Instant;
 
 use balancer_http1::{Field, Fields, Name, Request, Response};
@@ -11,6 +10,7 @@ use http::Method;
 use super::{Refusal, unavailable};
 use crate::http::context::RequestContext;
 use crate::http::deploy::DeployState;
+use crate::http::downstream::Downstream;
 use crate::http::forwarded::{is_forwarding_header, is_spelling_of};
 use crate::http::headers;
 use crate::http::local_reply::{LocalReply, ReplyKind};
@@ -37,17 +37,18 @@ const ATTEMPTS_MAX: usize = 3;
 /// The error of a call that has met a pause.
 const PAUSED: &str = "is paused";
 
-/// Asks the service of `auth` about `request`, and records what it adds to an admitted request.
+/// Asks the service of `auth` about the request, and records what it adds to an admitted one. Returns `None` if the
+/// client leaves while that service is paused.
 pub async fn ask(
     context: &mut RequestContext,
     auth: &ForwardAuth,
-    request: &Request,
-    client: &ClientInfo<'_>,
-) -> Result<(), Refusal> {
-    let fields = question(auth, request, client, context.request_id(request));
+    downstream: &mut impl Downstream,
+) -> Option<Result<(), Refusal>> {
+    let (request, client) = (downstream.request(), downstream.client());
+    let fields = question(auth, request, &client, context.request_id(request));
     let address: Option<IpAddr> = client.address.parse().ok();
     let answer = loop {
-        let answer = send(context, auth, request, &fields, address).await;
+        let answer = send(context, auth, downstream.request(), &fields, address).await;
         let latest = context.worker.table.latest();
         let is_held =
             latest.table.pauses.get(&auth.service).is_some_and(|pause| !pause.mode.exempts(address));
@@ -55,22 +56,23 @@ pub async fn ask(
             break answer;
         }
         drop(latest);
-        let verdict = pause::wait(context, &auth.service, (address, None), |_| Poll::Pending).await;
-        if let Verdict::Reply(reason, reply) = verdict {
-            return Err((reason.unwrap_or(Reason::Paused), reply));
+        match pause::wait(context, &auth.service, (address, None), |cx| downstream.poll_left(cx)).await {
+            Verdict::Reply(reason, reply) => return Some(Err((reason.unwrap_or(Reason::Paused), reply))),
+            Verdict::ClientLeft => return None,
+            Verdict::Resumed | Verdict::Exempt(_) => {}
         }
     };
     let why = match answer {
         Ok((response, _)) if response.status.is_success() => {
             context.identity.get_or_insert_default().record(&auth.copy_headers, &response);
-            return Ok(());
+            return Some(Ok(()));
         }
-        Ok((response, Some(body))) => return Err((Reason::Unauthenticated, pass_on(&response, body))),
+        Ok((response, Some(body))) => return Some(Err((Reason::Unauthenticated, pass_on(&response, body)))),
         Ok((_, None)) => format!("sent a body of more than {BODY_BYTES_MAX} bytes"),
         Err(why) => why,
     };
     context.log_field("why", &format!("{} {why}", auth.service));
-    Err(unavailable())
+    Some(Err(unavailable()))
 }
 
 /// Returns the fields that describe `request` to the service, apart from the host. Only the balancer names the client and
