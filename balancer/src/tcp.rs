@@ -55,7 +55,7 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
     context.release_pools();
     let header = if target.sends_proxy_protocol { proxy_header(source, destination) } else { Vec::new() };
     let mut relay =
-        Relay::new(&worker, [header, already_read].concat(), target.idle_timeout, context.limits().body_idle);
+        Relay::new(&worker, header, already_read, target.idle_timeout, context.limits().body_idle);
     let reason = {
         let mut drain = StreamDrain::new(&context);
         let mut removal = pin!(removal(&worker, &target, &endpoint));

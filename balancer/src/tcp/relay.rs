@@ -40,11 +40,12 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Creates a relay that first sends `preface` to the endpoint. Once the endpoint has closed or a connection has broken,
-    /// `close_timeout` applies if it is shorter than `idle_timeout`.
+    /// Creates a relay that first sends `header` and the client's bytes `already_read` to the endpoint. Once the endpoint
+    /// has closed or a connection has broken, `close_timeout` applies if it is shorter than `idle_timeout`.
     pub fn new(
         worker: &Rc<Worker>,
-        preface: Vec<u8>,
+        header: Vec<u8>,
+        already_read: Vec<u8>,
         idle_timeout: Duration,
         close_timeout: Duration,
     ) -> Relay {
@@ -59,7 +60,10 @@ impl Relay {
             bytes: 0,
         };
         Relay {
-            up: direction(WriteBuffer::holding(preface)),
+            up: Direction {
+                bytes: already_read.len() as u64,
+                ..direction(WriteBuffer::holding([header, already_read].concat()))
+            },
             down: direction(WriteBuffer::default()),
             timer: worker.deadlines.add(),
             last_activity: clock::now(),

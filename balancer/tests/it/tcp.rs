@@ -253,6 +253,8 @@ listeners:
     let ppp::v2::Addresses::IPv4(addresses) = header.addresses else { panic!("{header:?}") };
     assert_eq!((addresses.source_address.octets(), addresses.source_port), ([192, 0, 2, 7], 4000));
     assert_eq!(received[4 + header.len()..], [&sent[..], b"bye"].concat());
+    let is_counted = async || lb.metric("balancer_tcp_received_bytes_total").await == sent.len() as f64;
+    eventually("the ClientHello is counted", is_counted).await;
     assert_eq!(rest(&mut connect(&hello("other.example")).await).await, b"");
     assert_eq!(rest(&mut stalled).await, b"");
     site::logged(&lb, "why", "handshake timed out").await;
