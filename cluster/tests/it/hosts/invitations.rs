@@ -1,11 +1,12 @@
 //! What an invitation admits, and what it does not.
 
-use std::{fs, net::TcpListener};
+use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt};
 
 use flux_tls::issue::{Authority, CA_LIFETIME};
 use serde_json::json;
+use testkit::http::{self, Client};
 
-use super::machine::{Machine, Outcome, text};
+use super::machine::{HTTP_PORT, Machine, Outcome, SITE, text};
 use crate::support::{TIMEOUT, eventually, fresh_dir, run};
 
 #[test]
@@ -174,13 +175,10 @@ fn new_balancer_takes_over_the_settings_of_automatic_certificates() {
             assert_eq!(machine.read("etc/flux/balancer/seal.key"), first.read("etc/flux/balancer/seal.key"));
         }
         assert!(!first.ctl("invite").await.ok().err.contains("warning"));
-        let edited = first
-            .read("etc/flux/balancer.yaml")
-            .replace("trustedProxies: []", "trustedProxies: [10.0.0.0/8]");
-        fs::write(first.path("etc/flux/balancer.yaml"), edited + "policies: {}\n")
-            .expect("the file is writable");
+        let edited = first.read("etc/flux/balancer.yaml") + "maxBodyBytes: 1MiB\n";
+        fs::write(first.path("etc/flux/balancer.yaml"), edited).expect("the file is writable");
         let warning = first.ctl("invite").await.ok().err;
-        assert!(warning.contains("policies") && warning.contains("trustedProxies"), "{warning}");
+        assert!(warning.contains("maxBodyBytes"), "{warning}");
         // A machine without the sealing key cannot invite a balancer.
         let remote = |line: &str| {
             let mut command =
@@ -193,5 +191,78 @@ fn new_balancer_takes_over_the_settings_of_automatic_certificates() {
         };
         Outcome::of(&mut remote("invite")).await.fails(6, "on a host with a balancer");
         Outcome::of(&mut remote("invite --roles services")).await.ok();
+    });
+}
+
+#[test]
+fn missing_dns_hook_fails_join_before_it_uses_the_invitation() {
+    run(async {
+        let flags = "--acme-email ops@example.com --acme-directory https://127.0.0.1:1/dir";
+        let (first, _) = Machine::first("hook", flags).await;
+        let new = Machine::new("hook", "new");
+        let (hook, config) = (new.home.join("hook"), first.read("etc/flux/balancer.yaml"));
+        let mut invitation = String::new();
+        for value in [json!("no-such-dns-hook"), json!("./hook"), json!([hook, "argument"])] {
+            let edited = config.replace("\nacme:\n", &format!("\nacme:\n  dnsHook: {value}\n"));
+            fs::write(first.path("etc/flux/balancer.yaml"), edited).expect("the file is writable");
+            invitation = first.invite("--roles balancer").await;
+            new.join(&invitation).await.fails(6, "acme.dnsHook");
+            assert!(!new.root.exists(), "{value}");
+        }
+        let worker = Machine::new("hook", "worker");
+        worker.join(&first.invite("--roles services").await).await.ok();
+
+        fs::write(&hook, "#!/bin/sh\n").expect("the directory is writable");
+        new.join(&invitation).await.fails(6, "acme.dnsHook");
+        fs::set_permissions(&hook, fs::Permissions::from_mode(0o755)).expect("the file exists");
+        new.join(&invitation).await.ok();
+        Outcome::of(&mut new.server("balancer", "check")).await.ok();
+    });
+}
+
+#[test]
+fn new_balancer_takes_over_the_policies_unless_they_are_too_large() {
+    const SETTINGS: &str = "trustedProxies: [127.0.0.0/8]
+policies:
+  office: { deny: [192.0.2.1], basicAuth: { usersFile: ann } }
+  staff: { basicAuth: { usersFile: bob } }
+  sso: { forwardAuth: { service: auth, path: /, timeout: 2s } }";
+    run(async {
+        let (first, _) = Machine::first("policies", "").await;
+        let write = |name: &str, contents: String| {
+            fs::write(first.path("etc/flux").join(name), contents).expect("the directory is writable");
+        };
+        let user = |name: &str| format!("{name}:$2y$05${}\n", ".".repeat(53));
+        write("ann", user("ann"));
+        write("bob", user("bob"));
+        write("balancer.yaml", first.read("etc/flux/balancer.yaml").replace("trustedProxies: []", SETTINGS));
+        first.ctl(&format!("service set web --route {SITE} --policy office")).await.ok();
+
+        let mut second = Machine::new("policies", "second");
+        let invited = first.ctl("invite --roles balancer").await.ok();
+        assert!(!invited.err.contains("warning"), "{invited:?}");
+        second.join(&invited.out).await.ok();
+        for (policy, name) in [("office", "ann"), ("staff", "bob")] {
+            let file = format!("etc/flux/balancer/{policy}.htpasswd");
+            assert_eq!(second.read(&file), user(name));
+            let mode = fs::metadata(second.path(&file)).expect("the file exists").permissions().mode();
+            assert_eq!(mode & 0o777, 0o600);
+        }
+        second.start_balancer();
+        let url = format!("http://{}:{HTTP_PORT}/", second.address);
+        for (client, status) in [("192.0.2.1", 403_u16), ("192.0.2.2", 401)] {
+            eventually(&format!("{client} gets {status}"), TIMEOUT, async || {
+                let request = http::request("GET", &url, &[("host", SITE), ("x-forwarded-for", client)], "");
+                Client::new(false).try_send(request, TIMEOUT).await.is_ok_and(|reply| reply.status == status)
+            })
+            .await;
+        }
+
+        write("bob", (0..400).map(|number| user(&format!("user{number}"))).collect());
+        let third = Machine::new("policies", "third");
+        let invited = first.ctl("invite --roles balancer").await.ok();
+        assert!(invited.err.contains("policies") && invited.err.contains("24 KiB"), "{invited:?}");
+        third.join(&invited.out).await.ok();
+        assert!(!third.read("etc/flux/balancer.yaml").contains("\npolicies:"));
     });
 }

@@ -2,6 +2,8 @@
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::time::SystemTime;
 
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
@@ -99,6 +101,25 @@ pub(super) fn start_over(layout: &Layout) -> String {
     let [etc, node, balancer] =
         [layout::ETC, layout::NODE_STATE, layout::BALANCER_STATE].map(|path| layout.shown(path));
     format!("To start over, stop the flux units, and move {etc}, {node} and {balancer} away")
+}
+
+/// Fails if this host lacks the program of `acme.dnsHook`, without which the balancer does not start.
+pub(super) fn dns_hook(layout: &Layout, program: &str) -> Result<(), CliError> {
+    let directories: Vec<PathBuf> = if program.contains('/') {
+        // The unit's working directory, and that of the configuration file. An absolute path replaces both.
+        vec![layout.path(""), layout.path(layout::ETC)]
+    } else {
+        std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect()
+    };
+    let mut files = directories.iter().filter_map(|directory| directory.join(program).metadata().ok());
+    if files.any(|file| file.is_file() && file.mode() & 0o111 != 0) {
+        return Ok(());
+    }
+    Err(CliError::Refused {
+        what: format!("the program of acme.dnsHook is missing or not executable: {program:?}"),
+        hint: "install it as on the other balancers, and repeat the command with the same invitation"
+            .to_owned(),
+    })
 }
 
 /// Fails if the address is not this host's, or a port of its roles is in use.

@@ -146,7 +146,9 @@ impl Files<'_> {
             add(&mut text, "  - address", &scalar(&address.to_string()));
             text += option;
         }
-        text += "trustedProxies: []\n";
+        let proxies = cluster.shared.as_ref().and_then(|shared| shared.trusted_proxies.as_ref());
+        add(&mut text, "trustedProxies", &proxies.map_or_else(|| "[]".to_owned(), Value::to_string));
+        self.add_policies(&mut text, changes)?;
         if let Some(mut acme) = acme {
             replace_files(&mut acme, &mut |key, contents| {
                 let name: String =
@@ -182,6 +184,28 @@ impl Files<'_> {
             changes.directory(&directory, 0o755, None, None)?;
             let text = format!("# Written by `registryctl {}`.\n{settings}", record.command());
             changes.write(&format!("{directory}/10-host.conf"), &text, 0o644, None)?;
+        }
+        Ok(())
+    }
+
+    /// Appends the section `policies` to `text`, and writes the users file of each policy that has one.
+    fn add_policies(&self, text: &mut String, changes: &mut Changes<'_>) -> Result<(), CliError> {
+        let Some(shared) = self.cluster.shared.as_ref().filter(|shared| !shared.policies.is_empty()) else {
+            return Ok(());
+        };
+        text.push_str(
+            "\n# Copied from the inviting host. Make later changes on every balancer.\npolicies:\n",
+        );
+        for (name, mut policy) in shared.policies.clone() {
+            if let Some(keys) = policy.as_object_mut() {
+                let path = format!("{}/{}.htpasswd", layout::BALANCER_SECRETS, name.replace('/', "_"));
+                replace_files(keys, &mut |_, contents| {
+                    changes
+                        .write(&path, contents, 0o600, Some(BALANCER_USER))
+                        .map(|_| self.layout.shown(&path))
+                })?;
+            }
+            add(text, &format!("  {}", scalar(&name)), &policy.to_string());
         }
         Ok(())
     }

@@ -128,7 +128,7 @@ impl Init {
 
     fn shared(&self) -> Result<Shared, CliError> {
         let sealing_key = format!("{}\n", hex(&secret::random()?));
-        let Some(email) = &self.acme_email else { return Ok(Shared { sealing_key, acme: None }) };
+        let Some(email) = &self.acme_email else { return Ok(Shared { sealing_key, ..Shared::default() }) };
         let mut acme =
             Map::from_iter([("email".to_owned(), json!(email)), ("agreeToTerms".to_owned(), json!(true))]);
         acme.extend(self.acme_directory.iter().map(|url| ("directory".to_owned(), json!(url))));
@@ -141,7 +141,7 @@ impl Init {
             let pem: String = certificates.iter().map(|der| flux_tls::pem::encode_certificate(der)).collect();
             acme.insert("caFile".to_owned(), pem.into());
         }
-        Ok(Shared { sealing_key, acme: Some(acme) })
+        Ok(Shared { sealing_key, acme: Some(acme), ..Shared::default() })
     }
 }
 

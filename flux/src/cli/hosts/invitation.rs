@@ -1,4 +1,5 @@
-//! The invitation: one word with the hash of the cluster's CA, a random key, the nodes' addresses and a checksum.
+//! The invitation: one word with the hash of the cluster's CA, a random key, the nodes' addresses, the program of
+//! any DNS hook after a line feed, and a checksum.
 //!
 //! Two secrets are derived from the key. The registry sees one. The other encrypts the balancers' settings.
 
@@ -26,6 +27,8 @@ pub(super) struct Invitation {
     key: [u8; 32],
     /// The nodes' REST URLs, which use TLS.
     pub(super) endpoints: Vec<String>,
+    /// The program of `acme.dnsHook`. It is here because a host gets the settings only by using the invitation.
+    pub(super) dns_hook: Option<String>,
 }
 
 impl Invitation {
@@ -55,13 +58,15 @@ impl Invitation {
         let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
         let (body, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;
         let (ca_sha256, rest) = body.split_first_chunk()?;
-        let (key, addresses) = rest.split_first_chunk()?;
-        let endpoints =
-            str::from_utf8(addresses).ok()?.split(',').map(|address| format!("https://{address}")).collect();
+        let (key, rest) = rest.split_first_chunk()?;
+        let mut parts = str::from_utf8(rest).ok()?.splitn(2, '\n');
+        let endpoints = parts.next()?.split(',').map(|address| format!("https://{address}")).collect();
+        let dns_hook = parts.next().map(str::to_owned);
         sha256(body).starts_with(checksum).then_some(Invitation {
             ca_sha256: *ca_sha256,
             key: *key,
             endpoints,
+            dns_hook,
         })
     }
 
@@ -69,6 +74,10 @@ impl Invitation {
         let addresses: Vec<&str> =
             self.endpoints.iter().map(|url| url.trim_start_matches("https://")).collect();
         let mut bytes = [&self.ca_sha256[..], &self.key, addresses.join(",").as_bytes()].concat();
+        if let Some(program) = &self.dns_hook {
+            bytes.push(b'\n');
+            bytes.extend_from_slice(program.as_bytes());
+        }
         let checksum = sha256(&bytes);
         bytes.extend(&checksum[..CHECKSUM_BYTES]);
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
@@ -83,6 +92,12 @@ impl Invitation {
         format!("{:.ID_DIGITS$}", secret::hash(&self.secret()))
     }
 
+    /// Returns whether the encrypted settings are within the registry's limit.
+    pub(super) fn can_carry(shared: &Shared) -> bool {
+        serde_json::to_vec(shared)
+            .is_ok_and(|json| json.len() + CHACHA20_POLY1305.tag_len() <= SEALED_BYTES_MAX)
+    }
+
     /// Returns the request that stores the invitation, without its roles and limits. Call it only once: the nonce is fixed.
     pub(super) fn request(&self, shared: Option<&Shared>) -> Result<wire::CreateInvitationRequest, CliError> {
         let mut request = wire::CreateInvitationRequest::default();
@@ -93,8 +108,10 @@ impl Invitation {
         let sealed = self.cipher().seal_in_place_append_tag(nonce(), Aad::empty(), &mut request.sealed);
         if sealed.is_err() || request.sealed.len() > SEALED_BYTES_MAX {
             return Err(CliError::Usage {
-                what: "the settings of the automatic certificates exceed 24 KiB, so no invitation can carry them".to_owned(),
-                hint: "use an ACME CA file with only that authority's certificate".to_owned(),
+                what: "the settings acme and trustedProxies exceed 24 KiB, so no invitation can carry them"
+                    .to_owned(),
+                hint: "use an ACME CA file with only that authority's certificate, or list fewer proxies"
+                    .to_owned(),
             });
         }
         Ok(request)

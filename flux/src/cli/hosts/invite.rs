@@ -51,9 +51,18 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Invi
             hint: "give 1s to 24h".to_owned(),
         });
     }
-    let shared =
+    let mut shared =
         if allows(BALANCER) && is_own_cluster(session, layout) { Shared::read(layout)? } else { None };
+    let mut lost = if shared.is_some() { left_behind(layout) } else { Vec::new() };
+    if let Some(shared) = &mut shared
+        && !Invitation::can_carry(shared)
+    {
+        // A balancer refuses the requests of a route whose policy it lacks.
+        shared.policies.clear();
+        lost.push("policies (with their files, the settings exceed 24 KiB)".to_owned());
+    }
     let mut invitation = Invitation::generate()?;
+    invitation.dns_hook = shared.as_ref().and_then(Shared::dns_hook).map(str::to_owned);
     let mut request = invitation.request(shared.as_ref())?;
     (request.roles, request.services, request.routes) =
         (roles.clone(), flags.services.clone(), flags.routes.clone());
@@ -83,7 +92,6 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Invi
         stored.uses,
         time(stored.expires_at_ms)
     ));
-    let lost = if shared.is_some() { left_behind(layout) } else { Vec::new() };
     if !lost.is_empty() {
         session.log(&format!(
             "warning: copy these parts of balancer.yaml to a new balancer, because the invitation lacks them: {}",

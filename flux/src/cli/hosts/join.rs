@@ -1,7 +1,7 @@
 //! The `join` command, which adds a host to a cluster.
 //!
-//! The host checks the cluster's CA, has the registry check the invitation, and checks its own ports. Only then does it
-//! write anything, or use the invitation.
+//! The host checks the cluster's CA, has the registry check the invitation, and checks its own ports and DNS hook. Only
+//! then does it write anything, or use the invitation.
 
 use std::path::Path;
 use std::time::SystemTime;
@@ -16,7 +16,7 @@ use super::files::Files;
 use super::invitation::Invitation;
 use super::layout::{self, Layout, connect, failed};
 use super::pin::{Pinned, fetch_ca};
-use super::record::{Cluster, HostFlags, NODE, Origin, Pending, Record};
+use super::record::{BALANCER, Cluster, HostFlags, NODE, Origin, Pending, Record};
 use super::secret::sha256;
 use super::{checks, remove, start};
 use crate::cli::output::{line, unix_ms};
@@ -144,6 +144,11 @@ impl Joining<'_> {
         let checked =
             self.call(session, &record, true).await?.map_err(|error| failed("cannot join", &error))?;
         record.roles = checked.host.unwrap_or_default().roles;
+        if record.has(BALANCER)
+            && let Some(program) = &self.invitation.dns_hook
+        {
+            checks::dns_hook(self.layout, program)?;
+        }
         if old.is_some() {
             start::stop(self.layout, changes).await?;
         }

@@ -1,9 +1,9 @@
-//! The settings that all balancers share: the sealing key, and the section `acme` with the files that it names.
+//! The settings that all balancers share: the sealing key, `acme`, `policies` and `trustedProxies`, with their files.
 
 use std::fs;
-use std::path::Path;
 
 use flux_config::yaml::{self, Node};
+use flux_input::file;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -14,7 +14,7 @@ use crate::cli::CliError;
 pub(super) const SEALING_KEY_FILE: &str = "sealKeyFile";
 
 /// The keys of `balancer.yaml` that `join` writes.
-const WRITTEN_KEYS: [&str; 10] = [
+const WRITTEN_KEYS: [&str; 12] = [
     "name",
     "serviceRegistryURL",
     "registryCaFile",
@@ -23,18 +23,25 @@ const WRITTEN_KEYS: [&str; 10] = [
     "adminTokenFile",
     "admin",
     "listeners",
+    "trustedProxies",
     "acme",
+    "policies",
     "registryRoutes",
 ];
 
 /// It does not implement `Debug`, because it holds keys.
-#[derive(Clone, Deserialize, Serialize)]
+#[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Shared {
     /// The text of the sealing key's file.
     pub(super) sealing_key: String,
     /// The section without [`SEALING_KEY_FILE`]. A key that names a file has that file's text instead.
     pub(super) acme: Option<Map<String, Value>>,
+    /// The policies by name, with the text of their files as in `acme`.
+    #[serde(default)]
+    pub(super) policies: Map<String, Value>,
+    /// Without it, a policy's lists would apply to a proxy's address, and could admit all of that proxy's clients.
+    pub(super) trusted_proxies: Option<Value>,
 }
 
 impl Shared {
@@ -48,18 +55,28 @@ impl Shared {
         let text = layout.read(BALANCER_CONFIG)?.unwrap_or_default();
         let root = yaml::parse(&text).map_err(|problem| invalid(problem.message))?;
         let mut settings = root.as_ref().map_or(Value::Null, to_json);
-        let Some(Value::Object(mut acme)) = settings.get_mut("acme").map(Value::take) else {
-            return Ok(layout.read(SEALING_KEY)?.map(|sealing_key| Shared { sealing_key, acme: None }));
+        let trusted_proxies = settings.get("trustedProxies").filter(|value| !value.is_null()).cloned();
+        let mut section =
+            |key: &str| settings.get_mut(key).and_then(Value::as_object_mut).map(std::mem::take);
+        let (mut acme, mut policies) = (section("acme"), section("policies").unwrap_or_default());
+        replace_files(&mut policies, &mut |key, name| read_text(layout, key, name))?;
+        let sealing_key = match &mut acme {
+            None => layout.read(SEALING_KEY)?,
+            Some(acme) => {
+                replace_files(acme, &mut |key, name| read_text(layout, key, name))?;
+                let Some(Value::String(text)) = acme.remove(SEALING_KEY_FILE) else {
+                    return Err(invalid(format!("acme has no {SEALING_KEY_FILE}")));
+                };
+                Some(text)
+            }
         };
-        replace_files(&mut acme, &mut |_, name| {
-            let path = layout.path(ETC).join(name);
-            read_text(&path)
-                .map_err(|error| CliError::Other(format!("cannot read {}: {error}", path.display())))
-        })?;
-        match acme.remove(SEALING_KEY_FILE) {
-            Some(Value::String(sealing_key)) => Ok(Some(Shared { sealing_key, acme: Some(acme) })),
-            _ => Err(invalid(format!("acme has no {SEALING_KEY_FILE}"))),
-        }
+        Ok(sealing_key.map(|sealing_key| Shared { sealing_key, acme, policies, trusted_proxies }))
+    }
+
+    /// Returns the program of `acme.dnsHook`, without its arguments.
+    pub(super) fn dns_hook(&self) -> Option<&str> {
+        let hook = self.acme.as_ref()?.get("dnsHook")?;
+        hook.get(0).unwrap_or(hook).as_str()
     }
 }
 
@@ -70,7 +87,6 @@ pub(super) fn left_behind(layout: &Layout) -> Vec<String> {
         return Vec::new();
     };
     let is_lost = |key: &str, value: &Value| match key {
-        "trustedProxies" => value.as_array().is_some_and(|list| !list.is_empty()),
         "routes" => value.as_array().is_some_and(|list| list.len() > 1),
         _ => !WRITTEN_KEYS.contains(&key),
     };
@@ -97,8 +113,15 @@ pub(super) fn replace_files(
     Ok(())
 }
 
-fn read_text(path: &Path) -> std::io::Result<String> {
-    flux_input::file::text(&fs::read(path)?)
+/// Reads the file `name`, which is the value of `key`.
+fn read_text(layout: &Layout, key: &str, name: &str) -> Result<String, CliError> {
+    let path = layout.path(ETC).join(name);
+    // The balancer accepts comments in any encoding in an htpasswd file.
+    let decode =
+        |bytes: Vec<u8>| if key == "usersFile" { Ok(file::text_lossy(&bytes)) } else { file::text(&bytes) };
+    fs::read(&path)
+        .and_then(decode)
+        .map_err(|error| CliError::Other(format!("cannot read {}: {error}", path.display())))
 }
 
 /// Scalars stay text, because the type of a key decides how its value is read.

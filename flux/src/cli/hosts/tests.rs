@@ -35,7 +35,8 @@ fn invitation_survives_pasting_and_every_mistake_is_noticed() {
 
 #[test]
 fn only_the_invitation_opens_the_settings() {
-    let (own, shared) = (invitation(), Shared { sealing_key: "the sealing key".to_owned(), acme: None });
+    let (own, shared) =
+        (invitation(), Shared { sealing_key: "the sealing key".to_owned(), ..Shared::default() });
     let sealed = own.request(Some(&shared)).unwrap_or_else(|_| panic!("no request")).sealed;
     assert!(!String::from_utf8_lossy(&sealed).contains("sealing"));
     assert_eq!(own.open(&sealed).expect("the settings").sealing_key, shared.sealing_key);
