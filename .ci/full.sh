@@ -8,7 +8,10 @@ sim_seeds=12000
 day=$(($(date +%s) / 86400))
 sim_from=${SIM_FROM:-$((day * sim_seeds))}
 
-simulation() {
+cpu_bound_steps() {
+    for release in "${releases[@]}"; do
+        step "build of $release" build_release "$release"
+    done
     step "simulation, $sim_seeds seeds from $sim_from" \
         cargo test --profile sim -p registry-sim --features system-tests --test sim -- --from "$sim_from" --seeds "$sim_seeds"
 }
@@ -58,22 +61,18 @@ benchmark_smoke_tests() {
 
 step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests -p registry-node -p balancer \
     -p flux --features flux/cli --bins
-for release in "${releases[@]}"; do
-    step "build of $release" build_release "$release"
-done
-step "the README's test command, unoptimised" env -u CARGO_INCREMENTAL -u CFLAGS cargo test --workspace
 
-in_background simulation
+in_background cpu_bound_steps
+
+step "the README's test command, unoptimised" env -u CARGO_INCREMENTAL -u CFLAGS cargo test --workspace
 
 # The steps that depend on other programs come first, because they fail most often.
 step "all adapter clients, and the comparison with Consul" registry-node/tests/clients/run.sh "$bin/cluster" --all
 step "benchmark smoke tests" benchmark_smoke_tests
 step "two-minute certificates renew under load" cargo system-test --test it -- --ignored acme::
-step "2,000 certificates" "$bin/cluster" bench certificates --check
 step "Schemathesis, 100 cases for each operation" registry-node/tests/describe/run.sh "$bin/cluster" "$day" 100
 step "fuzzing the HTTP/1, ClientHello and htpasswd readers" balancer/fuzz/run 60
 step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20
-step "installation from a git URL" cluster/tests/install/from-git.sh
 step "packages" cluster/deploy/package --no-build "$logs/package"
 step "both installation procedures and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
 step "containers and the image, with a Docker daemon" cluster/tests/containers/run.sh "$bin/cluster"
@@ -86,11 +85,17 @@ step "deploy barriers under faults" "$bin/jepsen" deploys --seed 2 --time-limit-
 step "deploys of good and broken releases, with kills in every phase" \
     cargo system-test --test it -- --ignored --test-threads 2 deploys::follow
 step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
-for release in "${releases[@]}"; do
-    step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"
-done
 step "securing a running cluster and rotating its CA" "$bin/jepsen" secure
 step "120 power cuts" "$bin/jepsen" power-cuts --cycles 120 --seed 1
 step "power cuts detect a dropped fsync" "$bin/jepsen" power-cuts --cycles 8 --seed 1 --nodes 1 --drop-syncs
 step "a release has no injected bugs" env FLUX_SABOTAGE=skip-fdatasync "$bin/jepsen" power-cuts --cycles 2 --nodes 1
+step "installation from a git URL" cluster/tests/install/from-git.sh
+
+wait_for_background
+
+for release in "${releases[@]}"; do
+    step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"
+done
+# These two check figures, so they have the machine to themselves.
+step "2,000 certificates" "$bin/cluster" bench certificates --check
 step "deploys without a failed request" "$bin/cluster" bench deploys --rate 1000 --seconds 10 --answers 20000 --check
