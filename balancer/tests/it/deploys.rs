@@ -321,6 +321,29 @@ async fn a_cookie_keeps_a_browser_on_the_version_of_its_page() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restart_without_the_registry_keeps_the_previous_shares() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = format!("name: edge\nstateDir: {}\n", dir.path().display());
+    let mut system = System::start(&settings).await;
+    // No instance has v9, so the previous shares decide.
+    let revision = system.registry.deploys().set_deploy(json!({
+        "service": "web", "traffic": {"v9": 100}, "previousTraffic": [{"shares": {"v2": 100}}],
+    }));
+    let is_acknowledged = async || system.registry.deploys().roster().settings_revision == revision;
+    eventually("the settings are acknowledged", is_acknowledged).await;
+    system.lb.signal(nix::sys::signal::Signal::SIGTERM);
+    system.lb.exited().await;
+    let config = config(&system.registry, &settings);
+    let _stopped = system.registry.stop().await;
+    let lb = Balancer::spawn(&[], &config).await;
+    lb.wait_for_check("v1").await;
+    lb.wait_for_check("v2").await;
+    for _ in 0..20 {
+        assert_eq!(client::get(lb.http, "/").await.unwrap().text(), "v2");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restart_without_the_registry_keeps_repeating() {
     let dir = tempfile::tempdir().unwrap();
     let settings = format!("name: edge\nstateDir: {}\n", dir.path().display());

@@ -185,7 +185,8 @@ def follow_guide(site: Site, packages: str) -> None:
         print(second.run(script("any node", "deploy") + " --hold 2s"))
 
     def deploy_a_broken_version() -> None:
-        print(failure(second, script("any node", "deploy").replace("v2", "v3") + " --hold 5s"))
+        command = script("any node", "deploy").replace("v2", "v3")
+        print(second.run(f"status=0; {command} --hold 5s 2>&1 || status=$?; test $status = 7"))
 
     def replace_a_dead_host() -> None:
         site.set_link("10.0.0.1", "down")

@@ -6,6 +6,7 @@ use flux::{
     Client, CopyReport, CopyState, DeployOptions, DeployOutcome, DeployPhase, FOLLOWER_KEY, Instance,
     Transport,
 };
+use testkit::http;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -126,6 +127,25 @@ async fn commands_report_each_result_with_its_exit_code() {
     run(url, "deploys web", 0, "current version: v1, previous: v2").await;
     run(url, "service set web --traffic v1=100", 0, "v1=100").await;
     run(url, "deploy web v2", 6, "--traffic none").await;
+}
+
+#[tokio::test]
+async fn deploy_stores_max_errors_max_latency_and_no_pin() {
+    let cluster = Cluster::start(1, &[]).await;
+    let url = &cluster.nodes[0].rest;
+    let client = Client::connect([url]).expect("a client");
+    let _host = follow(&client, "a");
+    until("the first copy", async || ids(&client).await.len() == 1).await;
+    let line = "deploy web v2 --hold 0s --manual --max-errors 2.5% --max-latency 750ms --no-pin";
+    run(url, line, 8, "registryctl promote web").await;
+
+    let request = http::request("GET", &format!("{url}/v1/deploys"), &[], "");
+    let listed = http::Client::new(false).send(request).await.json();
+    let deploy = &listed["services"][0]["deploys"][0];
+    assert_eq!(deploy["maxErrorsPpm"], 25_000, "{listed}");
+    assert_eq!(deploy["maxLatencyMs"], 750, "{listed}");
+    let settings = client.settings().await.expect("settings").value;
+    assert!(!settings.services["web"].deploy.as_ref().expect("running").pin);
 }
 
 #[tokio::test]

@@ -1,11 +1,13 @@
 //! `registryctl run` with a Python server that has no shutdown handling.
 
+mod init;
 mod interrupted;
 mod upgrade;
 
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
+    time::{Duration, Instant},
 };
 
 use cluster::{Cluster, Kind, Options};
@@ -85,7 +87,7 @@ fn restarting_all_copies_at_once_fails_no_request() {
         let old: Vec<_> = (0..4).map(|nth| Supervisor::start(cluster, &format!("old-{nth}"), &[])).collect();
         join_all(old.iter().map(|one| one.logged("ready: confirmed by 2", 1))).await;
         let (load, leader) = (Load::start(cluster, 2_000), leader(cluster).await);
-        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
 
         old.iter().for_each(|one| one.signal(Signal::SIGTERM));
         cluster.kill(&leader).await.expect("the leader is running");
@@ -158,6 +160,22 @@ fn exit_of_the_child_deregisters_it_and_sets_the_exit_code() {
             std::net::TcpStream::connect((instance.host, instance.port)).is_err(),
             "the server was left running"
         );
+    });
+}
+
+#[test]
+fn program_keeps_listening_for_min_drain_even_beyond_the_deadline() {
+    with_cluster(one_node("run_min_drain"), async |cluster| {
+        expect(cluster, 0, &["service", "set", "web", "--min-drain", "4s"]).await;
+        let mut web = Supervisor::start(cluster, "web", &["--deadline", "1s"]);
+        web.logged("ready: confirmed", 1).await;
+        let instance = client(cluster).list(None).await.expect("the registry responds").value.remove(0);
+        let began = Instant::now();
+        web.signal(Signal::SIGTERM);
+        let closed = async || std::net::TcpStream::connect((&*instance.host, instance.port)).err();
+        eventually("the server's port is closed", TIMEOUT, closed).await;
+        assert!(began.elapsed() >= Duration::from_secs(4), "{}", web.log());
+        assert_eq!(web.exit_code().await, Some(0), "{}", web.log());
     });
 }
 

@@ -263,3 +263,16 @@ async fn a_token_sees_only_its_services() {
     assert_eq!(query.await.expect("no panic").status, 403);
     assert!(!adapters.cluster.nodes[0].log().contains(&token));
 }
+
+/// `spring-cloud-starter-consul-all` reads the list at startup, and then watches it.
+#[tokio::test]
+async fn event_list_is_empty_and_blocks_on_its_index() {
+    let adapters = Adapters::start(1, &[]).await;
+    let base = &adapters.nodes[0].consul;
+    let first = get(base, "event/list").await;
+    assert_eq!((first.status, first.json()), (200, json!([])));
+    let begun = Instant::now();
+    let again = get(base, &format!("event/list?index={}&wait=300ms", index(&first))).await;
+    assert!(begun.elapsed() >= Duration::from_millis(300));
+    assert_eq!((again.status, again.json(), index(&again)), (200, json!([]), index(&first)));
+}
