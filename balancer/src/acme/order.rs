@@ -163,7 +163,7 @@ impl<'a> Attempt<'a> {
             return key;
         }
         self.drop_order().await;
-        rcgen::KeyPair::generate().expect("the kernel supplies random bytes")
+        new_key()
     }
 
     /// Places the order, unless an earlier attempt did, and stores its URL.
@@ -357,8 +357,21 @@ pub fn renewal_id(certificate: &Summary) -> Option<CertificateIdentifier<'static
     })
 }
 
+/// rcgen's default is P-384, whose signatures make a handshake several times as expensive.
+fn new_key() -> rcgen::KeyPair {
+    rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("the kernel supplies random bytes")
+}
+
 fn signing_request(name: &str, key: &rcgen::KeyPair) -> Result<Vec<u8>, rcgen::Error> {
     let mut parameters = rcgen::CertificateParams::new([name.to_owned()])?;
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     Ok(parameters.serialize_request(key)?.der().to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn certificates_have_p256_keys() {
+        assert_eq!(super::new_key().algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
 }

@@ -118,7 +118,7 @@ async fn served(certificates: &Certificates, host: &'static str, schemes: &[Sign
 #[tokio::test]
 async fn key_exchange_takes_one_round_trip_and_p384_is_the_last_choice() {
     use NamedGroup::{X25519, secp256r1, secp384r1};
-    let (dir, key) = (tempfile::tempdir().unwrap(), KeyPair::generate().unwrap());
+    let (dir, key) = (tempfile::tempdir().unwrap(), KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap());
     let pem = CertificateParams::new(["a.example".to_owned()]).unwrap().self_signed(&key).unwrap().pem();
     let files = vec![write(dir.path(), "a", &pem, &key)];
     let certificates =
