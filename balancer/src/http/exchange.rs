@@ -176,10 +176,14 @@ impl<'a, D: Downstream> Exchange<'a, D> {
 
     /// Returns the route's own reply to an admitted request, or else starts phase 3.
     fn first_selection(&mut self) -> Selection {
-        local_reply::answer(self.context.route(), self.downstream.request(), &self.downstream.client())
-            .map(Selection::LocalReply)
-            .or_else(|| self.selector.bound(&mut self.context, self.downstream.bindings()))
-            .unwrap_or_else(|| self.selector.first(&mut self.context))
+        let (request, client) = (self.downstream.request(), self.downstream.client());
+        if let Some(reply) = local_reply::answer(self.context.route(), request, &client) {
+            return Selection::LocalReply(reply);
+        }
+        match self.selector.bound(&mut self.context, self.downstream.bindings()) {
+            Some(selection) => selection,
+            None => self.selector.first(&mut self.context),
+        }
     }
 
     /// Phase 3: waits in the pending queue. Ready with `None` if the client closes the connection.
@@ -597,6 +601,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     }
 
     /// Returns the reply to a client that failed to send its body, or `None` if the client has closed the connection.
+    #[cold]
     fn client_error_reply(&mut self, error: ClientError) -> Option<LocalReply> {
         match error {
             ClientError::Closed | ClientError::HalfClosed => None,

@@ -27,6 +27,7 @@ fn token(request: &Request) -> Option<&str> {
     (is_token && matches!(request.method, Method::GET | Method::HEAD)).then_some(token)
 }
 
+#[cold]
 fn redirect(request: &Request, ports: &Ports) -> LocalReply {
     let host = request.host().and_then(|host| std::str::from_utf8(host).ok()).filter(|host| !host.is_empty());
     let Some(host) = host else {

@@ -144,12 +144,17 @@ pub fn admits_address(context: &mut RequestContext, client: &ClientInfo<'_>) -> 
 }
 
 /// Returns the reply to an admitted request that needs no endpoint.
+#[inline]
 pub fn answer(route: &Route, request: &Request, client: &ClientInfo<'_>) -> Option<LocalReply> {
     let is_last_hop = || max_forwards::remaining(request) == Some(0);
+    if matches!(route.action, Action::Forward(_)) && !is_last_hop() {
+        return None;
+    }
     route_reply(route, request, client).or_else(|| is_last_hop().then(|| last_hop_reply(request, client)))
 }
 
 /// Returns the reply to an OPTIONS or TRACE request with `Max-Forwards: 0`.
+#[cold]
 fn last_hop_reply(request: &Request, client: &ClientInfo<'_>) -> LocalReply {
     if request.method == Method::TRACE {
         let body = max_forwards::reflection(request, client.protocol);
@@ -159,6 +164,7 @@ fn last_hop_reply(request: &Request, client: &ClientInfo<'_>) -> LocalReply {
     LocalReply { headers, ..LocalReply::plain(StatusCode::OK, "") }
 }
 
+#[cold]
 fn no_route(context: &mut RequestContext, error: MatchError) -> LocalReply {
     match error {
         MatchError::None => {
@@ -183,6 +189,7 @@ fn check_rate_limit(route: &Route, request: &Request, client: &ClientInfo<'_>) -
 }
 
 /// Returns the route's direct response or redirect, if it has one.
+#[inline(never)]
 fn route_reply(route: &Route, request: &Request, client: &ClientInfo<'_>) -> Option<LocalReply> {
     match &route.action {
         Action::Forward(_) | Action::NoRoute => None,

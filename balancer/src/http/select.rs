@@ -141,6 +141,7 @@ impl UpstreamSelector {
 
     /// Selects the next endpoint after an attempt at `endpoint` failed, or returns the error reply if the request cannot be
     /// retried. `detail` describes the failure and continues a sentence that starts with "backend ID".
+    #[cold]
     pub fn after_failure(
         &mut self,
         context: &mut RequestContext,

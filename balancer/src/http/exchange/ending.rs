@@ -50,6 +50,7 @@ impl<D: Downstream> Exchange<'_, D> {
     }
 
     /// Classifies an attempt that ended without a response head.
+    #[cold]
     pub(super) fn head_failed(&self, error: HeadError, upstream: &UpstreamConnection) -> AttemptError {
         if self.is_cancelled_call(upstream) {
             self.context.metrics.attempt_abandoned();
@@ -75,6 +76,7 @@ impl<D: Downstream> Exchange<'_, D> {
     }
 
     /// Resets the client's stream in place of a response.
+    #[cold]
     pub(super) fn pass_on_reset(&mut self, endpoint: &Endpoint, fault: Fault, code: h2::Reason) -> Outcome {
         self.context.attempt_failed(endpoint, &format!("reset the stream with {code:?}"));
         self.context.set_reason(fault.reason());
@@ -84,6 +86,7 @@ impl<D: Downstream> Exchange<'_, D> {
     }
 
     /// Ends a response that cannot be completed for `reason`.
+    #[cold]
     pub(super) fn abort_response(&mut self, reason: Reason, upstream: &UpstreamConnection) -> Outcome {
         self.context.set_reason(reason);
         // A reset would mean INTERNAL to a gRPC client, which reconnects only on UNAVAILABLE.

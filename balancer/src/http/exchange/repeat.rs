@@ -36,6 +36,7 @@ impl<D: Downstream> Exchange<'_, D> {
     }
 
     /// Starts the repetition if `endpoint`, which did not respond, has the new version.
+    #[cold]
     pub(super) fn repeat_after_fault(
         &mut self,
         endpoint: &Endpoint,
@@ -57,6 +58,7 @@ impl<D: Downstream> Exchange<'_, D> {
     }
 
     /// Returns `None` if the old version has no endpoint left.
+    #[cold]
     fn repeat(&mut self, endpoint: &Endpoint, detail: &str) -> Option<Selection> {
         self.context.deploy.as_mut()?.repeats_at = Some(endpoint.service.clone());
         let picked = pick::endpoint(&mut self.context, self.selector.tried());
