@@ -244,7 +244,7 @@ async fn without_an_old_instance_the_client_gets_the_new_versions_error() {
     let system = System::start("").await;
     system.enter("STEPS", 100, true).await;
     system.registry.deregister("v1");
-    system.lb.wait_for_rotation(&["v2"]).await;
+    eventually("v1 is removed", async || system.lb.endpoint("v1", "id").await.is_null()).await;
     assert_eq!(system.get("/500").await, (500, "v2".to_owned()));
 }
 

@@ -300,8 +300,8 @@ async fn restart_without_a_registry_uses_the_saved_catalog() {
     registry.stop().await;
     let again = Balancer::spawn(&[&state[..], &["--registry", &url]].concat(), "").await;
     again.wait_for_rotation(&["b0", "b1"]).await;
-    assert!(again.ready().await);
     assert_eq!(client::get(again.http, "/").await.unwrap().status, 200);
+    assert!(again.ready().await);
     let age_ms = again.endpoints().await["age_ms"].as_u64();
     assert!(age_ms >= Some(HOUR_MS) && again.pool_age_seconds().await >= 3600.0, "{age_ms:?}");
 }
