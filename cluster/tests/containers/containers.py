@@ -173,10 +173,27 @@ def deploys() -> None:
             host.stop()
 
 
-def own_image() -> None:
+def build_stage(stage: str, tag: str, argument: str, context: Path) -> None:
     dockerfile = str(CHECKOUT / "cluster/deploy/container/Dockerfile")
-    build = ["docker", "build", "--network=none", "-f", dockerfile, "--target", "prebuilt", "-t", "localhost/flux"]
-    run("env", "DOCKER_BUILDKIT=1", *build, "--build-arg", "BASE_IMAGE=localhost/base:1", str(PROGRAM.parent))
+    build = ["docker", "build", "--network=none", "-f", dockerfile, "--target", stage, "-t", tag]
+    run("env", "DOCKER_BUILDKIT=1", *build, "--build-arg", argument, str(context))
+
+
+def build_context() -> None:
+    """Checks that the ignore file hides no source file from the compiler. `true` stands in for Cargo."""
+    builder = WORK / "builder"
+    builder.mkdir()
+    (builder / "Dockerfile").write_text("FROM localhost/base:1\nRUN ln -s /bin/true /usr/local/bin/cargo\n")
+    run("docker", "build", "--network=none", "-t", "localhost/builder", str(builder))
+    build_stage("build", "localhost/sources", "BUILD_IMAGE=localhost/builder", CHECKOUT)
+    copied = run("docker", "run", "--rm", "--network=none", "localhost/sources", "find", "-printf", "%P\n").splitlines()
+    missing = set(run("git", "-C", str(CHECKOUT), "ls-files").splitlines()) - set(copied)
+    assert not missing, f"the build context lacks {sorted(missing)}"
+    assert ".git" not in copied, "the ignore file had no effect"
+
+
+def own_image() -> None:
+    build_stage("prebuilt", "localhost/flux", "BASE_IMAGE=localhost/base:1", PROGRAM.parent)
     rest, grpc, peer, http, admin, backend = (free_port() for _ in range(6))
     registry = f"http://127.0.0.1:{rest}"
     node = f"registry-node --id 1 --dir data --rest 127.0.0.1:{rest} --grpc 127.0.0.1:{grpc} --peer 127.0.0.1:{peer}"
@@ -213,7 +230,7 @@ def own_image() -> None:
 
 
 def main() -> None:
-    tests = {test.__name__: test for test in (replacement, host_network, leftovers, deploys, own_image)}
+    tests = {test.__name__: test for test in (replacement, host_network, leftovers, deploys, build_context, own_image)}
     build_releases()
     for name in sys.argv[3:] or tests:
         try:

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from machines import Site, enter, eventually, first_child, run
+from machines import PATH, Site, enter, eventually, first_child, run
 
 GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "install.md"
 MANUAL = GUIDE.parents[1] / "reference" / "manual-installation.md"
@@ -202,13 +202,21 @@ def tarball(site, packages):
     eventually("the node is ready", lambda: host.output("curl -fs --cacert /etc/flux/ca.pem https://localhost:8081/readyz"))
 
 
+def image_build(site, packages):
+    """Installs the package as an image builder does, in a chroot without /proc or a running systemd."""
+    root = site.root("image")
+    [package] = Path(packages).glob("flux_*.deb")
+    shutil.copy(package, root / "flux.deb")
+    run("chroot", root, "sh", "-ec", "test ! -e /proc/self; dpkg --install /flux.deb", env={"PATH": PATH})
+
+
 def main(base, work, packages):
     ssh = Path(work) / "ssh"
     ssh.mkdir(mode=0o700)
     run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", ssh / "id_ed25519")
     shutil.copy(ssh / "id_ed25519.pub", ssh / "authorized_keys")
     (ssh / "config").write_text("StrictHostKeyChecking accept-new\nLogLevel ERROR\n")
-    for test in (one_host, tarball, three_hosts):
+    for test in (image_build, one_host, tarball, three_hosts):
         with Site(base, work) as site:
             test(site, packages)
         print(f"install: {test.__name__} passed")

@@ -14,7 +14,7 @@ source "$(dirname "$0")/../../../cluster/testkit/scripts/testkit.sh"
 shift
 cd "$here"
 case ${1:-} in
-  "") set -- test_discovery.py test_traefik_routes.py ;;
+  "") set -- test_discovery.py test_dnsmasq.py test_traefik_routes.py ;;
   --all) set -- . "${@:2}" ;;
 esac
 selected() { [[ $target == . || $target == "$1"* ]]; }
@@ -33,6 +33,9 @@ if selected test_discovery.py; then
     CGO_ENABLED=0 go build -C go -buildvcs=false -o "$GO_CLIENT"
   fi
   export PROMETHEUS_WITH_CONSUL GO_CLIENT
+fi
+if selected test_dnsmasq.py; then
+  need dnsmasq:dnsmasq-base
 fi
 if selected test_traefik_routes.py; then
   PATH=$PATH:$(need --conda traefik=3.7.1)

@@ -1,4 +1,4 @@
-"""Runs the Spring Boot application in spring/ with the Consul starter and with the Eureka starter."""
+"""Runs the Spring Boot application in spring/ with each of the Consul and Eureka starters."""
 
 import hashlib
 import os
@@ -29,7 +29,7 @@ def jars():
         argv = ["mvn", "--batch-mode", "--quiet", f"-Doutput={output}", "-Dmaven.test.skip", "package"]
         subprocess.run(argv, cwd=project, check=True)
         (output / "complete").touch()
-    return {starter: output / starter / "application.jar" for starter in ("consul", "eureka")}
+    return {starter: output / starter / "application.jar" for starter in ("consul", "consul-all", "eureka")}
 
 
 def consul_settings(cluster):
@@ -156,5 +156,15 @@ def test_spring_application(starter, jars, cluster, start):
     if starter == "eureka":
         check_deltas_and_recovery(cluster, application)
 
+    application.process.terminate()
+    assert instances(cluster) == []
+
+
+def test_consul_all_starter(jars, cluster, start):
+    """This starter also reads keys and follows events."""
+    settings = consul_settings(cluster) | {"spring.config.import": "consul:"}
+    application = launch("consul-all", settings, jars, start)
+    receives_traffic(cluster, application)
+    application.sees(SERVICE, [application.url])
     application.process.terminate()
     assert instances(cluster) == []

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- One Spring Boot application, built twice: with the Consul starter and with the Eureka starter. -->
+<!-- One Spring Boot application, built with each of the Consul and Eureka starters. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
 
@@ -17,6 +17,7 @@
 
   <modules>
     <module>consul</module>
+    <module>consul-all</module>
     <module>eureka</module>
   </modules>
 
