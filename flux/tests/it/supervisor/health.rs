@@ -2,6 +2,9 @@
 
 use flux_tls::issue::{Authority, CA_LIFETIME, Overwrite, Request};
 use futures_util::future::join_all;
+use tokio::net::TcpListener;
+use tonic::transport::{Server, server::TcpIncoming};
+use tonic_health::ServingStatus;
 
 use super::Rig;
 use crate::cli::run;
@@ -29,6 +32,33 @@ async fn programs_that_a_balancer_can_accept_are_registered() {
         ),
     ];
     join_all(programs.map(&check)).await;
+}
+
+#[tokio::test]
+async fn separate_health_port_is_checked() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let port = listener.local_addr().expect("bound").port();
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(async || "up")).into_future());
+    let mut rig = Rig::new().await;
+    rig.python("app.py", "serve(lambda request: 404)");
+    rig.start(&format!("exec $RUN --meta health-check-port={port} -- python3 app.py"));
+    rig.ready().await;
+}
+
+#[tokio::test]
+async fn grpc_server_is_registered_only_once_it_is_serving() {
+    let mut rig = Rig::new().await;
+    rig.write("app.sh", "echo port $PORT >>events; exec sleep 60");
+    rig.start("exec $RUN --health-check grpc --any-listener -- sh app.sh");
+    let port: u16 = rig.noted("port").await.parse().expect("a port");
+    let listener = TcpListener::bind(("127.0.0.1", port)).await.expect("the port is free");
+    let (reporter, health) = tonic_health::server::health_reporter();
+    reporter.set_service_status("", ServingStatus::NotServing).await;
+    tokio::spawn(Server::builder().add_service(health).serve_with_incoming(TcpIncoming::from(listener)));
+    rig.logged("not serving").await;
+    assert_eq!(rig.catalog.ids(), [""; 0]);
+    reporter.set_service_status("", ServingStatus::Serving).await;
+    rig.ready().await;
 }
 
 #[tokio::test]

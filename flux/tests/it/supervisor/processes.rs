@@ -19,17 +19,17 @@ async fn exit_trap_of_bash_is_not_taken_for_a_handler() {
 
 async fn assert_signals_pass(launcher: &str) {
     let mut rig = Rig::new().await;
-    let code = "for name in ('USR1', 'QUIT', 'WINCH'):
+    let code = "for name in ('USR1', 'USR2', 'QUIT', 'WINCH'):
     signal.signal(signal.Signals['SIG' + name], lambda *_, name=name: note(name))
 serve()";
     rig.python("app.py", code);
     rig.start(&format!("exec $RUN -- {launcher}"));
     rig.ready().await;
-    for signal in [Signal::SIGUSR2, Signal::SIGTSTP, Signal::SIGPIPE, Signal::SIGVTALRM] {
+    for signal in [Signal::SIGALRM, Signal::SIGTSTP, Signal::SIGPIPE, Signal::SIGVTALRM] {
         rig.signal(signal);
     }
-    rig.logged("ignoring SIGUSR2, which the program does not handle").await;
-    for signal in [Signal::SIGUSR1, Signal::SIGQUIT, Signal::SIGWINCH] {
+    rig.logged("ignoring SIGALRM, which the program does not handle").await;
+    for signal in [Signal::SIGUSR1, Signal::SIGUSR2, Signal::SIGQUIT, Signal::SIGWINCH] {
         rig.signal(signal);
         rig.noted(&signal.as_str()[3..]).await;
     }
