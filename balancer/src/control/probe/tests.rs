@@ -86,6 +86,14 @@ async fn configured_statuses_pass_and_redirects_are_not_followed() {
 }
 
 #[tokio::test]
+async fn configured_redirect_status_passes() {
+    let (port, _server) =
+        answering(b"HTTP/1.1 301 Moved\r\nlocation: /h/\r\ncontent-length: 0\r\n\r\n").await;
+    let prober = Prober { statuses: vec![301], ..prober(Probe::Http) };
+    assert_eq!(prober.probe(&order(port, "/h", None)).await, ProbeResult::Healthy);
+}
+
+#[tokio::test]
 async fn probe_path_cannot_change_the_host() {
     let (port, _server) = answering(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
     for path in ["//elsewhere.example/", "http://elsewhere.example/", "@elsewhere.example"] {

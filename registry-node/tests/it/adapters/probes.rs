@@ -135,6 +135,7 @@ async fn grpc_redirects_and_credentials_work_and_a_failure_has_its_current_reaso
     for (name, _, output, status) in cases {
         assert_eq!(until_output(consul, name, output).await, status, "{name}");
     }
+    adapters.cluster.nodes[0].until_logged("HTTP 401").await;
     reporter.set_service_status("shop.Cart", tonic_health::ServingStatus::NotServing).await;
     assert_eq!(until_output(consul, "cart", "not serving").await, "critical");
     let listed = adapters.native("GET /v1/instances", "").await.json().to_string();
