@@ -149,7 +149,8 @@ fn kind(file: &Path) -> String {
     numbered.map_or(name.clone(), |(folder, kind)| format!("{folder}{kind}N"))
 }
 
-fn copy(from: &Path, to: &Path) {
+/// Copies the data directory of a stopped node.
+pub fn copy(from: &Path, to: &Path) {
     for file in files(from) {
         let target = to.join(&file);
         fs::create_dir_all(target.parent().expect("a parent directory")).expect("writable");

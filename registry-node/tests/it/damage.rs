@@ -10,6 +10,7 @@ use std::{
 use serde_json::json;
 use tokio::time::sleep;
 
+use super::corruption::copy;
 use super::node::{Cluster, until};
 use super::wire::{call, try_call};
 
@@ -73,6 +74,30 @@ async fn damaged_node_is_repaired_by_its_peers_and_votes_again() {
         assert_eq!(count(&cluster.nodes[victim].rest).await, 60);
         register(&cluster.nodes[victim].rest, 60..61).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rollback_is_repaired_and_logged_by_the_follower_and_the_leader() {
+    let (mut cluster, old) = (Cluster::start(3, &[]).await, tempfile::tempdir().expect("a directory"));
+    let victim = cluster.follower().await;
+    cluster.nodes[victim].kill();
+    copy(&cluster.nodes[victim].dir(), old.path());
+    let leader = cluster.leader().await;
+    cluster.nodes[victim].spawn();
+    cluster.wait_ready().await;
+    register(&cluster.nodes[leader].rest, 0..20).await;
+
+    let node = &mut cluster.nodes[victim];
+    assert_eq!(count(&node.rest).await, 20);
+    node.kill();
+    node.wipe();
+    copy(old.path(), &node.dir());
+    node.spawn();
+    node.until_logged("the data directory was rolled back").await;
+    node.until_logged("has left quarantine").await;
+    node.wait_ready().await;
+    assert_eq!(count(&node.rest).await, 20);
+    cluster.nodes[leader].until_logged("the peer's data directory was rolled back").await;
 }
 
 /// Damage to one node must not lose data for the cluster. The damaged node neither leads nor votes, even when one
