@@ -1,10 +1,13 @@
-//! `registryctl` when a response is lost, and when its output is closed.
+//! `registryctl` when a response is lost, when its output is closed, and when a file argument is `-`.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::sync::{Arc, Mutex};
 
 use axum::http::{Method, StatusCode, Uri};
 use axum::{Json, Router};
+use proto::backup::Encoder;
+use proto::registry::v1::BackupHead;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -102,4 +105,23 @@ async fn secret_goes_to_standard_output_under_any_of_its_names() {
         assert_eq!((code, &*printed), (0, "secret\n"), "{err}");
     }
     assert_eq!(std::fs::read_dir(&dir).expect("readable").count(), 0);
+}
+
+#[tokio::test]
+async fn backup_and_token_come_from_standard_input() {
+    let (url, _) = registry().await;
+    let (encoder, mut backup) =
+        Encoder::begin(&BackupHead { cluster_id: "piped".into(), ..Default::default() });
+    backup.extend(encoder.finish());
+    for (line, input, expected) in
+        [("snapshot inspect -", backup, "piped"), ("token list --token-file -", b"secret\n".to_vec(), "web")]
+    {
+        let (reader, mut writer) = std::io::pipe().expect("a pipe");
+        writer.write_all(&input).expect("written");
+        drop(writer);
+        let mut piped = command(&url, line);
+        piped.stdin(reader);
+        let (code, printed, err) = run(piped).await;
+        assert!(code == 0 && printed.contains(expected), "{line}: exit {code}: {printed}{err}");
+    }
 }
