@@ -276,3 +276,24 @@ async fn event_list_is_empty_and_blocks_on_its_index() {
     assert!(begun.elapsed() >= Duration::from_millis(300));
     assert_eq!((again.status, again.json(), index(&again)), (200, json!([]), index(&first)));
 }
+
+/// The Java clients of Orbitz and Kiwi refuse a response that lacks one of these fields.
+#[tokio::test]
+async fn the_agent_has_a_revision_and_protocol_versions() {
+    let adapters = Adapters::start(1, &[]).await;
+    let agent = get(&adapters.nodes[0].consul, "agent/self").await.json();
+    assert!(agent["Config"]["Revision"].is_string(), "{agent}");
+    for field in ["ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax", "DelegateCur"] {
+        assert!(agent["Member"][field].is_u64(), "{field}: {agent}");
+    }
+}
+
+#[tokio::test]
+async fn an_empty_catalog_lists_the_callers_node() {
+    let adapters = Adapters::start(1, &[]).await;
+    let base = &adapters.nodes[0].consul;
+    let nodes = get(base, "catalog/nodes").await.json();
+    assert_eq!(nodes[0]["Node"], "127.0.0.1");
+    let checks = get(base, "health/node/127.0.0.1").await.json();
+    assert_eq!([&checks[0]["CheckID"], &checks[0]["Status"]], ["serfHealth", "passing"]);
+}

@@ -220,3 +220,18 @@ async fn only_anonymous_grants_apply_and_denials_are_not_audited() {
     until("the last registration is logged", async || log().contains("last-1")).await;
     assert!(!log().contains("missing_"), "{}", log());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_name_of_an_external_node_follows_its_address() {
+    let adapters = Adapters::start(1, &[]).await;
+    let node = &adapters.nodes[0];
+    // This is the node's first instance, but it does not have the node's address.
+    register(&adapters, "api", "api-1", "rds").await;
+    for (service, address) in [("db", "127.0.0.8"), ("queue", "127.0.0.9")] {
+        let body = json!({ "Node": "rds", "Address": address, "Service": { "Service": service, "Port": 1 } });
+        let reply = super::call(&node.consul, "PUT /v1/catalog/register", &[], &body.to_string()).await;
+        assert_eq!(reply.status, 200, "{reply:?}");
+        until_listed(node.dns, "rds.node.consul.", &[address]).await;
+        until_listed(node.dns, "db.service.consul.", &[address]).await;
+    }
+}
