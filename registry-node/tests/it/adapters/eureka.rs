@@ -9,7 +9,7 @@ use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 
 use super::{Adapters, ROOT, call};
-use crate::{node::until, wire::Reply};
+use crate::{leases::await_brake, node::until, wire::Reply};
 
 /// A client of one node that asks for JSON.
 struct Client {
@@ -249,4 +249,26 @@ async fn instances_outlive_the_leader_and_a_lone_node_refuses_to_answer() {
     let statuses =
         ["GET apps", "GET apps/delta", "GET apps/NONE", "PUT apps/NONE/h1"].map(|line| client.status(line));
     assert_eq!(futures_util::future::join_all(statuses).await, [503; 4]);
+}
+
+#[tokio::test]
+async fn a_small_catalog_is_preserved_when_all_heartbeats_stop() {
+    let mut adapters = Adapters::start(1, &[]).await;
+    let client = Client::of(&adapters, 0);
+    let instance = |id: &str| json!({ "instanceId": id, "leaseInfo": { "durationInSecs": 3 } });
+    let statuses = ["h1", "h2", "h3", "h4"].map(|id| client.register("WEB", instance(id)));
+    assert_eq!(futures_util::future::join_all(statuses).await, [204; 4]);
+
+    // This lease ends after the others, and self-preservation does not apply to it.
+    adapters
+        .register("pay-1", json!({ "service": "pay", "url": "http://127.0.0.1:9002", "ttlMs": 3_000 }))
+        .await;
+    until("the native lease expires", async || client.status("GET apps/PAY").await == 404).await;
+    assert_eq!(client.list("apps", "status").await.0, "UP_4_");
+
+    // A new leader also preserves the leases that it finds in the catalog.
+    adapters.cluster.nodes[0].kill();
+    let adapters = adapters.launch().await;
+    await_brake(&adapters.cluster.nodes).await;
+    assert_eq!(client.list("apps", "status").await.0, "UP_4_");
 }
