@@ -89,6 +89,17 @@ async fn unknown_name_is_reported_and_used_once_it_exists() {
     assert!(dns.queries().len() <= lookups + 1, "requests and probes should cause no lookups");
 }
 
+/// The registry sets `fallback-address` to the `ipAddr` of a Eureka instance.
+#[tokio::test(flavor = "multi_thread")]
+async fn fallback_address_serves_an_instance_with_an_unknown_name() {
+    let (registry, dns, backend) = (Registry::start().await, NameServer::start().await, Backend::start("a"));
+    let url = format!("http://app.test:{}", backend.address.port());
+    registry.register_as("a", &url, &json!({"metadata": {"fallback-address": backend.address.ip()}}));
+    let lb = start(&registry, &dns, "healthCheckInterval: 100ms\n").await;
+    lb.wait_for_rotation(&["a"]).await;
+    assert_eq!(served_by(&lb).await, "a");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_sets_the_host_and_port_of_health_checks() {
     let (registry, backends, lb) = system(1, &[]).await;
