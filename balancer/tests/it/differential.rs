@@ -2,6 +2,7 @@
 //! of HTTP/1 and HTTP/2. The tests after the comparison cover streams that have no direct counterpart.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{SinkExt, StreamExt};
@@ -10,13 +11,13 @@ use http::Request;
 use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::sync::{Barrier, mpsc};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::cases::{CASES, Pairs};
-use self::peer::Peer;
 use self::peer::Step::{self, *};
 use self::peer::Version::{self, Http1, Http2};
+use self::peer::{MIB, Peer};
 use crate::balancer::{Balancer, eventually, system_with};
 use crate::client::{self, TIMEOUT};
 use crate::registry::Registry;
@@ -194,6 +195,32 @@ async fn stream_limit_is_configurable() {
     eventually("the limit is logged", async || lb.log().contains("maxConcurrentStreams")).await;
     // Browsers open a WebSocket on a separate HTTP/1 connection only if this setting is absent.
     assert!(!sender.is_extended_connect_protocol_enabled());
+}
+
+/// The backend's window takes 4 MiB, and the balancer's widened window 2 MiB.
+#[tokio::test(flavor = "multi_thread")]
+async fn distant_upload_stops_when_the_backend_does_not_read() {
+    let backends = Backends::start(Http2, 1, false).await;
+    let (_registry, lb) = backends.balance(Http2, "").await;
+    let stream = TcpStream::connect(lb.http).await.unwrap();
+    let handshake =
+        h2::client::Builder::new().max_send_buffer_size(2 * MIB).handshake::<_, bytes::Bytes>(stream);
+    let (sender, connection) = handshake.await.unwrap();
+    let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+    let request = Request::post("http://a/").body(()).unwrap();
+    let (_response, mut body) = sender.clone().ready().await.unwrap().send_request(request, false).unwrap();
+    let mut sent = 0;
+    for _ in 0..30 {
+        body.reserve_capacity(2 * MIB);
+        // One simulated round trip.
+        sleep(Duration::from_millis(60)).await;
+        let len = body.capacity();
+        if len > 0 {
+            body.send_data(vec![0; len].into(), false).unwrap();
+            sent += len;
+        }
+    }
+    assert!((MIB..=8 * MIB).contains(&sent), "the balancer accepted {sent} bytes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
