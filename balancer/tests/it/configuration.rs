@@ -129,6 +129,21 @@ fn relative_paths_resolve_in_the_working_directory_then_beside_the_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn check_and_start_warn_about_a_chain_without_its_issuer() {
+    const WARNING: &str = "a.pem: the chain lacks the certificate of the issuer";
+    let (pki, dir) = (testkit::pki::Pki::new(), tempfile::tempdir().unwrap());
+    let files = pki.issue_for("a", &["a.example"]);
+    std::fs::copy(files.cert, dir.path().join("a.pem")).unwrap();
+    std::fs::copy(files.key, dir.path().join("a.key")).unwrap();
+    std::fs::write(dir.path().join("c.yaml"), tls_listener("a")).unwrap();
+    let (code, text) = run(dir.path(), &["check", "c.yaml"], &[]);
+    assert!(code == 0 && text.contains(WARNING), "{text}");
+    let registry = Registry::start().await;
+    let lb = Balancer::spawn_in(dir, &["--registry", &registry.url()], &tls_listener("a")).await;
+    eventually("the warning is logged", async || lb.log().contains(WARNING)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn incomplete_file_is_not_reloaded() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("config.yaml");

@@ -163,6 +163,27 @@ async fn each_client_gets_a_certificate_that_it_can_use() {
     }
 }
 
+#[tokio::test]
+async fn client_without_ecdsa_gets_the_rsa_certificate() {
+    use SignatureScheme::{ECDSA_NISTP256_SHA256 as P256, RSA_PSS_SHA256 as RSA};
+    let dir = tempfile::tempdir().unwrap();
+    // ring cannot generate RSA keys.
+    let arguments = "req -x509 -newkey rsa:2048 -nodes -keyout rsa.key -out rsa.pem -config /dev/null -subj /CN=rsa \
+                     -addext subjectAltName=DNS:a.example";
+    let output = std::process::Command::new("openssl")
+        .args(arguments.split(' '))
+        .current_dir(dir.path())
+        .output()
+        .expect("openssl is installed");
+    assert!(output.status.success(), "{output:?}");
+    let certificates = load(&[
+        self_signed(dir.path(), "ecdsa", "a.example", &PKCS_ECDSA_P256_SHA256, SystemTime::now() + DAY),
+        Certificate { cert: dir.path().join("rsa.pem"), key: dir.path().join("rsa.key") },
+    ]);
+    assert_eq!(served(&certificates, "a.example", &[RSA]).await, "rsa");
+    assert_eq!(served(&certificates, "a.example", &[P256, RSA]).await, "ecdsa");
+}
+
 #[test]
 fn certificate_that_expires_while_in_use_yields_to_another() {
     let (dir, now) = (tempfile::tempdir().unwrap(), SystemTime::now());
