@@ -336,10 +336,19 @@ async fn draining_balancer_opens_no_new_listener() {
 /// The admin API runs on the control thread, with the health checks and the barriers.
 #[tokio::test(flavor = "multi_thread")]
 async fn reload_that_waits_for_a_file_does_not_stall_the_control_thread() {
+    assert_responsive_during_reload(None).await;
+    assert_responsive_during_reload(Some(Signal::SIGHUP)).await;
+}
+
+/// Without a `signal`, the file watcher starts the reload.
+async fn assert_responsive_during_reload(signal: Option<Signal>) {
     let system = system().await;
     let pipe = system.file.with_extension("token");
     nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
     system.replace(&config(&system.registry, "b", &format!("adminTokenFile: {}\n", pipe.display())));
+    if let Some(signal) = signal {
+        system.lb.signal(signal);
+    }
     // This succeeds once the reload has opened the pipe. The reload then waits until the pipe is closed.
     let mut writer = None;
     eventually("the reload reads the pipe", async || {

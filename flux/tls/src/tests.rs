@@ -4,7 +4,8 @@ mod openssl;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
 use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
@@ -201,4 +202,38 @@ fn only_one_exact_name_binds_a_node_id() {
     for names in [&["*"][..], &["node-01"], &["node-1.x"], &["mode-1"], &["node-1", "node-2"]] {
         assert_eq!(id(names), None, "{names:?}");
     }
+}
+
+/// A file of text. The text `stall` blocks its reader, as a dead mount would, until `resume` is closed.
+struct StallingFile {
+    path: PathBuf,
+    resume: mpsc::Receiver<()>,
+}
+
+impl crate::Settings for StallingFile {
+    type Config = String;
+
+    fn files(&self) -> Vec<PathBuf> {
+        vec![self.path.clone()]
+    }
+
+    fn build(&self) -> Result<(String, Vec<crate::Expiry>), crate::Error> {
+        let text = fs::read_to_string(&self.path).expect("readable");
+        if text == "stall" {
+            let _ = self.resume.recv_timeout(Duration::from_secs(20));
+        }
+        Ok((text, Vec::new()))
+    }
+}
+
+#[tokio::test]
+async fn new_connection_does_not_wait_for_a_stalled_file() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [path, next] = ["file", "next"].map(|name| dir.path().join(name));
+    fs::write(&path, "first").expect("written");
+    let (_stall, resume) = mpsc::channel();
+    let reloading = crate::Reloading::load(StallingFile { path: path.clone(), resume }).expect("loaded");
+    fs::write(&next, "stall").expect("written");
+    fs::rename(next, path).expect("moved");
+    assert_eq!(reloading.fresh_config().await.as_str(), "first");
 }
