@@ -102,3 +102,14 @@ fn a_weak_token_is_refused_and_not_shown() {
         );
     }
 }
+
+#[test]
+fn token_file_may_be_in_utf16_and_have_comments() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("c.yaml"), "port: 0\nadminTokenFile: admin.token\n").unwrap();
+    let text = format!("\u{feff}# For the operators\r\n{FIRST} # since May\r\n");
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(dir.path().join("admin.token"), utf16).unwrap();
+    let output = command(dir.path()).args(["check", "c.yaml"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}

@@ -41,6 +41,18 @@ async fn wrong_ports_and_names_are_explained() {
 }
 
 #[tokio::test]
+async fn capital_m_is_refused_in_a_ttl_and_means_months_in_a_lifetime() {
+    let (cluster, pki) = (Cluster::start(1, &[]).await, testkit::pki::Pki::new());
+    let node = &cluster.nodes[0].rest;
+    expect(node, "register shop --host h --port 1 --ttl 5M", 2, "write 5m for minutes").await;
+
+    expect(node, &format!("tls issue web --dir {} --expires 5M", pki.dir().display()), 0, "").await;
+    let issued = flux_tls::Identity::load(&flux_tls::issue::files(pki.dir(), "web")).expect("a certificate");
+    let left = issued.info.not_after.duration_since(std::time::SystemTime::now()).expect("not expired");
+    assert_eq!(left.as_secs() / 86_400, 152);
+}
+
+#[tokio::test]
 async fn backups_pass_through_pipes_and_links() {
     let (cluster, dir) = (Cluster::start(1, &[]).await, tempfile::tempdir().expect("a directory"));
     let node = &cluster.nodes[0].rest;
