@@ -101,6 +101,24 @@ async fn fallback_address_serves_an_instance_with_an_unknown_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_the_check_of_a_consul_instance_follows_a_redirect() {
+    let (registry, backends, lb) = system(1, &[]).await;
+    let listener = tokio::net::TcpListener::bind((backends[0].address.ip(), 0)).await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let moved = axum::routing::get(async || axum::response::Redirect::permanent("/up/"));
+    let app = axum::Router::new().route("/up", moved).fallback(async || ());
+    tokio::spawn(axum::serve(listener, app).into_future());
+    for (protocol, want) in [("consul", "probe passed"), ("eureka", "probe: /up returned 308")] {
+        let fields = json!({"healthPath": "/up", "metadata": {"flux.protocol": protocol}});
+        registry.register_as(protocol, &url, &fields);
+        eventually(want, async || {
+            lb.endpoint(protocol, "why").await.as_str().is_some_and(|why| why.starts_with(want))
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn metadata_sets_the_host_and_port_of_health_checks() {
     let (registry, backends, lb) = system(1, &[]).await;
     let main = &backends[0];
