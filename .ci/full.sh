@@ -8,12 +8,19 @@ sim_seeds=12000
 day=$(($(date +%s) / 86400))
 sim_from=${SIM_FROM:-$((day * sim_seeds))}
 
+# simulation FIRST_SEED COUNT
+simulation() {
+    step "simulation, $2 seeds from $1" \
+        cargo test --profile sim -p registry-sim --features system-tests --test sim -- --from "$1" --seeds "$2"
+}
+
 cpu_bound_steps() {
     for release in "${releases[@]}"; do
         step "build of $release" build_release "$release"
     done
-    step "simulation, $sim_seeds seeds from $sim_from" \
-        cargo test --profile sim -p registry-sim --features system-tests --test sim -- --from "$sim_from" --seeds "$sim_seeds"
+    # The first tier runs seeds 1 to 1,000.
+    simulation 1001 1000
+    simulation "$sim_from" "$sim_seeds"
 }
 
 # With an even seed, nodes keep their whole logs. Ring partitions and removing two members need five nodes,

@@ -9,12 +9,14 @@ dependency_policy() {
 }
 
 cpu_bound_steps() {
+    step "test build" cargo system-test --no-run
     # This is `cargo lint` on the tests' profile, which has already run the build scripts.
     step "clippy" cargo clippy --profile checked --workspace --all-targets --all-features -- -D warnings
     # With examples and all features, rustdoc reuses the dependencies that clippy has just checked.
     step "rustdoc" env RUSTDOCFLAGS="-D warnings" \
         cargo doc --profile checked --workspace --all-features --lib --examples --bin jepsen --bin registryctl --no-deps --quiet
-    step "simulation, 2,000 seeds" cargo sim
+    # The full tier runs the other half of `cargo sim`.
+    step "simulation, 1,000 seeds" cargo sim --seeds 1000
     step "injected bugs in the simulation" cargo planted
 }
 
@@ -57,12 +59,12 @@ step "dependency policy" dependency_policy
 step "systemd units, alert rules and compose file" cluster/tests/install/validate.sh
 step "the manual" .ci/book
 step "Pebble" cluster/testkit/scripts/pebble.sh --install
-step "test build" cargo system-test --no-run
+# The scripts need only the programs, so they can run while the tests compile. With examples, the dependencies have the
+# same features as in the tests.
+step "program build" cargo build --workspace --profile checked --features system-tests --bins --examples
 
 in_background cpu_bound_steps
 
-# This is `cargo test --workspace` with the system tests. CORRUPTION_CASES raises the number of single storage faults above the default.
-step "tests" env CORRUPTION_CASES=1500 cargo system-test
 step "injected bugs in real processes" injected_bugs
 step "Python gRPC client and curl against the registry" registry-node/tests/lifecycle/run.sh "$bin/cluster"
 step "curl, h2load, gRPC and Chromium through a balancer" balancer/tests/interop/run.sh "$bin/cluster"
@@ -75,3 +77,5 @@ step "fault runs of 20 s" short_fault_runs
 step "fault run with TLS and tokens" "$bin/jepsen" run --secure --profile processes --seed 4 --time-limit-s 20 --tries 3
 step "deploy barriers under faults" "$bin/jepsen" deploys --time-limit-s 15 --tries 3
 step "20 power cuts" "$bin/jepsen" power-cuts --cycles 20 --seed 1
+# This is `cargo test --workspace` with the system tests. CORRUPTION_CASES raises the number of single storage faults above the default.
+step "tests" env CORRUPTION_CASES=1500 cargo system-test
