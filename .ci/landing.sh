@@ -59,8 +59,8 @@ step "dependency policy" dependency_policy
 step "systemd units, alert rules and compose file" cluster/tests/install/validate.sh
 step "the manual" .ci/book
 step "Pebble" cluster/testkit/scripts/pebble.sh --install
-# The scripts need only the programs, so they can run while the tests compile. With examples, the dependencies have the
-# same features as in the tests.
+# The scripts need only the programs, so they can run while the tests compile. With `--examples`, the dependencies
+# have the same features as in the tests.
 step "program build" cargo build --workspace --profile checked --features system-tests --bins --examples
 
 in_background cpu_bound_steps

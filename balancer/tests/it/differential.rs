@@ -197,7 +197,8 @@ async fn stream_limit_is_configurable() {
     assert!(!sender.is_extended_connect_protocol_enabled());
 }
 
-/// The backend's window takes 4 MiB, and the balancer's widened window 2 MiB.
+/// The backend's window takes 4 MiB, and the balancer's widened window 2 MiB. The case "upload from a distance"
+/// checks that the window widens.
 #[tokio::test(flavor = "multi_thread")]
 async fn distant_upload_stops_when_the_backend_does_not_read() {
     let backends = Backends::start(Http2, 1, false).await;
@@ -209,8 +210,9 @@ async fn distant_upload_stops_when_the_backend_does_not_read() {
     let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
     let request = Request::post("http://a/").body(()).unwrap();
     let (_response, mut body) = sender.clone().ready().await.unwrap().send_request(request, false).unwrap();
-    let mut sent = 0;
-    for _ in 0..30 {
+    let (mut sent, mut stalled, deadline) = (0, 0, tokio::time::Instant::now() + TIMEOUT);
+    while sent <= 4 * MIB || stalled < 10 {
+        assert!(tokio::time::Instant::now() < deadline, "the balancer accepted only {sent} bytes");
         body.reserve_capacity(2 * MIB);
         // One simulated round trip.
         sleep(Duration::from_millis(60)).await;
@@ -219,8 +221,9 @@ async fn distant_upload_stops_when_the_backend_does_not_read() {
             body.send_data(vec![0; len].into(), false).unwrap();
             sent += len;
         }
+        stalled = if len == 0 { stalled + 1 } else { 0 };
+        assert!(sent <= 8 * MIB, "the balancer accepted {sent} bytes");
     }
-    assert!((MIB..=8 * MIB).contains(&sent), "the balancer accepted {sent} bytes");
 }
 
 #[tokio::test(flavor = "multi_thread")]

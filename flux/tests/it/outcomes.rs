@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::{Arc, Mutex};
 
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{Method, StatusCode, request::Parts};
 use axum::{Json, Router};
 use proto::backup::Encoder;
 use proto::registry::v1::BackupHead;
@@ -21,7 +21,9 @@ async fn registry() -> (String, Writes) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let (url, writes) = (format!("http://{}", listener.local_addr().expect("bound")), Writes::default());
     let seen = writes.clone();
-    let app = Router::new().fallback(async move |method: Method, uri: Uri, body: axum::body::Bytes| {
+    let app = Router::new().fallback(async move |head: Parts, body: axum::body::Bytes| {
+        let Parts { method, uri, headers, .. } = head;
+        let has_token = headers.get("authorization").is_some_and(|value| value == "Bearer secret");
         let mut reply = json!({"header": {"cluster_id": "c1", "node_id": 1}});
         if method != Method::GET && uri.path().starts_with("/v1/") {
             let mut seen = seen.lock().expect("no panic");
@@ -33,6 +35,7 @@ async fn registry() -> (String, Writes) {
             }
         }
         let (key, value): (&str, Value) = match (method.as_str(), uri.path()) {
+            ("GET", "/v1/tokens") if has_token => ("tokens", json!([{"name": "admin"}])),
             ("GET", "/v1/tokens") => ("tokens", json!([{"name": "web"}])),
             ("POST", "/v1/tokens") => ("token", json!("secret")),
             ("DELETE", "/v1/instances/a") => ("found", json!(true)),
@@ -113,9 +116,10 @@ async fn backup_and_token_come_from_standard_input() {
     let (encoder, mut backup) =
         Encoder::begin(&BackupHead { cluster_id: "piped".into(), ..Default::default() });
     backup.extend(encoder.finish());
-    for (line, input, expected) in
-        [("snapshot inspect -", backup, "piped"), ("token list --token-file -", b"secret\n".to_vec(), "web")]
-    {
+    for (line, input, expected) in [
+        ("snapshot inspect -", backup, "piped"),
+        ("token list --token-file -", b"secret\n".to_vec(), "admin"),
+    ] {
         let (reader, mut writer) = std::io::pipe().expect("a pipe");
         writer.write_all(&input).expect("written");
         drop(writer);

@@ -82,9 +82,9 @@ async fn rollback_is_repaired_and_logged_by_the_follower_and_the_leader() {
     let victim = cluster.follower().await;
     cluster.nodes[victim].kill();
     copy(&cluster.nodes[victim].dir(), old.path());
-    let leader = cluster.leader().await;
     cluster.nodes[victim].spawn();
     cluster.wait_ready().await;
+    let leader = cluster.leader().await;
     register(&cluster.nodes[leader].rest, 0..20).await;
 
     let node = &mut cluster.nodes[victim];
