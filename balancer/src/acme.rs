@@ -123,6 +123,7 @@ impl Acme {
             automatic: listeners.automatic().clone(),
             metrics,
             shared_rows: tokio::sync::Mutex::default(),
+            sealer: None.into(),
         });
         let now = Instant::now();
         let mut acme = Acme {

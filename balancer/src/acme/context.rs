@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use arc_swap::ArcSwapOption;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use flux::certificates::{ACCOUNT_PREFIX, Holder};
 use flux_input::token;
@@ -11,6 +12,7 @@ use tokio::sync::Mutex;
 use super::metrics::AcmeMetrics;
 use super::network::Network;
 use super::rows::BUDGET_PREFIX;
+use super::seal::Sealer;
 use crate::config::acme::{ExternalAccount, Settings};
 use crate::net::tls::automatic::Automatic;
 
@@ -28,6 +30,8 @@ pub struct Context {
     pub metrics: AcmeMetrics,
     /// Held while the account is created or the budget is changed, so that this balancer's jobs do not race.
     pub shared_rows: Mutex<()>,
+    /// The latest choice of sealing key. An order can outlast a rotation, which retires the key that it began with.
+    pub sealer: ArcSwapOption<Sealer>,
 }
 
 impl Context {

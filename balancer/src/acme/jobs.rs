@@ -109,12 +109,16 @@ impl Jobs {
             self.read_roster(now);
         }
         let others = self.roster.as_ref().and_then(Roster::seal_keys);
-        if now < self.paused_until || is_rotating && others.is_none() {
+        if is_rotating && others.is_none() {
             return;
         }
         // Only an operator's request replaces an account, and only if no balancer can open it.
         let lost_key = missing_key.filter(|id| others.as_ref().is_some_and(|all| !all.concat().contains(id)));
         let sealer = Sealer::new(keys.clone(), &others.unwrap_or_default());
+        self.context.sealer.store(Some(Arc::new(sealer.clone())));
+        if now < self.paused_until {
+            return;
+        }
 
         let new = Status::default();
         let stored = view.statuses.iter().filter(|(_, entry)| self.is_free(entry, now));

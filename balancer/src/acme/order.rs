@@ -320,16 +320,12 @@ impl<'a> Attempt<'a> {
         let id = CertificateIdentifier::try_from(&chain[0]).ok().map(|id| id.to_string());
         let chain: Vec<String> = chain.iter().map(|der| BASE64_STANDARD.encode(der)).collect();
         certified_key(&chain, key.serialize_der()).map_err(|_| unusable("is for another key"))?;
-        let record = Record { chain, key: self.sealer.seal(&self.row.id, &key.serialize_der()), expires_ms };
+        let latest = self.context.sealer.load_full();
+        let sealer = latest.as_deref().unwrap_or(self.sealer);
+        let record = Record { chain, key: sealer.seal(&self.row.id, &key.serialize_der()), expires_ms };
         Ok((
             record,
-            Summary {
-                id,
-                starts_ms,
-                expires_ms,
-                seal_key: self.sealer.id().to_owned(),
-                ..Summary::default()
-            },
+            Summary { id, starts_ms, expires_ms, seal_key: sealer.id().to_owned(), ..Summary::default() },
         ))
     }
 

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
+    path::Path,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -73,17 +74,74 @@ fn routed_names_are_renewed_and_the_back_off_survives_restarts() {
     }));
 }
 
+fn write_keys(file: &Path, keys: &[&str]) {
+    let fresh = file.with_extension("new");
+    fs::write(&fresh, keys.join("\n")).and_then(|()| fs::rename(fresh, file)).expect("a writable file");
+}
+
+/// Replaces the key file of balancer `n`, and waits until the balancer has read it.
+async fn reload_keys(rig: &Rig, n: usize, file: &Path, keys: &[&str]) {
+    let reloads = || rig.log(n).matches("keys reloaded").count();
+    let before = reloads();
+    write_keys(file, keys);
+    eventually("the keys are reloaded", LIMIT, async || reloads() > before).await;
+}
+
+#[test]
+fn order_that_outlasts_a_rotation_is_sealed_with_the_new_key() {
+    run(Box::pin(async {
+        let mut rig = Rig::start("acme_long_order", 1, false, &[]).await;
+        let (file, new) = (rig.path("own.key"), "f".repeat(32));
+        write_keys(&file, &[SEAL_KEY]);
+        rig.acme = json!({"sealKeyFile": file});
+        rig.resolve(SHOP, rig.balancers[0]).await;
+        rig.proxy.state().traps.insert(SHOP.into(), ("/certZ/", true));
+        rig.configure(0, &[SHOP]);
+        rig.start_balancer(0).await;
+        eventually("the order is stalled", LIMIT, async || rig.proxy.state().stalled.contains(SHOP)).await;
+
+        reload_keys(&rig, 0, &file, &[&new, SEAL_KEY]).await;
+        eventually("the account is replaced", LIMIT, async || !rig.proxy.state().deactivated.is_empty())
+            .await;
+        reload_keys(&rig, 0, &file, &[&new]).await;
+        // Until its next step, the balancer could still open a certificate under the old key.
+        tokio::time::sleep(Duration::from_millis(1_100)).await;
+        rig.proxy.release();
+        rig.served(SHOP, &[0]).await;
+        assert_eq!(rig.proxy.counts()[SHOP], 1);
+    }));
+}
+
+#[test]
+fn renewal_waits_for_a_balancer_that_lacks_the_sealing_key() {
+    run(Box::pin(async {
+        let mut rig = Rig::start("acme_lacking_key", 1, false, &[]).await;
+        let file = rig.path("own.key");
+        write_keys(&file, &[SEAL_KEY]);
+        rig.resolve(SHOP, rig.balancers[0]).await;
+        rig.configure(0, &[SHOP]);
+        rig.start_balancer(0).await;
+        rig.acme = json!({"sealKeyFile": file});
+        rig.configure(1, &[SHOP]);
+        rig.start_balancer(1).await;
+        let first = rig.served(SHOP, &[0, 1]).await;
+
+        write_keys(&file, &[&"f".repeat(32)]);
+        rig.listed(SHOP, "failing", "which acme.sealKeyFile lacks").await;
+        let output = rig.exits(4, "certs renew --all --wait --deadline 15s").await;
+        assert!(output.contains("lb-2 lacks the sealing key"), "{output}");
+        assert_eq!(rig.served(SHOP, &[1]).await, first);
+        write_keys(&file, &[SEAL_KEY]);
+        assert_ne!(rig.served(SHOP, &[0, 1]).await, first);
+    }));
+}
+
 #[test]
 fn sealing_key_is_rotated_without_an_order_and_a_lost_one_is_replaced() {
     run(Box::pin(async {
         let mut rig = Rig::start("acme_rotation", 1, false, &[]).await;
         let files = ALL.map(|n| rig.path(&format!("{n}.key")));
-        let write = |n: usize, keys: &[&str]| {
-            let fresh = files[n].with_extension("new");
-            fs::write(&fresh, keys.join("\n"))
-                .and_then(|()| fs::rename(fresh, &files[n]))
-                .expect("a writable file");
-        };
+        let write = |n: usize, keys: &[&str]| write_keys(&files[n], keys);
         rig.resolve(SHOP, rig.balancers[0]).await;
         for n in ALL {
             write(n, &[SEAL_KEY]);
@@ -98,11 +156,9 @@ fn sealing_key_is_rotated_without_an_order_and_a_lost_one_is_replaced() {
 
         // While one balancer lacks the new key, the others keep to the old one.
         let new = "f".repeat(32);
-        (0..2).for_each(|n| write(n, &[&new, SEAL_KEY]));
-        eventually("the keys are reloaded", LIMIT, async || {
-            (0..2).all(|n| rig.log(n).contains("keys reloaded"))
-        })
-        .await;
+        for n in [0, 1] {
+            reload_keys(&rig, n, &files[n], &[&new, SEAL_KEY]).await;
+        }
         rig.exits(0, "certs renew --all --wait").await;
         let second = rig.served(SHOP, &ALL).await;
         assert_eq!(rig.listing("it responds", |listing| listing.is_object()).await["seal_keys"], old);
@@ -124,7 +180,7 @@ fn sealing_key_is_rotated_without_an_order_and_a_lost_one_is_replaced() {
         let third = rig.served(SHOP, &ALL).await;
 
         for n in ALL {
-            write(n, &[&"e".repeat(32)]);
+            reload_keys(&rig, n, &files[n], &[&"e".repeat(32)]).await;
         }
         rig.listed(SHOP, "failing", "which acme.sealKeyFile lacks").await;
         assert_eq!(rig.served(SHOP, &ALL).await, third);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::BarrierReport;
-use crate::certificates::{EXCLUDED_PREFIX, NEW_ROUTES, STATUS_PREFIX, Status, is_local};
+use crate::certificates::{EXCLUDED_PREFIX, NEW_ROUTES, SEAL_KEYS, STATUS_PREFIX, Status, is_local};
 use crate::cli::{CliError, Session, barriers};
 use crate::tables::{Table, TableBarrier};
 
@@ -59,37 +59,56 @@ pub(super) async fn await_renewal(
     deadline: Duration,
 ) -> Result<(), CliError> {
     let (began, prefix) = (Instant::now(), if let [key] = keys { key } else { STATUS_PREFIX });
+    let failure = "the new certificate is not served everywhere";
     loop {
         let update = session.client.read_table(Table::Certificates, prefix).await;
         let update = update.map_err(|error| CliError::call("cannot wait for the renewal", error))?;
         let rows = keys.iter().filter_map(|key| update.rows.get(*key)?.as_ref());
         let statuses: Vec<Status> = rows.map(|row| Status::decode(&row.value)).collect();
-        let Some(open) = statuses.iter().find(|status| status.forced || status.holder.is_some()) else {
-            session.console.end_progress();
-            let failed =
-                statuses.iter().filter_map(|it| Some(format!("{}: {}", it.name, it.last_error.as_ref()?)));
-            if let Some(first) = failed.clone().next() {
-                return Err(CliError::Other(format!(
-                    "{} of {} renewals failed; {first}",
-                    failed.count(),
-                    keys.len()
-                )));
+        let failed: Vec<String> = statuses
+            .iter()
+            .filter_map(|it| Some(format!("{}: {}", it.name, it.last_error.as_ref()?)))
+            .collect();
+        let (is_late, after) = (began.elapsed() >= deadline, humantime::format_duration(deadline));
+        if let Some(open) = statuses.iter().find(|status| status.forced || status.holder.is_some()) {
+            if is_late {
+                let what = format!("{} is not renewed after {after}", open.name);
+                return Err(CliError::TimedOut { what, hint: format!("the attempt goes on; {LIST_HINT}") });
             }
+            session.console.progress(&format!("ordering {}", open.name));
+        } else if let Some(first) = failed.first() {
+            session.console.end_progress();
+            let count = failed.len();
+            return Err(CliError::Other(format!("{count} of {} renewals failed; {first}", keys.len())));
+        } else if let Some(why) = missing_seal_key(session, &statuses).await? {
+            if is_late {
+                let hint = "give every balancer the same keys in acme.sealKeyFile".into();
+                return Err(CliError::TimedOut { what: format!("{failure} after {after}: {why}"), hint });
+            }
+            session.console.progress(&why);
+        } else {
+            session.console.end_progress();
             let barrier = session.client.table_barrier(Table::Certificates, update.position.revision);
-            let failure = "the new certificate is not served everywhere";
             let report = confirm(session, barrier, began, deadline, failure).await?;
             if report.confirmed > 0 {
                 barriers::caveats(&report).for_each(|caveat| session.log(&caveat));
             }
             return Ok(());
-        };
-        if began.elapsed() >= deadline {
-            let what = format!("{} is not renewed after {}", open.name, humantime::format_duration(deadline));
-            return Err(CliError::TimedOut { what, hint: format!("the attempt goes on; {LIST_HINT}") });
         }
-        session.console.progress(&format!("ordering {}", open.name));
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Names a balancer that cannot open one of the certificates. It confirms barriers, but serves the previous certificate.
+async fn missing_seal_key(session: &Session<'_>, statuses: &[Status]) -> Result<Option<String>, CliError> {
+    let reports = Box::pin(session.client.certificate_reports(SEAL_KEYS)).await;
+    let reports = reports.map_err(|error| CliError::call("cannot wait for the renewal", error))?;
+    Ok(reports.iter().find_map(|report| {
+        let ids = &report.problems.get(SEAL_KEYS)?.reason;
+        let mut needed = statuses.iter().filter_map(|it| Some(it.certificate.as_ref()?.seal_key.as_str()));
+        let missing = needed.find(|needed| !ids.split(' ').any(|id| id == *needed))?;
+        Some(format!("{} lacks the sealing key {missing}", report.holder.name))
+    }))
 }
 
 /// Waits for `barrier`, and turns an unconfirmed one into an error that starts with `failure`.
