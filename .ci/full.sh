@@ -40,6 +40,25 @@ everything 10 4
 END
 }
 
+# Each input line is "BUG RULES ARGS...": the fault run must report a violation of one of the rules, on its only try.
+injected_bugs() {
+    # shellcheck disable=SC2016
+    xargs -P 2 -L 1 bash -o pipefail -c \
+        'FLUX_SABOTAGE=$1 "$0" "${@:3}" --expect-violation "$2" 2>&1 | sed "s/^/$1: /"' "$CARGO_TARGET_DIR/checked/jepsen" <<'END'
+no-grace D1,E5 run --time-limit-s 10
+skip-fdatasync D1 power-cuts --cycles 2 --nodes 1
+applied-index-apart D1 power-cuts --cycles 20
+resume-at-r W1 run --time-limit-s 5
+read-without-quorum S2 run --script isolated-leader
+no-dedupe S5,S8 run --script lost-responses
+post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
+early-drain-ack P1 deploys --time-limit-s 1
+drain-ignores-budget P2 deploys --time-limit-s 1
+stop-before-record P3 deploys --time-limit-s 1
+deploy-ends-early P4 deploys --time-limit-s 1
+END
+}
+
 # The releases that a running cluster must be able to upgrade from.
 releases=(2682011 2b64b1d)
 
@@ -77,6 +96,9 @@ step "the README's test command, unoptimised" env -u CARGO_INCREMENTAL -u CFLAGS
 step "all adapter clients, and the comparison with Consul" registry-node/tests/clients/run.sh "$bin/cluster" --all
 step "benchmark smoke tests" benchmark_smoke_tests
 step "two-minute certificates renew under load" cargo system-test --test it -- --ignored acme::
+# These two use the build of the previous step, because a release has no injected bugs.
+step "injected bugs in real processes" injected_bugs
+step "injected bugs in the simulation" cargo planted
 step "Schemathesis, 100 cases for each operation" registry-node/tests/describe/run.sh "$bin/cluster" "$day" 100
 step "fuzzing the HTTP/1, ClientHello and htpasswd readers" balancer/fuzz/run 60
 step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20
