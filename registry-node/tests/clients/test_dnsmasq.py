@@ -1,13 +1,12 @@
 """Resolves services through dnsmasq, which has the forwarding line of docs/reference/dns.md."""
 
 import os
-import re
 import subprocess
 from dataclasses import dataclass
 
 import pytest
 from harness import LOOPBACK, free_port, request, wait_until
-from watchers import DNS_MANUAL
+from watchers import documented_config
 
 # Only dnsmasq knows this name.
 OUTSIDE_NAME, OUTSIDE_ADDRESS = "db.corp.test", "127.0.2.1"
@@ -36,10 +35,10 @@ def site(start):
     recursors = {"REGISTRY_DNS_RECURSORS": f"{LOOPBACK}:{site.resolver_port}"}
     start("node", [os.environ["CLUSTER"], "node", "--dir=data", *listeners], recursors)
 
-    [forward] = re.findall(r"^(server=.*#)8600$", DNS_MANUAL.read_text(), re.MULTILINE)
+    [forward] = documented_config("text", {"#8600\n": f"#{ports['dns']}\n"}).splitlines()
     isolated = ["--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--bind-interfaces"]
     listener = [f"--listen-address={LOOPBACK}", f"--port={site.resolver_port}"]
-    zones = [f"--{forward}{ports['dns']}", "--local=/test/", f"--host-record={OUTSIDE_NAME},{OUTSIDE_ADDRESS}"]
+    zones = [f"--{forward}", "--local=/test/", f"--host-record={OUTSIDE_NAME},{OUTSIDE_ADDRESS}"]
     start("dnsmasq", ["dnsmasq", *isolated, *listener, *zones])
 
     wait_until("the node is ready", lambda: request("GET", f"http://{LOOPBACK}:{ports['rest']}/readyz").status == 200)
