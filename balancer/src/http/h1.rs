@@ -90,9 +90,10 @@ impl Connection {
         let after = match head {
             Head::Closed => After::Close,
             Head::Http2 => After::Http2,
-            Head::Malformed(why) => self.reject(why).await,
+            Head::Malformed(why) => Box::pin(self.reject(why)).await,
             Head::Complete => {
-                let after = downstream::serve(&mut self.client, &mut request).await;
+                // Boxed, so that an idle connection does not keep the memory for a request's state.
+                let after = Box::pin(downstream::serve(&mut self.client, &mut request)).await;
                 (self.waiting_since, self.timeout) = (clock::now(), self.client.worker.limits.keep_alive);
                 after
             }
