@@ -25,6 +25,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwap;
 use flux::certificates::Holder;
 use flux::tables::{Table, TableUpdate, TableWatch};
 use flux_input::watch::{Source, Watched};
@@ -40,7 +41,7 @@ use self::metrics::{AcmeMetrics, STATES};
 use self::names::Names;
 use self::network::Network;
 use self::rows::now_ms;
-use self::seal::{KeyFile, Keys};
+use self::seal::{KeyFile, Keys, Sealer};
 use self::served::{Cache, Served};
 use self::view::View;
 use crate::config::Config;
@@ -123,7 +124,7 @@ impl Acme {
             automatic: listeners.automatic().clone(),
             metrics,
             shared_rows: tokio::sync::Mutex::default(),
-            sealer: None.into(),
+            sealer: ArcSwap::from_pointee(Sealer::new(key_file.get(), &[])),
         });
         let now = Instant::now();
         let mut acme = Acme {

@@ -141,6 +141,13 @@ pub struct BalancerReport {
     pub problems: BTreeMap<String, Problem>,
 }
 
+impl BalancerReport {
+    /// Returns the ids of the balancer's sealing keys, in the order of its file, if the report includes [`SEAL_KEYS`].
+    pub fn seal_keys(&self) -> Option<Vec<&str>> {
+        Some(self.problems.get(SEAL_KEYS)?.reason.split(' ').collect())
+    }
+}
+
 impl Client {
     /// Lists the balancers that are not lost, with their problems whose keys start with `prefix`.
     #[doc(hidden)]

@@ -13,7 +13,6 @@ use super::failure::Stop;
 use super::network::Transport;
 use super::rows::{self, RowError};
 use super::schedule::Cause;
-use super::seal::Sealer;
 
 /// How many pages of the account's orders, and how many of the latest orders, are searched for a lost one.
 const ORDER_PAGES_MAX: usize = 100;
@@ -31,12 +30,7 @@ pub struct Session<'a> {
 
 impl<'a> Session<'a> {
     /// Loads the account. Creates one if there is none, or if the stored one is sealed with `lost_key`.
-    pub async fn open(
-        context: &'a Context,
-        sealer: &Sealer,
-        name: &str,
-        lost_key: Option<&str>,
-    ) -> Result<Session<'a>, Stop> {
+    pub async fn open(context: &'a Context, name: &str, lost_key: Option<&str>) -> Result<Session<'a>, Stop> {
         let (key, transport) = (context.account_key(), Transport::new(context.network.clone()));
         let is_usable = |row: &Row| Some(seal_key_of(&String::from_utf8_lossy(&row.value))) != lost_key;
         // No order exists yet, so a refusal counts against no limit. It usually needs a change of the configuration.
@@ -54,7 +48,8 @@ impl<'a> Session<'a> {
             if previous.as_ref().is_some_and(is_usable) {
                 continue;
             }
-            let sealed = sealer.seal(&key, &Box::pin(create(context, &transport, &explain)).await?);
+            let credentials = Box::pin(create(context, &transport, &explain)).await?;
+            let sealed = context.sealer.load().seal(&key, &credentials);
             let mod_rev = previous.map_or(0, |row| row.mod_rev);
             match rows::replace(&context.client, &key, mod_rev, sealed.into_bytes(), None).await {
                 Ok(_) => info!(directory = context.settings.directory, "created an ACME account"),
@@ -65,7 +60,8 @@ impl<'a> Session<'a> {
         };
         let unusable =
             |why: String| Stop::transient(format!("{}: the ACME account {why}", context.holder.name));
-        let credentials = sealer.keys.open(&key, &String::from_utf8_lossy(&row.value)).map_err(unusable)?;
+        let credentials =
+            context.sealer.load().keys.open(&key, &String::from_utf8_lossy(&row.value)).map_err(unusable)?;
         let credentials: AccountCredentials =
             serde_json::from_slice(&credentials).map_err(|_| unusable("has an unknown format".to_owned()))?;
         let builder = Account::builder_with_http(Box::new(transport.clone()));
@@ -91,8 +87,8 @@ impl<'a> Session<'a> {
     }
 
     /// Closes the account in `row` at the authority, and replaces it with a new one. Repeating this does no harm.
-    pub async fn replace(context: &Context, sealer: &Sealer, row: &Row) -> Result<(), Stop> {
-        let old = Box::pin(Session::open(context, sealer, "", None)).await?;
+    pub async fn replace(context: &Context, row: &Row) -> Result<(), Stop> {
+        let old = Box::pin(Session::open(context, "", None)).await?;
         if old.mod_rev != row.mod_rev {
             return Ok(());
         }
@@ -104,7 +100,7 @@ impl<'a> Session<'a> {
             return Err(Stop::transient(format!("the authority has not deactivated it: {response:.200}")));
         }
         let sealed = String::from_utf8_lossy(&row.value);
-        Box::pin(Session::open(context, sealer, "", Some(seal_key_of(&sealed)))).await.map(drop)
+        Box::pin(Session::open(context, "", Some(seal_key_of(&sealed)))).await.map(drop)
     }
 
     /// Looks for an unfinished order for the name, which a balancer placed but did not live to store.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwapOption;
+use arc_swap::ArcSwap;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use flux::certificates::{ACCOUNT_PREFIX, Holder};
 use flux_input::token;
@@ -30,8 +30,8 @@ pub struct Context {
     pub metrics: AcmeMetrics,
     /// Held while the account is created or the budget is changed, so that this balancer's jobs do not race.
     pub shared_rows: Mutex<()>,
-    /// The latest choice of sealing key. An order can outlast a rotation, which retires the key that it began with.
-    pub sealer: ArcSwapOption<Sealer>,
+    /// The latest choice of sealing key. Load it after waiting for the authority, because a rotation may end meanwhile.
+    pub sealer: ArcSwap<Sealer>,
 }
 
 impl Context {

@@ -49,9 +49,8 @@ struct Roster {
 impl Roster {
     /// Returns the ids of each balancer's sealing keys, once all balancers have reported.
     fn seal_keys(&self) -> Option<Vec<Vec<&str>>> {
-        let keys = self.balancers.iter().filter_map(|balancer| balancer.problems.get(SEAL_KEYS));
         let is_complete = self.balancers.iter().all(|balancer| balancer.follows.is_some());
-        is_complete.then(|| keys.map(|keys| keys.reason.split(' ').collect()).collect())
+        is_complete.then(|| self.balancers.iter().filter_map(BalancerReport::seal_keys).collect())
     }
 
     /// Returns how long the participant `id` has been silent.
@@ -114,8 +113,8 @@ impl Jobs {
         }
         // Only an operator's request replaces an account, and only if no balancer can open it.
         let lost_key = missing_key.filter(|id| others.as_ref().is_some_and(|all| !all.concat().contains(id)));
-        let sealer = Sealer::new(keys.clone(), &others.unwrap_or_default());
-        self.context.sealer.store(Some(Arc::new(sealer.clone())));
+        let sealer = Arc::new(Sealer::new(keys.clone(), &others.unwrap_or_default()));
+        self.context.sealer.store(sealer.clone());
         if now < self.paused_until {
             return;
         }
@@ -140,14 +139,13 @@ impl Jobs {
         let running = self.running.values().map(|(_, is_retry)| *is_retry).collect();
         for ((id, mod_rev), status, job) in schedule::select(due, running, budget, now_ms) {
             let row = StatusRow { id: id.clone(), status: status.clone(), mod_rev };
-            let task = run(self.context.clone(), sealer.clone(), row, job, lost_key.map(str::to_owned));
+            let task = run(self.context.clone(), row, job, lost_key.map(str::to_owned));
             self.running.insert(self.tasks.spawn(task).id(), (id.clone(), schedule::is_retry(status)));
         }
         for (key, row, _) in view.accounts().filter(|(_, _, id)| sealer.replaces(id)) {
             if self.is_idle(key) {
-                let (context, sealer, own, row) =
-                    (self.context.clone(), sealer.clone(), key.to_owned(), row.clone());
-                let task = async move { upkeep::reseal_account(&context, &sealer, &own, &row).await };
+                let (context, own, row) = (self.context.clone(), key.to_owned(), row.clone());
+                let task = async move { upkeep::reseal_account(&context, &own, &row).await };
                 self.running.insert(self.tasks.spawn(task).id(), (key.to_owned(), false));
             }
         }
@@ -192,15 +190,14 @@ impl Jobs {
 
 async fn run(
     context: Arc<Context>,
-    sealer: Sealer,
     row: StatusRow,
     job: Job,
     lost_key: Option<String>,
 ) -> Result<(), RowError> {
     match job {
-        Job::Order => Box::pin(Attempt::new(&context, &sealer, row).run(lost_key.as_deref())).await,
-        Job::Reseal => Box::pin(upkeep::reseal(&context, &sealer, row)).await,
-        Job::Check => Box::pin(upkeep::check(&context, &sealer, row)).await,
+        Job::Order => Box::pin(Attempt::new(&context, row).run(lost_key.as_deref())).await,
+        Job::Reseal => Box::pin(upkeep::reseal(&context, row)).await,
+        Job::Check => Box::pin(upkeep::check(&context, row)).await,
         Job::Remove => Box::pin(upkeep::remove(&context, row)).await,
     }
 }

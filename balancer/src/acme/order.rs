@@ -26,7 +26,7 @@ use super::context::Context;
 use super::failure::{self, Stop};
 use super::rows::{self, Record, RowError, StatusRow, now_ms, unix_ms};
 use super::schedule::{self, ATTEMPT_MAX, Budget, Cause};
-use super::seal::{Sealer, hex, random};
+use super::seal::{hex, random};
 use super::served::certified_key;
 use super::{hook, precheck};
 
@@ -39,7 +39,6 @@ const CHAIN_BYTES_MAX: usize = 20 * 1024;
 /// One attempt.
 pub struct Attempt<'a> {
     context: &'a Context,
-    sealer: &'a Sealer,
     row: StatusRow,
     name: String,
     /// The DNS hook, if the name is validated through DNS.
@@ -47,17 +46,11 @@ pub struct Attempt<'a> {
 }
 
 impl<'a> Attempt<'a> {
-    pub fn new(context: &'a Context, sealer: &'a Sealer, mut row: StatusRow) -> Attempt<'a> {
+    pub fn new(context: &'a Context, mut row: StatusRow) -> Attempt<'a> {
         let name = rows::name_of(&row.id).to_owned();
         (row.status.name, row.status.directory) = (name.clone(), context.settings.directory.clone());
         let needs_dns = name.starts_with("*.") || context.automatic.ports.load().http.is_empty();
-        Attempt {
-            context,
-            sealer,
-            row,
-            name,
-            hook: context.settings.dns_hook.as_deref().filter(|_| needs_dns),
-        }
+        Attempt { context, row, name, hook: context.settings.dns_hook.as_deref().filter(|_| needs_dns) }
     }
 
     /// Takes the lease, works on the order, and stores the result. An account under `lost_key` is replaced.
@@ -121,7 +114,7 @@ impl<'a> Attempt<'a> {
                 precheck::check(&self.name, probe, &ports.http, resolver).await.map_err(Stop::transient)?;
             }
         }
-        let session = Box::pin(Session::open(self.context, self.sealer, &self.name, lost_key)).await?;
+        let session = Box::pin(Session::open(self.context, &self.name, lost_key)).await?;
         let result = Box::pin(self.complete(&session)).await;
         if matches!(result, Err(Stop::NoAccount)) {
             session.forget().await;
@@ -157,8 +150,9 @@ impl<'a> Attempt<'a> {
 
     /// Returns the stored order's private key. Without one that opens, starts afresh with a new key.
     async fn private_key(&mut self) -> rcgen::KeyPair {
+        let sealer = self.context.sealer.load_full();
         let opened =
-            self.row.status.order.as_ref().and_then(|it| self.sealer.keys.open(&self.row.id, &it.key).ok());
+            self.row.status.order.as_ref().and_then(|it| sealer.keys.open(&self.row.id, &it.key).ok());
         if let Some(key) = opened.and_then(|key| rcgen::KeyPair::try_from(key).ok()) {
             return key;
         }
@@ -169,13 +163,11 @@ impl<'a> Attempt<'a> {
     /// Places the order, unless an earlier attempt did, and stores its URL.
     async fn place(&mut self, session: &Session<'_>, key: &rcgen::KeyPair) -> Result<Order, Stop> {
         let found = if self.row.status.order.is_some() { session.find_order().await? } else { None };
-        let sealed =
-            stored::Order { key: self.sealer.seal(&self.row.id, &key.serialize_der()), ..Default::default() };
         let order = match found {
             Some(order) => order,
             None => {
                 self.take_budget().await?;
-                self.row.status.order = Some(sealed.clone());
+                self.row.status.order = Some(self.stored_order(key, None));
                 self.row.commit(&self.context.client).await?;
                 let placed = Box::pin(self.new_order(session)).await;
                 if matches!(session.status(), Some(400..500)) {
@@ -185,9 +177,14 @@ impl<'a> Attempt<'a> {
                 placed.map_err(|error| session.explain(error))?
             }
         };
-        self.row.status.order = Some(stored::Order { url: Some(order.url().to_owned()), ..sealed });
+        self.row.status.order = Some(self.stored_order(key, Some(order.url().to_owned())));
         self.row.commit(&self.context.client).await?;
         Ok(order)
+    }
+
+    fn stored_order(&self, key: &rcgen::KeyPair, url: Option<String>) -> stored::Order {
+        let key = self.context.sealer.load().seal(&self.row.id, &key.serialize_der());
+        stored::Order { key, url, ..Default::default() }
     }
 
     async fn new_order(&self, session: &Session<'_>) -> Result<Order, instant_acme::Error> {
@@ -320,8 +317,7 @@ impl<'a> Attempt<'a> {
         let id = CertificateIdentifier::try_from(&chain[0]).ok().map(|id| id.to_string());
         let chain: Vec<String> = chain.iter().map(|der| BASE64_STANDARD.encode(der)).collect();
         certified_key(&chain, key.serialize_der()).map_err(|_| unusable("is for another key"))?;
-        let latest = self.context.sealer.load_full();
-        let sealer = latest.as_deref().unwrap_or(self.sealer);
+        let sealer = self.context.sealer.load();
         let record = Record { chain, key: sealer.seal(&self.row.id, &key.serialize_der()), expires_ms };
         Ok((
             record,

@@ -31,7 +31,6 @@ struct Key {
 }
 
 /// Opens values with any key, and seals them with one that every balancer has.
-#[derive(Clone)]
 pub struct Sealer {
     pub keys: Arc<Keys>,
     index: usize,

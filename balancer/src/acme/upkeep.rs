@@ -12,19 +12,18 @@ use super::failure::Stop;
 use super::order::renewal_id;
 use super::rows::{self, RECORD_PREFIX, Record, RowError, StatusRow, name_of, now_ms};
 use super::schedule;
-use super::seal::Sealer;
 
 /// The pause after the authority has failed to replace the account.
 const ACCOUNT_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Moves the renewal into the authority's suggested window (RFC 9773). Without one, the schedule stays as it is.
-pub async fn check(context: &Context, sealer: &Sealer, mut row: StatusRow) -> Result<(), RowError> {
+pub async fn check(context: &Context, mut row: StatusRow) -> Result<(), RowError> {
     // Only the balancer whose write comes first asks.
     schedule::start_check(&mut row.status, now_ms());
     row.commit(&context.client).await?;
     let Some(certificate) = row.status.certificate.as_ref().and_then(renewal_id) else { return Ok(()) };
     let request = async {
-        let session = Session::open(context, sealer, name_of(&row.id), None).await?;
+        let session = Session::open(context, name_of(&row.id), None).await?;
         let result = session.account.renewal_info(&certificate).await;
         result.map_err(|error| session.explain(error))
     };
@@ -49,7 +48,8 @@ pub async fn check(context: &Context, sealer: &Sealer, mut row: StatusRow) -> Re
 }
 
 /// Seals a certificate's private key with the current key.
-pub async fn reseal(context: &Context, sealer: &Sealer, mut row: StatusRow) -> Result<(), RowError> {
+pub async fn reseal(context: &Context, mut row: StatusRow) -> Result<(), RowError> {
+    let sealer = context.sealer.load_full();
     let stored = rows::read(&context.client, &format!("{RECORD_PREFIX}{}", row.id)).await?;
     let record = stored.and_then(|stored| {
         let record: Record = serde_json::from_slice(&stored.value).ok()?;
@@ -68,15 +68,11 @@ pub async fn reseal(context: &Context, sealer: &Sealer, mut row: StatusRow) -> R
 ///
 /// The old sealing key and a backup would still yield the account, which can revoke and obtain certificates. So the account
 /// in use is replaced, unless it has an external binding, which some authorities accept only once.
-pub async fn reseal_account(
-    context: &Context,
-    sealer: &Sealer,
-    key: &str,
-    row: &Row,
-) -> Result<(), RowError> {
+pub async fn reseal_account(context: &Context, key: &str, row: &Row) -> Result<(), RowError> {
+    let sealer = context.sealer.load_full();
     let write = match sealer.keys.open(key, &String::from_utf8_lossy(&row.value)) {
         Ok(_) if key == context.account_key() && context.settings.external_account.is_none() => {
-            match Box::pin(Session::replace(context, sealer, row)).await {
+            match Box::pin(Session::replace(context, row)).await {
                 Ok(()) => {}
                 Err(Stop::Row(error)) => return Err(error),
                 Err(stop) => {

@@ -7,9 +7,11 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use flux::certificates::{ACCOUNT_PREFIX, SEAL_KEYS, seal_key_of};
 use flux::tables::{RowWrite, Table};
 use serde_json::json;
 
+use super::proxy::Step;
 use super::rig::{LIMIT, Rig, SEAL_KEY, certificate, get, name};
 use crate::support::{eventually, run};
 
@@ -87,28 +89,56 @@ async fn reload_keys(rig: &Rig, n: usize, file: &Path, keys: &[&str]) {
     eventually("the keys are reloaded", LIMIT, async || reloads() > before).await;
 }
 
+/// Starts one balancer with its own key file, and waits until its request for `name` is stalled at `step`.
+async fn stall_at(rig: &mut Rig, name: &str, step: Step) {
+    write_keys(&rig.path("own.key"), &[SEAL_KEY]);
+    rig.acme = json!({"sealKeyFile": rig.path("own.key")});
+    rig.resolve(SHOP, rig.balancers[0]).await;
+    rig.proxy.state().traps.insert(name.into(), step);
+    rig.configure(0, &[SHOP]);
+    rig.start_balancer(0).await;
+    eventually("the request is stalled", LIMIT, async || rig.proxy.state().stalled.contains(name)).await;
+}
+
+/// Gives that balancer a different number of keys, waits until it reports them, and returns the id of the first.
+async fn use_keys(rig: &Rig, keys: &[&str]) -> String {
+    write_keys(&rig.path("own.key"), keys);
+    let client = rig.client();
+    eventually("the balancer reports the keys", LIMIT, async || {
+        let reports = client.certificate_reports(SEAL_KEYS).await.ok()?;
+        reports.first()?.seal_keys().filter(|ids| ids.len() == keys.len()).map(|ids| ids[0].to_owned())
+    })
+    .await
+}
+
 #[test]
 fn order_that_outlasts_a_rotation_is_sealed_with_the_new_key() {
     run(Box::pin(async {
-        let mut rig = Rig::start("acme_long_order", 1, false, &[]).await;
-        let (file, new) = (rig.path("own.key"), "f".repeat(32));
-        write_keys(&file, &[SEAL_KEY]);
-        rig.acme = json!({"sealKeyFile": file});
-        rig.resolve(SHOP, rig.balancers[0]).await;
-        rig.proxy.state().traps.insert(SHOP.into(), ("/certZ/", true));
-        rig.configure(0, &[SHOP]);
-        rig.start_balancer(0).await;
-        eventually("the order is stalled", LIMIT, async || rig.proxy.state().stalled.contains(SHOP)).await;
-
-        reload_keys(&rig, 0, &file, &[&new, SEAL_KEY]).await;
+        let (mut rig, new) = (Rig::start("acme_long_order", 1, false, &[]).await, "f".repeat(32));
+        stall_at(&mut rig, SHOP, ("/certZ/", true)).await;
+        use_keys(&rig, &[&new, SEAL_KEY]).await;
         eventually("the account is replaced", LIMIT, async || !rig.proxy.state().deactivated.is_empty())
             .await;
-        reload_keys(&rig, 0, &file, &[&new]).await;
-        // Until its next step, the balancer could still open a certificate under the old key.
-        tokio::time::sleep(Duration::from_millis(1_100)).await;
+        use_keys(&rig, &[&new]).await;
         rig.proxy.release();
         rig.served(SHOP, &[0]).await;
         assert_eq!(rig.proxy.counts()[SHOP], 1);
+    }));
+}
+
+#[test]
+fn account_whose_creation_outlasts_a_rotation_is_sealed_with_the_new_key() {
+    run(Box::pin(async {
+        let (mut rig, new) = (Rig::start("acme_long_account", 1, false, &[]).await, "f".repeat(32));
+        // A request for an account belongs to no name.
+        stall_at(&mut rig, "", ("/sign-me-up", true)).await;
+        use_keys(&rig, &[&new, SEAL_KEY]).await;
+        let id = use_keys(&rig, &[&new]).await;
+        rig.proxy.release();
+        rig.served(SHOP, &[0]).await;
+        let mut accounts = rig.client().read_table(Table::Certificates, ACCOUNT_PREFIX).await.unwrap().rows;
+        let account = accounts.pop_first().unwrap().1.unwrap();
+        assert_eq!(seal_key_of(&String::from_utf8_lossy(&account.value)), id);
     }));
 }
 

@@ -104,9 +104,9 @@ async fn missing_seal_key(session: &Session<'_>, statuses: &[Status]) -> Result<
     let reports = Box::pin(session.client.certificate_reports(SEAL_KEYS)).await;
     let reports = reports.map_err(|error| CliError::call("cannot wait for the renewal", error))?;
     Ok(reports.iter().find_map(|report| {
-        let ids = &report.problems.get(SEAL_KEYS)?.reason;
+        let ids = report.seal_keys()?;
         let mut needed = statuses.iter().filter_map(|it| Some(it.certificate.as_ref()?.seal_key.as_str()));
-        let missing = needed.find(|needed| !ids.split(' ').any(|id| id == *needed))?;
+        let missing = needed.find(|needed| !ids.contains(needed))?;
         Some(format!("{} lacks the sealing key {missing}", report.holder.name))
     }))
 }
