@@ -8,10 +8,11 @@ use std::sync::Mutex;
 
 use prometheus::core::Collector;
 use prometheus::{
-    Gauge, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
+    Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
 };
 
 mod backends;
+mod family;
 mod local;
 mod series;
 mod traffic;
@@ -19,6 +20,7 @@ mod traffic;
 #[cfg(test)]
 mod tests;
 
+use family::Family;
 pub use local::LocalSeries;
 pub use series::method_index;
 use series::{Scrape, Series};
@@ -99,9 +101,9 @@ pub struct TcpMetrics {
 /// All metrics. Fields that need more than `inc` or `set` are private behind a method.
 pub struct Metrics {
     registry: Registry,
-    request_duration: HistogramVec,
-    requests: IntCounterVec,
-    upstream: HistogramVec,
+    request_duration: Family<Histogram, 5>,
+    requests: Family<IntCounter, 5>,
+    upstream: Family<Histogram, 1>,
     endpoints: IntGaugeVec,
     healthy_endpoints: IntGaugeVec,
     pool_revision: IntGauge,
@@ -165,26 +167,20 @@ impl Metrics {
     pub fn new() -> Metrics {
         let registry = Registry::new();
         let r = &registry;
-        let duration = HistogramOpts::new(
-            "loadbalancer_request_duration_seconds",
-            "Time from the request head to the end of the response",
-        );
+        let requests = Opts::new("loadbalancer_total_requests", "Completed requests");
         let metrics = Metrics {
-            request_duration: registered(
+            request_duration: histograms(
                 r,
-                HistogramVec::new(duration.buckets(BUCKETS.into()), &REQUEST_LABELS),
+                "loadbalancer_request_duration_seconds",
+                "Time from the request head to the end of the response",
+                REQUEST_LABELS,
             ),
-            requests: counters(r, "loadbalancer_total_requests", "Completed requests", &REQUEST_LABELS),
-            upstream: registered(
+            requests: registered(r, Family::new(requests, REQUEST_LABELS, IntCounter::with_opts)),
+            upstream: histograms(
                 r,
-                HistogramVec::new(
-                    HistogramOpts::new(
-                        "balancer_upstream_seconds",
-                        "Time from the start of an attempt to the response head",
-                    )
-                    .buckets(BUCKETS.into()),
-                    &["service"],
-                ),
+                "balancer_upstream_seconds",
+                "Time from the start of an attempt to the response head",
+                ["service"],
             ),
             endpoints: gauges(r, "balancer_endpoints", "Endpoints by health state", &["state"]),
             healthy_endpoints: gauges(r, "balancer_healthy_endpoints", "Endpoints that are up", &["service"]),
@@ -355,6 +351,16 @@ pub(crate) fn counters(r: &Registry, name: &str, help: &str, labels: &[&str]) ->
 
 pub(crate) fn gauges(r: &Registry, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
     registered(r, IntGaugeVec::new(Opts::new(name, help), labels))
+}
+
+fn histograms<const N: usize>(
+    r: &Registry,
+    name: &str,
+    help: &str,
+    labels: [&'static str; N],
+) -> Family<Histogram, N> {
+    let create = |options: Opts| Histogram::with_opts(HistogramOpts::from(options).buckets(BUCKETS.into()));
+    registered(r, Family::new(Opts::new(name, help), labels, create))
 }
 
 fn counter(r: &Registry, name: &str, help: &str) -> IntCounter {

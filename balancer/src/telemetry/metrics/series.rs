@@ -50,11 +50,8 @@ pub struct Scrape {
     counted_services: Vec<Arc<str>>,
 }
 
-#[derive(Default)]
-struct Backend {
-    /// The request series, by route name.
-    routes: HashMap<Arc<str>, Requests>,
-}
+/// The request series of one backend, by route name.
+type Backend = HashMap<Arc<str>, Requests>;
 
 #[derive(Default)]
 struct Requests {
@@ -85,8 +82,7 @@ impl Metrics {
             }
         }
         for name in table.changed.iter().filter(|name| !table.services.contains_key(*name)) {
-            // This fails only if the service never received a request.
-            let _ = self.upstream.remove_label_values(&[name]);
+            self.upstream.remove([name]);
         }
         for id in current {
             if !series.backends.contains_key(id) {
@@ -109,14 +105,14 @@ impl Metrics {
         for name in names {
             for id in series.by_route.get(&name).into_iter().flatten() {
                 let Some(backend) = series.backends.get_mut(id) else { continue };
-                let Some(requests) = backend.routes.get_mut(&name) else { continue };
+                let Some(requests) = backend.get_mut(&name) else { continue };
                 requests.locals.flush();
                 let is_gone = |(strategy, ..): &mut (&'static str, _, _)| !routes.has_route(&name, strategy);
                 for (strategy, method, status) in requests.labels.extract_if(.., is_gone) {
-                    self.remove_requests(&[&name, method, &status, id, strategy], &mut series.gone);
+                    self.remove_requests([&name, method, &status, id, strategy], &mut series.gone);
                 }
                 if requests.labels.is_empty() {
-                    backend.routes.remove(&name);
+                    backend.remove(&name);
                 }
             }
             if !routes.has_name(hash(name.as_bytes())) {
@@ -142,9 +138,9 @@ impl Metrics {
         if series.routes.as_ref().is_some_and(|routes| !routes.has_route(&route.name, strategy)) {
             return None;
         }
-        let known = series.backends.get_mut(backend)?.routes.entry(route.name.clone()).or_default();
-        let total = self.requests.with_label_values(&labels);
-        let local = known.locals.add(&self.request_duration.with_label_values(&labels), Some(total));
+        let known = series.backends.get_mut(backend)?.entry(route.name.clone()).or_default();
+        let total = self.requests.get(labels);
+        let local = known.locals.add(&self.request_duration.get(labels), Some(total));
         let entry = (strategy, method, status);
         if !known.labels.contains(&entry) {
             known.labels.push(entry);
@@ -159,7 +155,7 @@ impl Metrics {
     pub fn upstream(&self, service: &str) -> Option<Arc<LocalSeries>> {
         let mut series = self.series();
         let exists = series.services.contains_key(service);
-        exists.then(|| series.new_locals.add(&self.upstream.with_label_values(&[service]), None))
+        exists.then(|| series.new_locals.add(&self.upstream.get([service]), None))
     }
 
     /// Updates the gauges from `table` and `age`, and renders all metrics in the Prometheus text format.
@@ -224,10 +220,10 @@ impl Metrics {
     }
 
     fn remove(&self, id: &str, backend: Backend, series: &mut Series) {
-        for (route, requests) in backend.routes {
+        for (route, requests) in backend {
             requests.locals.flush();
             for (strategy, method, status) in requests.labels {
-                self.remove_requests(&[&route, method, &status, id, strategy], &mut series.gone);
+                self.remove_requests([&route, method, &status, id, strategy], &mut series.gone);
             }
             if let Some(backends) = series.by_route.get_mut(&route) {
                 backends.remove(id);
@@ -235,13 +231,11 @@ impl Metrics {
         }
     }
 
-    fn remove_requests(&self, labels: &[&str; 5], gone: &mut Traffic) {
-        if let Ok(duration) = self.request_duration.get_metric_with_label_values(labels) {
+    fn remove_requests(&self, labels: [&str; 5], gone: &mut Traffic) {
+        if let Some(duration) = self.request_duration.remove(labels) {
             gone.add(&duration.metric());
         }
-        // These calls fail only if the series is already absent.
-        let _ = self.request_duration.remove_label_values(labels);
-        let _ = self.requests.remove_label_values(labels);
+        self.requests.remove(labels);
     }
 
     fn scrape(&self) -> MutexGuard<'_, Scrape> {
