@@ -30,9 +30,12 @@ pub struct Session<'a> {
 
 impl<'a> Session<'a> {
     /// Loads the account. Creates one if there is none, or if the stored one is sealed with `lost_key`.
-    pub async fn open(context: &'a Context, name: &str, lost_key: Option<&str>) -> Result<Session<'a>, Stop> {
+    pub async fn open(
+        context: &'a Context,
+        name: &str,
+        mut lost_key: Option<&str>,
+    ) -> Result<Session<'a>, Stop> {
         let (key, transport) = (context.account_key(), Transport::new(context.network.clone()));
-        let is_usable = |row: &Row| Some(seal_key_of(&String::from_utf8_lossy(&row.value))) != lost_key;
         // No order exists yet, so a refusal counts against no limit. It usually needs a change of the configuration.
         let explain =
             |error| match Stop::of(name, &context.settings.directory, error, transport.last().as_ref()) {
@@ -40,6 +43,7 @@ impl<'a> Session<'a> {
                 stop => stop,
             };
         let row = loop {
+            let is_usable = |row: &Row| Some(seal_key_of(&String::from_utf8_lossy(&row.value))) != lost_key;
             if let Some(row) = rows::read(&context.client, &key).await?.filter(is_usable) {
                 break row;
             }
@@ -57,6 +61,8 @@ impl<'a> Session<'a> {
                 Err(RowError::Fenced) => {}
                 Err(error) => return Err(error.into()),
             }
+            // If the rotation was undone meanwhile, the new account is sealed with that key too.
+            lost_key = None;
         };
         let unusable =
             |why: String| Stop::transient(format!("{}: the ACME account {why}", context.holder.name));

@@ -24,6 +24,8 @@ use tokio_util::sync::CancellationToken;
 pub type Step = (&'static str, bool);
 
 pub const NEW_ORDER: &str = "/order-plz";
+/// This request belongs to the empty name.
+pub const NEW_ACCOUNT: &str = "/sign-me-up";
 
 pub struct Proxy {
     pub directory: String,

@@ -11,7 +11,7 @@ use flux::certificates::{ACCOUNT_PREFIX, SEAL_KEYS, seal_key_of};
 use flux::tables::{RowWrite, Table};
 use serde_json::json;
 
-use super::proxy::Step;
+use super::proxy::NEW_ACCOUNT;
 use super::rig::{LIMIT, Rig, SEAL_KEY, certificate, get, name};
 use crate::support::{eventually, run};
 
@@ -89,18 +89,20 @@ async fn reload_keys(rig: &Rig, n: usize, file: &Path, keys: &[&str]) {
     eventually("the keys are reloaded", LIMIT, async || reloads() > before).await;
 }
 
-/// Starts one balancer with its own key file, and waits until its request for `name` is stalled at `step`.
-async fn stall_at(rig: &mut Rig, name: &str, step: Step) {
+/// Starts one balancer with its own key file.
+async fn start_with_own_keys(rig: &mut Rig) {
     write_keys(&rig.path("own.key"), &[SEAL_KEY]);
     rig.acme = json!({"sealKeyFile": rig.path("own.key")});
     rig.resolve(SHOP, rig.balancers[0]).await;
-    rig.proxy.state().traps.insert(name.into(), step);
     rig.configure(0, &[SHOP]);
     rig.start_balancer(0).await;
-    eventually("the request is stalled", LIMIT, async || rig.proxy.state().stalled.contains(name)).await;
 }
 
-/// Gives that balancer a different number of keys, waits until it reports them, and returns the id of the first.
+async fn stalled(rig: &Rig) {
+    eventually("the request is stalled", LIMIT, async || rig.proxy.state().traps.is_empty()).await;
+}
+
+/// Gives the only balancer a different number of keys, waits until it reports them, and returns the id of the first.
 async fn use_keys(rig: &Rig, keys: &[&str]) -> String {
     write_keys(&rig.path("own.key"), keys);
     let client = rig.client();
@@ -115,7 +117,9 @@ async fn use_keys(rig: &Rig, keys: &[&str]) -> String {
 fn order_that_outlasts_a_rotation_is_sealed_with_the_new_key() {
     run(Box::pin(async {
         let (mut rig, new) = (Rig::start("acme_long_order", 1, false, &[]).await, "f".repeat(32));
-        stall_at(&mut rig, SHOP, ("/certZ/", true)).await;
+        rig.proxy.state().traps.insert(SHOP.into(), ("/certZ/", true));
+        start_with_own_keys(&mut rig).await;
+        stalled(&rig).await;
         use_keys(&rig, &[&new, SEAL_KEY]).await;
         eventually("the account is replaced", LIMIT, async || !rig.proxy.state().deactivated.is_empty())
             .await;
@@ -130,8 +134,9 @@ fn order_that_outlasts_a_rotation_is_sealed_with_the_new_key() {
 fn account_whose_creation_outlasts_a_rotation_is_sealed_with_the_new_key() {
     run(Box::pin(async {
         let (mut rig, new) = (Rig::start("acme_long_account", 1, false, &[]).await, "f".repeat(32));
-        // A request for an account belongs to no name.
-        stall_at(&mut rig, "", ("/sign-me-up", true)).await;
+        rig.proxy.state().traps.insert(String::new(), (NEW_ACCOUNT, true));
+        start_with_own_keys(&mut rig).await;
+        stalled(&rig).await;
         use_keys(&rig, &[&new, SEAL_KEY]).await;
         let id = use_keys(&rig, &[&new]).await;
         rig.proxy.release();
@@ -139,6 +144,24 @@ fn account_whose_creation_outlasts_a_rotation_is_sealed_with_the_new_key() {
         let mut accounts = rig.client().read_table(Table::Certificates, ACCOUNT_PREFIX).await.unwrap().rows;
         let account = accounts.pop_first().unwrap().1.unwrap();
         assert_eq!(seal_key_of(&String::from_utf8_lossy(&account.value)), id);
+    }));
+}
+
+#[test]
+fn rotation_that_is_undone_replaces_the_account_only_once() {
+    run(Box::pin(async {
+        let mut rig = Rig::start("acme_undone_rotation", 1, false, &[]).await;
+        start_with_own_keys(&mut rig).await;
+        rig.served(SHOP, &[0]).await;
+        rig.proxy.state().traps.insert(String::new(), (NEW_ACCOUNT, true));
+        use_keys(&rig, &[&"f".repeat(32), SEAL_KEY]).await;
+        stalled(&rig).await;
+        use_keys(&rig, &[SEAL_KEY]).await;
+        rig.proxy.release();
+        let accounts = || rig.log(0).matches("created an ACME account").count();
+        eventually("the account is replaced", LIMIT, async || accounts() > 1).await;
+        rig.exits(0, "certs renew --all --wait").await;
+        assert_eq!(accounts(), 2);
     }));
 }
 
