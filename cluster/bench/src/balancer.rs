@@ -14,6 +14,7 @@ mod figures;
 mod flood;
 mod load;
 mod others;
+mod reconnects;
 mod rounds;
 pub(crate) mod routes;
 mod slow;
@@ -294,24 +295,6 @@ impl<'a> Run<'a> {
         self.compare(&proxies, &work, Comparison::Haproxy(at_most(1.15, 1.0))).await?;
         let calls = Workload { what: "gRPC calls of 1 KiB", posts: true, ..HTTP2 };
         self.compare(&proxies, &calls, Comparison::Haproxy(at_most(0.8, 0.8))).await?;
-        shut_down(proxies).await
-    }
-
-    /// The clients resume their sessions. They are few, because rustls keeps only eight tickets for a server.
-    async fn reconnects(&mut self, dir: &Path, addresses: &[SocketAddr], found: &[Baseline]) -> Result<()> {
-        let dir = dir.join("reconnects");
-        let certificate = Certificate::issue(&dir.join("certificate"))?;
-        let mut proxies = Proxy::all(&dir, Setup::Tls(&certificate), addresses, found).await?;
-        for proxy in &mut proxies {
-            proxy.tls = Some(certificate.http1_client()?);
-        }
-        let work = Workload {
-            what: "GET 1 KiB, one TLS connection per request",
-            connections: 4,
-            closes: true,
-            ..GET
-        };
-        self.compare_cpu(&proxies, &work, Comparison::Nginx(at_most(0.9, 0.9))).await?;
         shut_down(proxies).await
     }
 

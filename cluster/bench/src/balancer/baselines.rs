@@ -136,7 +136,7 @@ pub(super) struct Proxy {
     pub name: &'static str,
     pub address: SocketAddr,
     /// The address for HTTP/2 and for TLS.
-    http2: SocketAddr,
+    pub http2: SocketAddr,
     /// Present if that address uses TLS.
     pub tls: Option<Arc<flux_tls::Client>>,
     pub pid: i32,

@@ -310,6 +310,15 @@ impl Callers {
     }
 }
 
+/// Sends a GET over a new TLS connection, and returns whether that resumed a session.
+pub(super) async fn resumes(address: SocketAddr, tls: &flux_tls::Client) -> Result<bool> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    let mut stream = tls.connect(&address.ip().to_string(), stream).await?;
+    Caller::new(address, &GET).exchange(&mut stream).await?;
+    Ok(stream.get_ref().1.handshake_kind() == Some(flux_tls::rustls::HandshakeKind::Resumed))
+}
+
 /// Opens an HTTP/2 connection, over TLS or with prior knowledge. It closes when its last sender is dropped.
 async fn connect_http2(address: SocketAddr, tls: Option<&flux_tls::Client>) -> Result<Sender> {
     let stream = TcpStream::connect(address).await?;

@@ -173,7 +173,8 @@ async fn writes(run: &mut Run<'_>, many: &Nodes, few: &Nodes) -> Result<()> {
 fn idle_memory(run: &mut Run<'_>, nodes: &Nodes, etcd: Option<&etcd::Etcd>) -> Result<()> {
     let largest = |rss: Vec<f64>| rss.into_iter().fold(0.0, f64::max);
     let beside = etcd.map_or(String::new(), |etcd| format!("; etcd {:.0} MiB", largest(etcd.rss_mib())));
-    let line = Line::info(NAME, "memory of an idle node", vec![largest(nodes.rss_mib()?)], "MiB");
+    let line = Line::info(NAME, "memory of an idle node", vec![largest(nodes.rss_mib()?)], "MiB")
+        .with_bound(Bound::AtMost { must: 35.0, goal: 35.0 });
     run.line(line.with_detail(format!("the largest of three{beside}")));
     Ok(())
 }
