@@ -295,3 +295,20 @@ async fn instance_is_checked_only_while_a_route_uses_its_service() {
     s.delete(&key).await;
     assert_eq!(s.lb.endpoint("web-1", "why").await, "not routed");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn newly_routed_instance_that_fails_its_check_gets_no_request() {
+    let mut s = System::start("registryRoutes: true").await;
+    s.add("web-1", json!({})).await;
+    s.add("web-2", json!({})).await;
+    s.backends[1].seen.sick.store(true, Ordering::SeqCst);
+
+    let requests = eventually("the route is served", async || {
+        for _ in 0..100 {
+            s.get("shop.test/").await;
+        }
+        s.backends[0].requests() >= 10
+    });
+    tokio::join!(requests, s.store("web", json!({"match": {"host": "shop.test"}})));
+    assert_eq!(s.backends[1].requests(), 0);
+}
