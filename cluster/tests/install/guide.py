@@ -144,6 +144,21 @@ def three_hosts(site, packages):
     check_restart_rules(second)
 
 
+def check_restart_after_upgrade(host: Host) -> None:
+    """A restart lets a balancer that was upgraded in place finish a slow request."""
+    old = host.unit("flux-balancer", "MainPID")
+    host.run(f"kill -USR2 {old}")
+    eventually("the old balancer exits", lambda: not host.output(f"ls /proc/{old}"), 90)
+    host.run("""
+        systemctl kill -s STOP flux-run@web
+        curl -fsS -m 30 -o /dev/null http://127.0.0.1/README.md & request=$!
+        (sleep 1.5; systemctl kill -s CONT flux-run@web) &
+        sleep 0.5
+        systemctl restart flux-balancer
+        wait $request
+    """)
+
+
 def check_watchdog(host, unit):
     before = host.unit(unit, "WatchdogTimestampMonotonic")
     eventually(f"{unit} notifies the watchdog", lambda: host.unit(unit, "WatchdogTimestampMonotonic") != before)
@@ -181,6 +196,7 @@ def one_host(site, packages):
     host.run(next(script for _, script in steps("the first host") if "flux-run@web" in script))
     assert "existing installation" in host.output("registryctl init 2>&1")
     assert host.run("curl -fsS http://127.0.0.1/README.md").startswith("# flux\n")
+    check_restart_after_upgrade(host)
 
     for program in ("registry-node", "balancer", "registryctl", "flux-cluster"):
         assert re.search(r" \d+\.\d+\.\d+ \([0-9a-f]{7,}\)$", host.run(f"{program} --version"))
