@@ -26,7 +26,7 @@ cluster/tests/install/compose.sh -f $deploy/container/compose.yaml config --quie
 # systemd-analyze requires the units' programs to exist, and only warns about a misspelt setting.
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
-for program in usr/bin/{registry-node,balancer,registryctl} usr/lib/flux/first-start bin/kill; do
+for program in usr/bin/{registry-node,balancer,registryctl} usr/lib/flux/first-start bin/{kill,sh}; do
     install -D /bin/true "$root/$program"
 done
 mkdir -p "$root/usr/lib/systemd"
