@@ -11,6 +11,7 @@ pub mod eureka;
 mod throttle;
 
 use std::{
+    future,
     net::{IpAddr, SocketAddr},
     panic::AssertUnwindSafe,
     sync::{Arc, OnceLock},
@@ -35,10 +36,9 @@ use registry_core::{
 };
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tower::ServiceExt as _;
 
 use crate::{
-    api::{self, Connection, Encoding},
+    api::{self, Connection, Encoding, Handler},
     checks,
     cli::AdapterArgs,
 };
@@ -111,24 +111,26 @@ pub enum HttpAdapter {
 }
 
 impl HttpAdapter {
-    /// Returns the router for the adapter's port. Until `context` is set, every request fails with the status that makes
+    /// Returns the handler for the adapter's port. Until `context` is set, every request fails with the status that makes
     /// the protocol's clients keep their last list.
-    pub fn router(self, context: Arc<OnceLock<Context>>, limits: Arc<Limits>) -> Router {
+    pub fn handler(self, context: Arc<OnceLock<Context>>, limits: Arc<Limits>) -> Handler {
         let (protocol, routes, not_ready): (_, fn(Context) -> Router, _) = match self {
             HttpAdapter::Consul => ("consul", consul::router, StatusCode::INTERNAL_SERVER_ERROR),
             HttpAdapter::Eureka => ("eureka", eureka::router, StatusCode::SERVICE_UNAVAILABLE),
         };
-        let started = Arc::new(OnceLock::new());
-        Router::new().fallback(async move |request: Request| {
+        let started = OnceLock::new();
+        Handler::new(move |request| {
             let Some(context) = context.get() else {
                 discard_body(&limits, request);
-                return (not_ready, "the node is starting; retry, or use another node").into_response();
+                let response =
+                    (not_ready, "the node is starting; retry, or use another node").into_response();
+                return future::ready(response).boxed();
             };
-            let router: &Router = started.get_or_init(|| {
+            let handler = started.get_or_init(|| {
                 let observed = middleware::from_fn_with_state((context.metrics.clone(), protocol), observe);
-                routes(context.clone()).layer(observed)
+                Handler::from(routes(context.clone()).layer(observed))
             });
-            router.clone().oneshot(request).await.unwrap_or_else(|never| match never {})
+            handler.call(request)
         })
     }
 }

@@ -42,7 +42,8 @@ impl<S: Sync> FromRequestParts<S> for Call {
 /// Middleware that provides the [`Call`] of each request, or rejects the request.
 pub(super) async fn admit(State(consul): State<Consul>, mut request: Request, next: Next) -> Response {
     if let Some((read, query)) = OpenRead::of(&consul, &request) {
-        return read.respond(&consul, &query).await.into_response();
+        // The box keeps the future of every other request small.
+        return Box::pin(read.respond(&consul, &query)).await.into_response();
     }
     match check(&consul, &mut request).await {
         Ok(call) => {

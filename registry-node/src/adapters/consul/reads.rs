@@ -120,6 +120,7 @@ impl Transfer {
     }
 }
 
+/// The steps that a cached read skips are boxed, because the router copies this future several times.
 async fn read(
     consul: Consul,
     call: Call,
@@ -132,7 +133,7 @@ async fn read(
     let consistency = if query.allows_stale()? { Consistency::Stale } else { Consistency::Linearizable };
     let blocking = query.blocking()?;
     if let Some(Blocking { index, wait }) = blocking {
-        let change = registry.wait_for_change(listing.service(), index, deadline(wait), peer);
+        let change = Box::pin(registry.wait_for_change(listing.service(), index, deadline(wait), peer));
         until_shutdown(&consul, change).await??;
     }
     let key = Key { listing, visibility: registry.visibility() };
@@ -143,7 +144,8 @@ async fn read(
     }
     let gzip = match transfer.accepts_gzip {
         true => {
-            bodies.gzip.get_or_init(|| compress(&consul, &key, index, bodies.plain.clone())).await.clone()
+            let compress = || Box::pin(compress(&consul, &key, index, bodies.plain.clone()));
+            bodies.gzip.get_or_init(compress).await.clone()
         }
         false => None,
     };
@@ -188,7 +190,8 @@ async fn current(
         let plain = encode(consul, registry, key.listing.clone(), lookup.records).await?;
         Ok(Arc::new(Bodies { plain, gzip: OnceCell::new() }))
     };
-    let bodies = cache.get_or_encode(key, key_bytes, index, consul.limits.call_timeout, encode).await?;
+    let bodies =
+        Box::pin(cache.get_or_encode(key, key_bytes, index, consul.limits.call_timeout, encode)).await?;
     Ok((header, index, bodies))
 }
 

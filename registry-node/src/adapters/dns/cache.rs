@@ -60,9 +60,9 @@ impl Cache {
         let (zone, tag) = (zone.clone(), selector.tag.clone());
         let encode = move |records: &[_]| Arc::new(Records::of_service(&zone, records, tag.as_deref()));
         let encode = || context.encode(registry, &lookup.records, encode);
-        self.services
-            .get_or_encode(&key, ENTRY_BYTES, lookup.revision, context.limits.call_timeout, encode)
-            .await
+        let timeout = context.limits.call_timeout;
+        // The box keeps the future of a cached query small.
+        Box::pin(self.services.get_or_encode(&key, ENTRY_BYTES, lookup.revision, timeout, encode)).await
     }
 
     /// Returns the record of a node, as of at most [`NODES_INTERVAL`] ago.

@@ -114,6 +114,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// The rare steps are boxed, because this future is copied several times for each query.
     async fn records(&self, subject: &Subject) -> Result<Arc<Records>, Error> {
         let Search { resolver, context, zone, registry } = *self;
         Ok(match subject {
@@ -127,10 +128,10 @@ impl Search<'_> {
                 if selector.service == node::SERVERS && selector.tag.is_none() {
                     return Ok(Arc::new(self.live_servers()));
                 }
-                resolver.warn_about_dots(registry, selector).await;
+                Box::pin(resolver.warn_about_dots(registry, selector)).await;
                 records
             }
-            Subject::Node(name) => Arc::new(resolver.cache.node(context, registry, name).await?),
+            Subject::Node(name) => Arc::new(Box::pin(resolver.cache.node(context, registry, name)).await?),
             Subject::Address(address) => Arc::new(Records::of_address(*address)),
             _ => Arc::default(),
         })

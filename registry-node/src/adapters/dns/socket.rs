@@ -80,13 +80,16 @@ impl Socket {
 
     /// Sends a response back along `path`.
     pub async fn send(&self, response: &[u8], path: &Path) -> io::Result<()> {
+        let Some(local) = &path.local else {
+            return self.socket.send_to(response, path.peer).await.map(drop);
+        };
         let send = || {
-            let source = path.local.as_ref().map(|local| match local {
+            let source = match local {
                 Local::V4(info) => ControlMessage::Ipv4PacketInfo(info),
                 Local::V6(info) => ControlMessage::Ipv6PacketInfo(info),
-            });
+            };
             let (buffers, peer) = ([IoSlice::new(response)], SockaddrStorage::from(path.peer));
-            sendmsg(self.socket.as_raw_fd(), &buffers, source.as_slice(), MsgFlags::empty(), Some(&peer))?;
+            sendmsg(self.socket.as_raw_fd(), &buffers, &[source], MsgFlags::empty(), Some(&peer))?;
             Ok(())
         };
         self.socket.async_io(Interest::WRITABLE, send).await
