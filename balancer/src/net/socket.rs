@@ -258,7 +258,10 @@ impl WriteBatch {
     fn send(&self) {
         let (mut writes, mut bytes) = (self.writes.borrow_mut(), self.bytes.borrow_mut());
         let mut taken = [0; SENDS_MAX];
-        if let Some(ring) = self.ring.take() {
+        // For a single write, the ring saves no system call and takes longer.
+        if writes.len() > 1
+            && let Some(ring) = self.ring.take()
+        {
             let messages = writes.iter().map(|Write { to, place, flags }| Message {
                 socket: to.borrow().tcp.as_raw_fd(),
                 bytes: &bytes[place.clone()],

@@ -40,13 +40,13 @@ async fn backend() -> (std::net::SocketAddr, tokio::task::JoinHandle<()>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_alive_get_costs_about_two_syscalls() {
-    let Some(Traced { each, table, .. }) = traced(REQUESTS, true, &[]).await else { return };
+    let Some(Traced { each, table, .. }) = traced(REQUESTS, CONNECTIONS, true, &[]).await else { return };
     assert!((2.0..=BATCHED_CALLS_MAX).contains(&each), "{each:.2} system calls per request\n{table}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_alive_get_costs_about_four_syscalls_without_io_uring() {
-    let Some(Traced { lb, each, table }) = traced(REQUESTS, false, &[]).await else { return };
+    let Some(Traced { lb, each, table }) = traced(REQUESTS, CONNECTIONS, false, &[]).await else { return };
     assert!(
         (3.5..=CALLS_MAX).contains(&each) && !table.contains("io_uring"),
         "{each:.2} system calls per request\n{table}"
@@ -59,9 +59,15 @@ async fn keep_alive_get_costs_about_four_syscalls_without_io_uring() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn single_write_does_not_use_io_uring() {
+    let Some(Traced { table, .. }) = traced(100, 1, true, &[]).await else { return };
+    assert!(table.contains("sendto") && !table.contains("io_uring"), "{table}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn io_uring_failure_fails_no_request() {
     let fault = ["-e", "inject=io_uring_enter:error=ENOMEM:when=10"];
-    let Some(Traced { lb, .. }) = traced(3_000, true, &fault).await else { return };
+    let Some(Traced { lb, .. }) = traced(3_000, CONNECTIONS, true, &fault).await else { return };
     eventually("the io_uring failure is logged", async || lb.log().contains("io_uring failed")).await;
     assert!(
         !lb.metrics().await.lines().any(|l| l.starts_with("balancer_retries_total") && !l.ends_with(" 0"))
@@ -106,7 +112,7 @@ struct Traced {
 
 /// Sends `requests` requests while strace, with the extra arguments `more`, counts system calls. Returns `None` if a
 /// prerequisite is missing.
-async fn traced(requests: usize, io_uring: bool, more: &[&str]) -> Option<Traced> {
+async fn traced(requests: usize, connections: usize, io_uring: bool, more: &[&str]) -> Option<Traced> {
     let has_ring =
         <io_uring::IoUring>::builder().setup_single_issuer().setup_defer_taskrun().build(1).is_ok();
     if !has_strace() || io_uring && !has("io_uring", has_ring) {
@@ -130,7 +136,7 @@ async fn traced(requests: usize, io_uring: bool, more: &[&str]) -> Option<Traced
         .unwrap();
     eventually("strace is attached", async || lb.is_traced()).await;
     let left = Arc::new(AtomicUsize::new(requests));
-    let clients = (0..CONNECTIONS).map(|_| tokio::spawn(load(lb.http, left.clone())));
+    let clients = (0..connections).map(|_| tokio::spawn(load(lb.http, left.clone())));
     for client in clients.collect::<Vec<_>>() {
         client.await.unwrap();
     }

@@ -33,6 +33,11 @@ async fn pair(batch: &Rc<WriteBatch>) -> (Socket, TcpStream) {
     (near, listener.accept().await.unwrap().0)
 }
 
+/// Makes the next write share its batch, because a single write does not use the ring.
+async fn queue_other_write(batch: &Rc<WriteBatch>) {
+    pair(batch).await.0.write_u8(0).await.unwrap();
+}
+
 async fn all_of(mut far: TcpStream) -> Vec<u8> {
     let mut bytes = Vec::new();
     far.read_to_end(&mut bytes).await.unwrap();
@@ -45,6 +50,7 @@ async fn fill(near: &mut Socket) -> Vec<u8> {
     while near.is_flushed() {
         let mut piece = [0; 3_000];
         rng.fill(&mut piece);
+        queue_other_write(&near.batch).await;
         near.batch_next();
         near.write_all(&piece).await.unwrap();
         written.extend(piece);
@@ -70,6 +76,7 @@ async fn batched_write_is_sent_without_flush() {
 async fn queued_write_is_sent_after_socket_is_dropped() {
     check(async |batch| {
         let (mut near, far) = pair(&batch).await;
+        queue_other_write(&batch).await;
         near.cork_until_close();
         near.write_all(b"last").await.unwrap();
         drop(near);
@@ -129,6 +136,7 @@ async fn failed_send_fails_the_flush() {
         SockRef::from(&far).set_linger(Some(Duration::ZERO)).unwrap();
         drop(far);
         assert_eq!(near.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        queue_other_write(&batch).await;
         near.write_u8(1).await.unwrap();
         assert_eq!(near.flush().await.unwrap_err().kind(), ErrorKind::BrokenPipe);
     })
