@@ -158,6 +158,9 @@ impl Core {
             },
             Consistency::Stale => self.consensus.caught_up()?,
         }
+        if min_revision == 0 {
+            return Ok(());
+        }
         self.watchable.reached(min_revision, deadline).await.map_err(|at| consensus::Error::NotReady {
             why: format!("the applied revision is {at}, but the read needs {min_revision}"),
         })?;

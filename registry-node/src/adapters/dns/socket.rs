@@ -21,8 +21,8 @@ use tokio::{io::Interest, net::UdpSocket};
 /// The server's socket.
 pub struct Socket {
     socket: UdpSocket,
-    /// The buffer for the destination of a datagram.
-    control: Vec<u8>,
+    /// The buffer for the destination of a datagram. `None` if the socket has only one address.
+    control: Option<Vec<u8>>,
 }
 
 /// The two addresses of a query.
@@ -43,16 +43,20 @@ impl Socket {
     pub async fn bind(address: SocketAddr) -> io::Result<Socket> {
         let socket = UdpSocket::bind(address).await?;
         match address {
-            _ if !address.ip().is_unspecified() => {}
+            _ if !address.ip().is_unspecified() => return Ok(Socket { socket, control: None }),
             SocketAddr::V4(_) => setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?,
             SocketAddr::V6(_) => setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?,
         }
-        Ok(Socket { socket, control: cmsg_space!(in6_pktinfo) })
+        Ok(Socket { socket, control: Some(cmsg_space!(in6_pktinfo)) })
     }
 
     /// Receives a datagram, and returns its length. Cancel-safe.
     pub async fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, Path)> {
         let Socket { socket, control } = self;
+        let Some(control) = control else {
+            let (length, peer) = socket.recv_from(buffer).await?;
+            return Ok((length, Path { peer, local: None }));
+        };
         let receive = || {
             let mut buffers = [IoSliceMut::new(buffer)];
             let message = recvmsg::<SockaddrStorage>(
