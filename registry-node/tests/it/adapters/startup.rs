@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use flux_tls::HTTP1;
+use testkit::http::{Client, request};
 use tokio::net::TcpStream;
 
 use super::{Adapters, call};
@@ -21,6 +22,10 @@ async fn starting_node_gives_errors_instead_of_empty_lists() {
         [consul.status, eureka.status, prometheus.status]
     };
     assert_eq!(statuses().await, [500, 503, 503]);
+    for (base, status) in [(&node.consul, 500), (&node.eureka, 503), (&node.rest, 503)] {
+        let reply = Client::new(true).send(request("HEAD", &format!("{base}/readyz"), &[], "")).await;
+        assert_eq!((reply.status, reply.body.len()), (status, 0), "HEAD over HTTP/2 to {base}");
+    }
 
     adapters.cluster.nodes[1].spawn();
     until("the adapters answer", async || statuses().await == [200; 3]).await;
