@@ -6,7 +6,7 @@
 //! Without configured routes there is no matching: one route sends all requests to a pool of all instances, as the
 //! legacy balancer did.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -62,6 +62,8 @@ pub struct Routes {
     /// The routes of the file. If there is a matcher, one for unmatched requests follows them. Those for TCP are last.
     routes: Arc<Vec<Route>>,
     selectors: Arc<Vec<Selector>>,
+    /// The same selectors, ordered by service.
+    sorted_selectors: Arc<BTreeSet<Selector>>,
     /// `None` if there is only the catch-all route.
     matcher: Option<Arc<Matcher>>,
     /// `None` if the registry is not a source of routes.
@@ -287,6 +289,7 @@ impl Routes {
     fn of(routes: Vec<Route>, selectors: Vec<Selector>, matcher: Option<Matcher>) -> Routes {
         let mut all = Routes {
             routes: Arc::new(routes),
+            sorted_selectors: Arc::new(selectors.iter().cloned().collect()),
             selectors: Arc::new(selectors),
             matcher: matcher.map(Arc::new),
             sources: None,
@@ -327,6 +330,7 @@ impl Routes {
     #[cfg(test)]
     pub fn over(selectors: Vec<Selector>) -> Routes {
         Routes {
+            sorted_selectors: Arc::new(selectors.iter().cloned().collect()),
             selectors: Arc::new(selectors),
             ..Routes::catch_all(Strategy::RoundRobin, Limits::default())
         }
@@ -372,6 +376,13 @@ impl Routes {
     /// Returns the selectors that the targets and mirrors of the file's routes refer to.
     pub fn selectors(&self) -> &[Selector] {
         &self.selectors
+    }
+
+    /// Iterates over those of [`Routes::selectors`] that name `service` or no service.
+    pub fn selectors_of(&self, service: &Arc<str>) -> impl Iterator<Item = &Selector> {
+        let unnamed = self.sorted_selectors.iter().take_while(|selector| selector.service.is_none());
+        let from = self.sorted_selectors.range(Selector::of(service.clone())..);
+        unnamed.chain(from.take_while(move |selector| selector.service.as_ref() == Some(service)))
     }
 
     /// Returns the selector with the index that a target or mirror has.

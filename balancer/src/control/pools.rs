@@ -270,7 +270,8 @@ impl Pools {
         let matches_record = |s: &Selector| record.is_selected_by(s);
         let routes = &self.table.routes;
         let registered = routes.subsets_of(&endpoint.service).map(|(subset, _)| &subset.selector);
-        let selectors = routes.selectors().iter().chain(registered).filter(|s| matches_record(s));
+        let selectors =
+            routes.selectors_of(&endpoint.service).chain(registered).filter(|s| matches_record(s));
         let ejectable = |selector: &Selector| {
             let peers: Vec<&EndpointState> = endpoints.matching(selector).filter(|m| m.is_probed()).collect();
             let up = peers.iter().filter(|m| m.is_up()).count();

@@ -118,6 +118,7 @@ impl Routes {
             };
             let selector = selectors.iter().position(|known| *known == wanted).unwrap_or(selectors.len());
             if selector == selectors.len() {
+                Arc::make_mut(&mut self.sorted_selectors).insert(wanted.clone());
                 selectors.push(wanted);
             }
             let settings = Settings {

@@ -62,3 +62,14 @@ fn schema_names_every_strategy() {
     let names = <Strategy as clap::ValueEnum>::value_variants().iter().map(|strategy| strategy.name());
     assert_eq!(names.collect::<Vec<_>>(), flux_routes::values::STRATEGIES);
 }
+
+#[test]
+fn selectors_of_a_service_are_its_own_and_those_for_all() {
+    let versioned = Selector { version: Some("v2".into()), ..Selector::of("web") };
+    let tagged = Selector { tag: Some("public".into()), ..Selector::default() };
+    let [api, web, web2] = ["api", "web", "web2"].map(Selector::of);
+    let routes = Routes::over(vec![web2, versioned.clone(), api, tagged.clone(), web.clone()]);
+    let of = |service: &str| routes.selectors_of(&service.into()).cloned().collect::<Vec<_>>();
+    assert_eq!(of("web"), [tagged.clone(), web, versioned]);
+    assert_eq!(of("db"), [tagged]);
+}

@@ -37,12 +37,9 @@ impl State {
     }
 
     pub(super) fn is_routed(&self, record: &Record, service: &Arc<str>) -> bool {
-        let uses = |selector: &Selector| match &selector.service {
-            Some(named) => named == service,
-            None => record.is_selected_by(selector),
-        };
+        let uses = |selector: &Selector| selector.service.is_some() || record.is_selected_by(selector);
         let routes = self.pools.routes();
-        routes.subsets_of(service).next().is_some() || routes.selectors().iter().any(uses)
+        routes.subsets_of(service).next().is_some() || routes.selectors_of(service).any(uses)
     }
 
     /// Starts the probes of `id` if it has gained a route, and notes if it has lost the last one.
