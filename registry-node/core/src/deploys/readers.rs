@@ -1,5 +1,5 @@
 //! The clients that have recently read a service through Consul's API, Eureka's API or DNS. They cache its instances and
-//! take no part in barriers, so the result of a drain names them. Each node remembers its own, and the node that ends a
+//! take no part in barriers, so the result of a drain names them. Each node remembers its own, and the node that serves a
 //! drain asks the others.
 
 use std::{

@@ -5,7 +5,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
+use futures_util::{
+    FutureExt,
+    future::{self, Either},
+};
 use registry_catalog::{
     Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, Outcome, Record, Refusal, Role,
     SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange,
@@ -169,10 +172,16 @@ impl Registry {
         entry.set("service", service.as_str());
         entry.finish_as("ok");
         let barrier = Barrier::Drained { id, reg_rev, service: service.clone() };
-        let wait = Box::pin(core.await_barrier(barrier, &cause, timeout));
-        let Answer { header, mut value } = self.while_valid(wait).await.map_err(in_doubt)?;
+        let wait = Box::pin(self.while_valid(core.await_barrier(barrier, &cause, timeout)));
+        // Later readers do not get the instance, so the other nodes can be asked during the wait.
+        let warning = Box::pin(core.deploys.coordinator.readers_warning(&service));
+        let (answer, warning) = match future::select(wait, warning).await {
+            Either::Left((answer, warning)) => (answer, warning.left_future()),
+            Either::Right((warning, wait)) => (wait.await, future::ready(warning).right_future()),
+        };
+        let Answer { header, mut value } = answer.map_err(in_doubt)?;
         if value.holds {
-            value.warnings.extend(Box::pin(core.deploys.coordinator.readers_warning(&service)).await);
+            value.warnings.extend(warning.await);
         }
         Ok(Answer { header, value: Drained::Barrier(value) })
     }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::{Adapters, call};
+use crate::node::until;
 
 /// Runs `registryctl` against the first node. It must succeed. Returns its standard output and error.
 async fn ctl(adapters: &Adapters, line: &str) -> (String, String) {
@@ -54,6 +55,25 @@ async fn drain_names_the_readers_of_all_nodes() {
     assert_eq!(call(&adapters.nodes[2].eureka, "GET /eureka/apps/delta", &[], "").await.status, 200);
     let (_, warnings) = ctl(&adapters, "drain db-1 --wait").await;
     assert!(warnings.contains("Eureka (127.0.0.1)") && warnings.contains("--min-drain 70s"), "{warnings}");
+}
+
+#[tokio::test]
+async fn drain_collects_the_readers_when_its_wait_begins() {
+    let adapters = Adapters::start(1, &[]).await;
+    let node = &adapters.nodes[0];
+    register(&adapters, "web").await;
+    ctl(&adapters, "service set web --min-drain 3s").await;
+    assert_eq!(call(&node.consul, "GET /v1/health/service/web", &[], "").await.status, 200);
+    let late_reader = async {
+        let barriers = async || call(&node.rest, "GET /v1/barriers", &[], "").await.json().to_string();
+        until("the drain waits", async || barriers().await.contains("web-1")).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(call(&node.eureka, "GET /eureka/apps/delta", &[], "").await.status, 200);
+    };
+    let (drained, ()) =
+        tokio::join!(call(&node.rest, "POST /v1/instances/web-1/drain", &[], ""), late_reader);
+    let warnings = drained.json()["warnings"].to_string();
+    assert!(warnings.contains("through Consul (127.0.0.1), and"), "{warnings}");
 }
 
 #[tokio::test]
