@@ -11,6 +11,7 @@ pub mod eureka;
 mod throttle;
 
 use std::{
+    future,
     net::{IpAddr, SocketAddr},
     panic::AssertUnwindSafe,
     sync::{Arc, OnceLock},
@@ -117,14 +118,14 @@ impl HttpAdapter {
             HttpAdapter::Consul => ("consul", consul::router, StatusCode::INTERNAL_SERVER_ERROR),
             HttpAdapter::Eureka => ("eureka", eureka::router, StatusCode::SERVICE_UNAVAILABLE),
         };
-        // The router removes the body from a response to HEAD, which hyper does not do for HTTP/2.
-        let starting = Handler::from(Router::new().fallback(async move |request: Request| {
-            discard_body(&limits, request);
-            (not_ready, "the node is starting; retry, or use another node")
-        }));
         let started = OnceLock::new();
         Handler::new(move |request| {
-            let Some(context) = context.get() else { return starting.call(request) };
+            let Some(context) = context.get() else {
+                discard_body(&limits, request);
+                let response =
+                    (not_ready, "the node is starting; retry, or use another node").into_response();
+                return future::ready(response).boxed();
+            };
             let handler = started.get_or_init(|| {
                 let observed = middleware::from_fn_with_state((context.metrics.clone(), protocol), observe);
                 Handler::from(routes(context.clone()).layer(observed))

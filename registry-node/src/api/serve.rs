@@ -13,14 +13,14 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use axum::{
     body::Body,
     extract::Request,
-    http::{HeaderValue, Version, header},
+    http::{HeaderValue, Method, Version, header},
     response::Response,
 };
 use futures_util::future::BoxFuture;
@@ -172,7 +172,7 @@ async fn serve_client(
             streams: streams.clone(),
             tls,
         });
-        ResponseFuture(handler.call(request.map(Body::new)))
+        ResponseFuture::new(&handler, request)
     });
     let http = builder(&limits);
     let (stream, flusher) = write_buffer::wrap(stream, is_http2);
@@ -201,29 +201,43 @@ async fn serve_client(
 }
 
 /// The future of hyper's service. With an async block instead, the compiler cannot prove that a connection is `Send`.
-struct ResponseFuture(BoxFuture<'static, Response>);
+struct ResponseFuture {
+    response: BoxFuture<'static, Response>,
+    /// hyper omits the body of a response to HEAD only for HTTP/1.
+    drops_body: bool,
+}
+
+impl ResponseFuture {
+    fn new(handler: &Handler, request: Request<Incoming>) -> ResponseFuture {
+        let drops_body = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
+        ResponseFuture { response: handler.call(request.map(Body::new)), drops_body }
+    }
+}
 
 impl Future for ResponseFuture {
     type Output = Result<Response, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        self.0.as_mut().poll(cx).map(Ok)
+        let response = ready!(self.response.as_mut().poll(cx));
+        Poll::Ready(Ok(if self.drops_body { response.map(|_| Body::empty()) } else { response }))
     }
 }
 
 /// Tells a client that sends plain text to a TLS port what to do, and closes the connection.
 async fn refuse_plain_text(stream: DetectedConnection, limits: &Limits) {
-    let service = service_fn(|request: Request<Incoming>| async move {
+    let refuse = |request: Request| async move {
         let why = "this port requires TLS: use https:// and the CA file of the cluster".to_owned();
         let grpc = is_grpc(request.headers());
         let mut response = observe::refuse(grpc, tonic::Code::FailedPrecondition, Problem::tls_required(why));
         if request.version() < Version::HTTP_2 {
             // Closing a connection with an unread body resets it, and the client would lose the response.
-            discard(Body::new(request.into_body())).await;
+            discard(request.into_body()).await;
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        Ok::<Response, Infallible>(response)
-    });
+        response
+    };
+    let handler = Handler::new(move |request| Box::pin(refuse(request)));
+    let service = service_fn(|request| ResponseFuture::new(&handler, request));
     let http = builder(limits);
     let _ = timeout(REJECTION_TIMEOUT, http.serve_connection(TokioIo::new(stream), service)).await;
 }

@@ -3,12 +3,12 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::{
-    Router,
     body::Body,
     extract::Request,
     http::{StatusCode, Version},
     response::{IntoResponse, Response},
 };
+use futures_util::FutureExt;
 use registry_core::{
     consensus::{self, PeerServer},
     registry::Error,
@@ -44,11 +44,11 @@ impl Startup {
 
     /// Returns the handler for the client ports.
     pub fn handler(&self) -> Handler {
-        let (startup, responder) = (self.clone(), self.clone());
-        // The router removes the body from a response to HEAD, which hyper does not do for HTTP/2.
-        let starting =
-            Handler::from(Router::new().fallback(move |request: Request| responder.respond(request)));
-        Handler::new(move |request| startup.0.api.get().unwrap_or(&starting).call(request))
+        let startup = self.clone();
+        Handler::new(move |request| match startup.0.api.get() {
+            Some(api) => api.call(request),
+            None => startup.clone().respond(request).boxed(),
+        })
     }
 
     async fn respond(self, request: Request) -> Response {

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use flux_tls::issue::{Request as Order, files};
 use flux_tls::{H2, HTTP1};
+use testkit::http::{Client, request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -45,6 +46,8 @@ async fn client_ports_serve_only_tls() {
             .await;
     assert_eq!((plain.status, &plain.json()["code"]), (400, &"TLS_REQUIRED".into()));
     assert!(plain.json()["detail"].to_string().contains("use https://"));
+    let head = Client::new(true).send(request("HEAD", &format!("{}/readyz", node.rest), &[], "")).await;
+    assert_eq!((head.status, head.body.len()), (400, 0), "HEAD over HTTP/2");
     assert_eq!(grpc(&node.grpc, HEALTH, &[]).await.0, tonic::Code::FailedPrecondition as i32);
     assert_eq!(
         client.get(&format!("{}/v1/instances/a", node.rest), H2).await.expect("a response").status,
