@@ -173,7 +173,7 @@ impl Registry {
         entry.finish_as("ok");
         let barrier = Barrier::Drained { id, reg_rev, service: service.clone() };
         let wait = Box::pin(self.while_valid(core.await_barrier(barrier, &cause, timeout)));
-        // Later readers do not get the instance, so the other nodes can be asked during the wait.
+        // Ask the other nodes during the wait. A later reader gets the instance only from a follower that lags.
         let warning = Box::pin(core.deploys.coordinator.readers_warning(&service));
         let (answer, warning) = match future::select(wait, warning).await {
             Either::Left((answer, warning)) => (answer, warning.left_future()),
