@@ -69,8 +69,30 @@ export const test = base.extend({
   },
 });
 
+/**
+ * Runs `action`, which changes the URL's fragment, and waits until the new view is drawn. Playwright does not wait for
+ * `hashchange`, so the next step could otherwise find the elements of the previous view.
+ */
+export async function changeView(page, action) {
+  const change = await page.evaluateHandle(() => ({
+    drawn: new Promise((resolve) => addEventListener("hashchange", () => resolve(), { once: true })),
+  }));
+  await action();
+  await change.evaluate(({ drawn }) => drawn);
+}
+
 /** Opens a view of the registry's interface. */
-export const open = (page, node, view = "") => page.goto(`${node.url}/ui/#/${view}`);
+export async function open(page, node, view = "") {
+  const root = `${node.url}/ui/`;
+  const { href } = new URL(`#/${view}`, root);
+  if (page.url().startsWith(root) && page.url() !== href) await changeView(page, () => page.goto(href));
+  else await page.goto(href);
+}
+
+/** Clicks a link to another view. */
+export const follow = (link) => changeView(link.page(), () => link.click());
+
+export const goBack = (page) => changeView(page, () => page.goBack());
 
 export const region = (page, name) => page.getByRole("region", { name, exact: true });
 

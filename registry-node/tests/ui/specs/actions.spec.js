@@ -1,6 +1,6 @@
 // The actions on instances and services, and the deploy timeline. They run through a follower.
 
-import { button, checkAccessibility, confirm, expect, open, region, row, test } from "../fixtures.js";
+import { button, changeView, checkAccessibility, confirm, expect, follow, goBack, open, region, row, test } from "../fixtures.js";
 
 const notice = (page) => page.getByRole("log");
 
@@ -30,7 +30,7 @@ test("maintenance, up and deregister work with the keyboard alone, and need a re
   await register("keys-2", { service: "keys" });
   await expect(page.locator("td.id a")).toHaveText(["keys-1", "keys-2"]);
   await expect(page.getByRole("searchbox")).toBeFocused();
-  await activate(page.getByRole("link", { name: "keys-1" }));
+  await changeView(page, () => activate(page.getByRole("link", { name: "keys-1" })));
   await expect(page.getByRole("heading", { name: "keys-1" })).toBeFocused();
 
   await activate(button(page, "Maintenance"));
@@ -83,8 +83,8 @@ test("a drain shows which balancer it waits for, until the last request ends", a
   await expect(page.getByRole("dialog")).toContainText(/lb-2waiting: \d+ requests? in flight/);
   await button(page, "Continue in background").click();
   await expect(row(region(page, "At each balancer"), "lb-")).toHaveText([/lb-1drained/, /lb-2in use.*in flight/]);
-  await page.getByRole("link", { name: "Deploys" }).click();
-  await page.getByRole("link", { name: "all barriers" }).click();
+  await follow(page.getByRole("link", { name: "Deploys" }));
+  await follow(page.getByRole("link", { name: "all barriers" }));
   await page.getByRole("searchbox").fill("hello-held");
   const running = region(page, "In progress");
   await expect(running).toContainText(/Drain hello-held.*by web interface.*new kernel.*lb-1confirmed after.*lb-2waiting: /);
@@ -135,10 +135,10 @@ test("traffic shares are checked, applied and removed", async ({ page, cluster, 
   await expect(notice(page)).toHaveText("The traffic shares of split were changed.Dismiss");
   expect(await stored()).toEqual({ v1: 90, v2: 10 });
   await expect(row(region(page, "Versions and traffic"), "%")).toHaveText([/^v190%/, /^v210%/]);
-  await page.getByRole("link", { name: "Registry" }).click();
+  await follow(page.getByRole("link", { name: "Registry" }));
   await expect(row(page, "split")).toContainText("v1 ×1 90%");
 
-  await page.goBack();
+  await goBack(page);
   await button(page, "Change traffic shares").click();
   await page.getByLabel("Remove the shares").check();
   await confirm(page, "done");

@@ -1,7 +1,7 @@
 // The cluster view, and the page's behaviour when nodes fail.
 
 import { Cluster, ONE_NODE } from "../cluster.js";
-import { button, checkAccessibility, confirm, expect, open, region, row, test } from "../fixtures.js";
+import { button, checkAccessibility, confirm, expect, follow, open, region, row, test } from "../fixtures.js";
 
 const nodeRow = (page, node) => row(region(page, "Nodes"), node.url);
 const connection = (page) => page.getByRole("banner").getByRole("status");
@@ -53,7 +53,7 @@ test("when its own node dies, the page keeps its data, shows its age and then ca
   await expect(banner.getByRole("link", { name: leader.name })).toHaveAttribute("href", `${leader.url}/ui/#/services/kept`);
   await checkAccessibility(page, "unreachable");
 
-  await page.getByRole("link", { name: "kept-1" }).click();
+  await follow(page.getByRole("link", { name: "kept-1" }));
   await expect(region(page, "Record")).toContainText(instance.url);
   await button(page, "Maintenance").click();
   await confirm(page, "test");

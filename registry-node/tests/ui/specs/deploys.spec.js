@@ -1,6 +1,6 @@
 // The list of deploys, the page of one, and its buttons.
 
-import { HOSTILE, button, checkAccessibility, confirm, escaped, expect, open, region, row, test } from "../fixtures.js";
+import { HOSTILE, button, checkAccessibility, confirm, escaped, expect, follow, open, region, row, test } from "../fixtures.js";
 
 test("a manual deploy is promoted, and then rolled back", async ({ page, cluster, register }) => {
   const service = "released";
@@ -15,7 +15,7 @@ test("a manual deploy is promoted, and then rolled back", async ({ page, cluster
 
   await open(page, cluster.nodes[0], `services/${service}`);
   await expect(region(page, "Versions and traffic")).toContainText("the deploy sets the shares");
-  await page.getByRole("link", { name: "deploying v2" }).click();
+  await follow(page.getByRole("link", { name: "deploying v2" }));
   await expect(page.locator(".facts")).toContainText(escaped(HOSTILE));
   await expect(row(region(page, "Phases"), /\d/)).toHaveText([/^starting/, /^trial50%/, /^step50%.*now/]);
   await expect(row(region(page, "Hosts"), "127.0.0.1")).toContainText("ready");

@@ -1,7 +1,7 @@
 // An instance that registers through Consul's API, with a check.
 
 import { Cluster, ONE_NODE } from "../cluster.js";
-import { HOSTILE, button, checkAccessibility, confirm, expect, open, region, row, test } from "../fixtures.js";
+import { HOSTILE, button, checkAccessibility, confirm, expect, follow, open, region, row, test } from "../fixtures.js";
 
 test("an unhealthy instance shows its protocol and its failing check, and can be drained", async ({ page }) => {
   const cluster = await Cluster.start([...ONE_NODE, "--adapters"]);
@@ -22,7 +22,7 @@ test("an unhealthy instance shows its protocol and its failing check, and can be
     await agent("check/update/service:db", { Status: "critical", Output: HOSTILE });
     await expect(row(page, "db@")).toContainText(/unhealthy.*check service:db is critical: <img/);
     await expect(button(page, "unhealthy 1")).toBeVisible();
-    await row(page, "db@").getByRole("link", { name: "db@" }).click();
+    await follow(row(page, "db@").getByRole("link", { name: "db@" }));
     await expect(region(page, "Record")).toContainText(/Consul.*check service:db is critical.*it has no lease/);
     await expect(region(page, "Record")).not.toContainText("flux.");
     await expect(region(page, "History")).toContainText(/unhealthy\s*check service:db is critical/);

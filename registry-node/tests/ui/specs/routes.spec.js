@@ -1,6 +1,6 @@
 // The Routes view, the addresses on a service's page, and services that the balancers do not forward to.
 
-import { HOSTILE, checkAccessibility, escaped, expect, open, region, row, test } from "../fixtures.js";
+import { HOSTILE, checkAccessibility, escaped, expect, follow, open, region, row, test } from "../fixtures.js";
 
 test("routes show their owner, address and state, and can be searched", async ({ page, cluster }) => {
   const set = (service, body) => cluster.api("PUT", `/v1/services/${encodeURIComponent(service)}/routes`, body);
@@ -15,7 +15,7 @@ test("routes show their owner, address and state, and can be searched", async ({
 
     await page.getByRole("searchbox").fill("GUARDED");
     await expect(row(page, "example.com")).toHaveCount(1);
-    await row(page, "guarded.example.com").getByRole("link").last().click();
+    await follow(row(page, "guarded.example.com").getByRole("link").last());
     await expect(region(page, "Routes")).toContainText("guarded.example.com");
 
     await open(page, cluster.nodes[0], "services/hello");

@@ -1,6 +1,6 @@
 // Sign-in and grants, on a cluster with TLS and tokens.
 
-import { HOSTILE, button, checkAccessibility, confirm, expect, open, region, test } from "../fixtures.js";
+import { HOSTILE, button, checkAccessibility, confirm, expect, follow, open, region, test } from "../fixtures.js";
 
 // The browser does not know the cluster's CA.
 test.use({ ignoreHTTPSErrors: true });
@@ -20,10 +20,10 @@ test("a wrong token is refused, and an empty registry says what to do", async ({
   await signIn(page, ` ${secured.rootToken} `);
   await expect(region(page, "All services")).toContainText("register web --url");
   await checkAccessibility(page, "empty");
-  await page.getByRole("link", { name: "Deploys" }).click();
-  await page.getByRole("link", { name: "all barriers" }).click();
+  await follow(page.getByRole("link", { name: "Deploys" }));
+  await follow(page.getByRole("link", { name: "all barriers" }));
   await expect(region(page, "Recent")).toContainText("No barrier has ended yet.");
-  await page.getByRole("link", { name: "Cluster" }).click();
+  await follow(page.getByRole("link", { name: "Cluster" }));
   await expect(region(page, "Balancers")).toContainText("No balancer has joined.");
   await button(page, "Sign out").click();
   await expect(page.getByLabel("Token")).toBeFocused();
@@ -55,7 +55,7 @@ test("a limited token sees only its services and actions, until it is revoked", 
   await open(page, node, "services/docs");
   await expect(region(page, "Versions and traffic")).toContainText("not split");
   await expect(button(page, "Change traffic shares")).toBeHidden();
-  await page.getByRole("link", { name: "docs-1" }).click();
+  await follow(page.getByRole("link", { name: "docs-1" }));
   await expect(region(page, "Record")).toBeVisible();
   await expect(actions).toHaveCount(0);
   await open(page, node, "cluster");

@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { Cluster } from "../cluster.js";
-import { HOSTILE, checkAccessibility, escaped, expect, open, region, row, test } from "../fixtures.js";
+import { HOSTILE, checkAccessibility, escaped, expect, follow, open, region, row, test } from "../fixtures.js";
 
 test("a service that passes its health checks but fails requests is red, and its charts name the version", async ({ page }) => {
   // Failures stay visible for a minute, so this test does not share its cluster.
@@ -35,7 +35,7 @@ test("a service that passes its health checks but fails requests is red, and its
     await expect(row(page, "shop")).toContainText("10 of 30 requests failed");
     await expect(row(page, "shop").locator(".pill.good")).toHaveCount(0);
 
-    await row(page, "shop").getByRole("link").click();
+    await follow(row(page, "shop").getByRole("link"));
     await expect(page.locator(".heading .pill.bad")).toHaveText("failing");
     await expect(row(region(page, "Instances"), "broken")).toContainText(/failing.*10 of 10 requests failed/);
     await expect(traffic.getByRole("listitem").filter({ hasText: escaped(HOSTILE) })).toContainText("100% failed");

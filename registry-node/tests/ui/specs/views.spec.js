@@ -1,6 +1,6 @@
 // The views of services and instances: their content, live updates, URLs and text from users.
 
-import { HOSTILE, button, checkAccessibility, confirm, escaped, expect, open, region, row, test } from "../fixtures.js";
+import { HOSTILE, button, checkAccessibility, confirm, escaped, expect, follow, goBack, open, region, row, test } from "../fixtures.js";
 
 test("the root URL leads to the interface, under a strict content security policy", async ({ page, cluster, request }) => {
   const [{ url }] = cluster.nodes;
@@ -55,7 +55,7 @@ test("services and instances update live, and show why a balancer sends no traff
   await page.getByLabel("Filter by version").selectOption("v2");
   await expect(instances.getByRole("link")).toHaveText(["hello-sick"]);
 
-  await instances.getByRole("link").click();
+  await follow(instances.getByRole("link"));
   const balancers = region(page, "At each balancer");
   await expect(row(balancers, /not ready.*503/)).toHaveText([/^lb-1/, /^lb-2/]);
   await expect(region(page, "Record")).toContainText(sick.url);
@@ -65,7 +65,7 @@ test("services and instances update live, and show why a balancer sends no traff
   await sick.register({ weight: 7 });
   await expect(region(page, "History")).toContainText("registered again with new weight");
   await expect(row(balancers, "in rotation")).toHaveCount(2);
-  await page.goBack();
+  await goBack(page);
   await expect(page.getByLabel("Filter by version")).toHaveValue("v2");
 });
 
@@ -116,7 +116,7 @@ test("hostile text in every field stays text, in every view and across reloads",
     await page.getByRole("searchbox").fill(tag);
     await page.reload();
     await expect(page.locator("td.id")).toHaveText([escaped(service)]);
-    await page.getByRole("link", { name: escaped(service) }).click();
+    await follow(page.getByRole("link", { name: escaped(service) }));
     await page.reload();
     await expect(page).toHaveTitle(`${escaped(service)} · Registry`);
     await expectText(instance.id, version, zone);
@@ -127,14 +127,14 @@ test("hostile text in every field stays text, in every view and across reloads",
     await expect(region(page, "Versions and traffic")).toContainText("100%");
     await page.keyboard.press("Escape");
 
-    await page.getByRole("link", { name: escaped(instance.id) }).click();
+    await follow(page.getByRole("link", { name: escaped(instance.id) }));
     await page.reload();
     await expectText(...shown, ...["by", "why", "name", "reason"].map(text), "__proto__ = plain", "<b>host</b>", "/<b>health</b>", "/'onload=alert(1)");
     await checkAccessibility(page, "hostile-instance");
-    await page.getByRole("link", { name: "Deploys" }).click();
-    await page.getByRole("link", { name: "all barriers" }).click();
+    await follow(page.getByRole("link", { name: "Deploys" }));
+    await follow(page.getByRole("link", { name: "all barriers" }));
     await expectText(instance.id, ...["waiter", "name", "reason"].map(text));
-    await page.getByRole("link", { name: "Cluster" }).click();
+    await follow(page.getByRole("link", { name: "Cluster" }));
     await expectText(service, text("balancer"), text("name"));
   } finally {
     clearInterval(timer);
@@ -152,7 +152,7 @@ test("an action on the id '.' cannot reach another instance", async ({ page, clu
   const dot = { id: ".", service: "..", url: "http://127.0.0.1:1", status: "DRAINING", ttlMs: 600_000 };
   await cluster.api("POST", "/v1/snapshot/restore", { instances: [dot], mode: "KEEP" });
   await open(page, cluster.nodes[0], "services/..");
-  await page.locator("td.id a").click();
+  await follow(page.locator("td.id a"));
   await page.reload();
   await expect(region(page, "Record")).toContainText(dot.url);
   await button(page, "Set to up").click();
