@@ -1,26 +1,25 @@
 //! Sends one request on a connection of its own, with HTTP/1.1 or HTTP/2.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::response::Parts;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
-
-use crate::Failure;
 
 /// The largest head of a response that a probe reads.
 pub const HEAD_BYTES_MAX: usize = 64 << 10;
 
-/// The most bytes of a body that [`discard`] reads.
+/// The most bytes of a body that [`discard_body`] reads.
 const DISCARD_BYTES_MAX: usize = 64 << 10;
 
-/// The longest time that [`discard`] waits.
+/// The longest time that [`discard_body`] waits.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(20);
 
 pub trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -30,42 +29,49 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 /// A connection with or without TLS.
 pub type Stream = Box<dyn Io>;
 
-/// The task that drives a connection. Dropping it closes the connection.
-pub type Connection = JoinSet<hyper::Result<()>>;
-
-/// Returns the response once its head has arrived.
-pub async fn send(
+/// Calls `read` with the response once its head has arrived, and then closes the connection.
+pub async fn send<F: Future>(
     stream: Stream,
     request: Request<Full<Bytes>>,
     is_http2: bool,
-) -> Result<(Response<Incoming>, Connection), Failure> {
-    let (io, mut task) = (TokioIo::new(stream), JoinSet::new());
-    let response = if is_http2 {
-        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await?;
-        task.spawn(connection);
-        sender.send_request(request).await
+    read: impl FnOnce(Response<Incoming>) -> F,
+) -> hyper::Result<F::Output> {
+    let io = TokioIo::new(stream);
+    if is_http2 {
+        let (mut sender, connection) = Box::pin(http2::handshake(TokioExecutor::new(), io)).await?;
+        drive(connection, sender.send_request(request), read).await
     } else {
         let (mut sender, connection) =
             http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(io).await?;
-        let response = sender.send_request(request);
-        task.spawn(connection);
-        response.await
+        drive(Box::pin(connection), sender.send_request(request), read).await
+    }
+}
+
+/// Polls `connection` until the response has been read. That takes less CPU time than a task for each connection.
+async fn drive<F: Future>(
+    connection: impl Future<Output = hyper::Result<()>>,
+    response: impl Future<Output = hyper::Result<Response<Incoming>>>,
+    read: impl FnOnce(Response<Incoming>) -> F,
+) -> hyper::Result<F::Output> {
+    let mut reading = pin!(async { Ok(read(response.await?).await) });
+    // This drops a connection that has ended, which cancels a request that it has not taken.
+    let ended = tokio::select! {
+        biased;
+        ended = connection => ended,
+        result = &mut reading => return result,
     };
-    match response {
-        Ok(response) => Ok((response, task)),
-        // The connection ended before it took the request, and has the cause.
-        Err(error) if error.is_canceled() => match task.join_next().await {
-            Some(Ok(Err(cause))) => Err(cause.into()),
-            _ => Err(error.into()),
-        },
-        Err(error) => Err(error.into()),
+    match (reading.await, ended) {
+        (Err(error), Err(cause)) if error.is_canceled() => Err(cause),
+        (result, _) => result,
     }
 }
 
 /// Reads a short body, so that the server does not log a reset connection. The body never decides a check.
-pub async fn discard(body: Incoming) {
+pub async fn discard_body(response: Response<Incoming>) -> Parts {
+    let (head, body) = response.into_parts();
     let mut body = Limited::new(body, DISCARD_BYTES_MAX);
     let _ =
         timeout(DISCARD_TIMEOUT, async { while body.frame().await.is_some_and(|frame| frame.is_ok()) {} })
             .await;
+    head
 }

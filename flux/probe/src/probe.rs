@@ -105,8 +105,10 @@ impl Probe {
             Action::Http(http) => self.fetch(dialer, http).await.map(Passed::Status),
             Action::Grpc { service } => {
                 let request = self.address(grpc::request(service), grpc::PATH)?;
-                let (response, _connection) = exchange::send(self.open(dialer).await?, request, true).await?;
-                grpc::judge(response, service).await.map(|()| Passed::Serving)
+                let judge = |response| grpc::judge(response, service);
+                exchange::send(self.open(dialer).await?, request, true, judge)
+                    .await?
+                    .map(|()| Passed::Serving)
             }
         }
     }
@@ -135,9 +137,7 @@ impl Probe {
             request.headers_mut().clone_from(&http.headers);
             let request = self.address(request, &path)?;
             let stream = self.open(dialer).await?;
-            let (response, _connection) = exchange::send(stream, request, self.port.is_http2).await?;
-            let (head, body) = response.into_parts();
-            exchange::discard(body).await;
+            let head = exchange::send(stream, request, self.port.is_http2, exchange::discard_body).await?;
             let status = head.status;
             let Some(location) = redirect::location(&head).filter(|_| http.follows_redirects) else {
                 return http
@@ -184,12 +184,15 @@ impl Probe {
 
 async fn open(dialer: &impl Dial, port: Port) -> Result<Stream, Failure> {
     let tcp = dialer.connect(port.number).await?;
-    // Without this, the request would wait for the acknowledgement of the last handshake message.
-    let _ = tcp.set_nodelay(true);
+    if port.is_tls || port.is_http2 {
+        // Without this, the request would wait for the acknowledgement of the last handshake message.
+        let _ = tcp.set_nodelay(true);
+    }
     if !port.is_tls {
         return Ok(Box::new(tcp));
     }
-    Ok(Box::new(dialer.secure(tcp, port.is_http2).await.map_err(Failure::Tls)?))
+    // Boxed, so that a probe without TLS does not allocate and copy the state of a handshake.
+    Ok(Box::new(Box::pin(dialer.secure(tcp, port.is_http2)).await.map_err(Failure::Tls)?))
 }
 
 /// Closes a connection on which nothing was sent. Fails if the instance has refused the client certificate.
