@@ -65,8 +65,8 @@ impl Merged {
     }
 
     /// Whether a route of the file names `service`. The service then loses nothing if the file has its host.
-    pub fn file_serves(&self, service: &str) -> bool {
-        self.routes.selectors().iter().any(|selector| selector.service.as_deref() == Some(service))
+    pub fn file_serves(&self, service: &Arc<str>) -> bool {
+        self.routes.selectors_of(service).any(|selector| selector.service.is_some())
     }
 }
 
