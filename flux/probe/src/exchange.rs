@@ -54,7 +54,7 @@ async fn drive<F: Future>(
     read: impl FnOnce(Response<Incoming>) -> F,
 ) -> hyper::Result<F::Output> {
     let mut reading = pin!(async { Ok(read(response.await?).await) });
-    // This drops a connection that has ended, which cancels a request that it has not taken.
+    // A connection that ends before it takes the request cancels it. Poll the connection first, because it has the cause.
     let ended = tokio::select! {
         biased;
         ended = connection => ended,

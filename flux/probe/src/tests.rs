@@ -1,11 +1,13 @@
 //! Tests of probes against listeners on loopback. The balancer and the node test them through their own dialers too.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Redirect};
 use http::{Method, StatusCode, header};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tonic_health::pb::HealthCheckResponse;
 
@@ -24,6 +26,32 @@ impl Dial for Loopback {
     async fn secure(&self, _: TcpStream, _: bool) -> Result<TcpStream, String> {
         Err("no TLS".to_owned())
     }
+}
+
+fn probe(address: SocketAddr, http: Http) -> Probe {
+    Probe {
+        port: Port { number: address.port(), is_tls: false, is_http2: false },
+        main_port: None,
+        authority: address.to_string(),
+        action: Action::Http(http),
+        timeout: Duration::from_secs(20),
+        agent: "test",
+    }
+}
+
+#[tokio::test]
+async fn stalled_body_passes_and_its_connection_is_closed() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let probe = probe(listener.local_addr().unwrap(), Http::get("/", (200..=200).into()));
+    let serve = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.read_u8().await.unwrap();
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok").await.unwrap();
+        stream.read_to_end(&mut Vec::new()).await.unwrap();
+    };
+    let (result, closed) = tokio::join!(probe.run(&Loopback), tokio::time::timeout(probe.timeout, serve));
+    assert_eq!(result.unwrap(), Passed::Status(StatusCode::OK));
+    closed.expect("the probe should close its connection");
 }
 
 #[tokio::test]
@@ -53,15 +81,7 @@ async fn redirects_are_followed_on_request_within_the_same_host_and_port() {
         let mut http =
             Http { method: Method::POST, follows_redirects, ..Http::get(path, (200..=299).into()) };
         http.headers.insert(header::AUTHORIZATION, basic_authorization("u:p%40"));
-        let probe = Probe {
-            port: Port { number: address.port(), is_tls: false, is_http2: false },
-            main_port: None,
-            authority: address.to_string(),
-            action: Action::Http(http),
-            timeout: Duration::from_secs(20),
-            agent: "test",
-        };
-        let result = probe.run(&Loopback).await;
+        let result = probe(address, http).run(&Loopback).await;
         assert_eq!(
             result.map_or_else(|failure| failure.to_string(), |passed| format!("{passed:?}")),
             expected
