@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc;
-use tokio_stream::StreamExt;
 use tokio_stream::wrappers::UnboundedReceiverStream;
+use tokio_stream::{Stream, StreamExt};
 use tonic::transport::{self, Endpoint};
 use tonic::{ConnectError, Status, Streaming, TimeoutExpired};
 use tonic_types::StatusExt;
@@ -63,11 +63,16 @@ impl Grpc {
         node: &Node,
         bearer: &Bearer,
         open: wire::WatchOpen,
-    ) -> Result<Streaming<wire::WatchResponse>, Failure> {
+    ) -> Result<impl Stream<Item = Result<wire::WatchResponse, Status>> + use<>, Failure> {
         let open = wire::WatchRequest { kind: Some(wire::watch_request::Kind::Open(open)) };
-        let requests = tokio_stream::once(open).chain(tokio_stream::pending());
+        // hyper resets the HTTP/2 stream only once the requests have ended too, so the responses own the sender.
+        let (sender, rest) = mpsc::unbounded_channel();
+        let requests = tokio_stream::once(open).chain(UnboundedReceiverStream::new(rest));
         match call::registry(self.channel(node, bearer)?).watch(requests).await {
-            Ok(reply) => Ok(reply.into_inner()),
+            Ok(reply) => Ok(reply.into_inner().map(move |response| {
+                let _owned = &sender;
+                response
+            })),
             Err(status) => Err(failure(&status)),
         }
     }

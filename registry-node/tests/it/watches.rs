@@ -541,6 +541,22 @@ async fn idle_watchers_use_little_memory() {
     assert!(each < EACH_MAX, "{each} bytes each");
 }
 
+#[tokio::test]
+async fn dropping_an_sdk_watch_closes_only_its_stream() {
+    let cluster = Cluster::start(1, &[]).await;
+    let node = &cluster.nodes[0];
+    let client =
+        flux::Client::builder([&node.grpc]).transport(flux::Transport::Grpc).build().expect("a client");
+    let mut watches = vec![client.watch(None), client.watch(Some("web"))];
+    for watch in &mut watches {
+        timeout(TEST_TIMEOUT, watch.next()).await.expect("a snapshot");
+    }
+    assert_eq!(watchers(&node.rest).await, 2);
+    while watches.pop().is_some() {
+        until("the stream is closed", async || watchers(&node.rest).await == watches.len() as u64).await;
+    }
+}
+
 /// A watcher behind a network that drops all traffic is disconnected when its HTTP/2 pings time out.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unreachable_grpc_watcher_is_disconnected() {
