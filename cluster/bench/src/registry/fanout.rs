@@ -39,6 +39,8 @@ const INSTANCES: u64 = 1_000;
 const RING_MIB: f64 = 64.0;
 /// Time for a stalled watcher to receive its reset after it resumes reading.
 const RESET_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time for the node to close the watches that were dropped.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
     (run.window() * WINDOWS_PER_RATE + Duration::from_secs(3)) * 2
@@ -51,6 +53,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     let leader = nodes.leader().await?;
     // Measure this before any load, because the allocator releases the load's memory at an unpredictable time.
     idle(run, &leader).await?;
+    wait_for_no_watchers(&leader).await?;
     ring(run, &nodes, &leader).await?;
     run.progress("fanout: event history filled");
     let duration = run.window() * WINDOWS_PER_RATE;
@@ -58,6 +61,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
         let watches = open(&leader, run.watchers()).await?;
         let writers = Unary::callers(&nodes.clients(2).await?, 2);
         let (received, clock) = follow(watches, writers, rate, duration).await?;
+        wait_for_no_watchers(&leader).await?;
         // A failed write counts as an event that no watcher received.
         let offered = (clock.writes() + received.failed) * run.watchers();
         let share = received.in_time as f64 / offered as f64;
@@ -78,6 +82,17 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     nodes.shutdown().await
 }
 
+/// Waits until the watches of a step have closed, because they would distort the next step.
+async fn wait_for_no_watchers(node: &Node) -> Result<()> {
+    let closed = async {
+        while node.metric("registry_watchers").await? > 0.0 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
+    };
+    tokio::time::timeout(CLOSE_TIMEOUT, closed).await.context("dropped watches are still open on the node")?
+}
+
 /// Opens `count` watches on new connections.
 async fn open(node: &Node, count: usize) -> Result<Vec<Watch>> {
     let mut watches = Vec::with_capacity(count);
@@ -95,17 +110,17 @@ async fn open(node: &Node, count: usize) -> Result<Vec<Watch>> {
 
 /// Measures the memory and CPU time of idle watchers.
 async fn idle(run: &mut Run<'_>, leader: &Node) -> Result<()> {
-    // Warm up, so that allocations that all watchers share are not counted.
+    // Warm up, so that allocations that all watchers share are not counted. These stay open, or the others would reuse their
+    // memory.
     let warm = open(leader, run.watchers()).await?;
-    drop(warm);
-    tokio::time::sleep(IDLE).await;
-    let before = machine::rss_mib(leader.pid.pid);
-    let watches = open(leader, run.watchers()).await?;
     let cpu = machine::cpu_time(leader.pid.pid);
     tokio::time::sleep(IDLE).await;
     let cpu = machine::cpu_time(leader.pid.pid).saturating_sub(cpu).as_secs_f64() / IDLE.as_secs_f64();
+    let before = machine::rss_mib(leader.pid.pid);
+    let watches = open(leader, run.watchers()).await?;
+    tokio::time::sleep(IDLE).await;
     let after = machine::rss_mib(leader.pid.pid);
-    drop(watches);
+    drop((warm, watches));
     let each = (after - before) * 1_024.0 / run.watchers() as f64;
     run.line(
         Line::info(NAME, "memory of an idle watcher", vec![each], "KiB")

@@ -10,10 +10,11 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use futures_util::{StreamExt as _, stream};
+use futures_util::{Stream, StreamExt as _, stream};
 use http::uri::PathAndQuery;
 use proto::registry::v1 as pb;
 use tokio::{task::JoinSet, time::Instant};
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Request, Streaming, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
@@ -72,16 +73,30 @@ pub(super) enum WatchMessage {
 
 /// A watch of all services.
 #[derive(Debug)]
-pub(super) struct Watch(Streaming<Response>);
+pub(super) struct Watch {
+    messages: Streaming<Response>,
+    _requests: DropGuard,
+}
+
+/// Returns the request stream of a watch. Like a real client's, it stays open until the guard is dropped. Dropping only the
+/// responses would leave a stalled watcher on the node.
+pub(super) fn requests(open: pb::WatchOpen) -> (Request<impl Stream<Item = pb::WatchRequest>>, DropGuard) {
+    let open = pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) };
+    let dropped = CancellationToken::new();
+    let requests =
+        stream::iter([open]).chain(stream::pending()).take_until(dropped.clone().cancelled_owned());
+    (Request::new(requests), dropped.drop_guard())
+}
 
 impl Watch {
     /// Opens a watch at the current revision and reads the initial snapshot.
     pub async fn open(channel: &Channel) -> Result<Self> {
         let mut watch = Self::begin(channel, String::new(), 0).await?;
-        let first = watch.0.message().await.context("the watch has ended")?.context("the watch has ended")?;
+        let first =
+            watch.messages.message().await.context("the watch has ended")?.context("the watch has ended")?;
         let mut reset = first.reset.context("a watch without a revision must begin with a reset")?;
         while reset.more {
-            let next = watch.0.message().await.context("the watch has ended")?;
+            let next = watch.messages.message().await.context("the watch has ended")?;
             reset = next.and_then(|next| next.reset).context("the snapshot is incomplete")?;
         }
         Ok(watch)
@@ -97,20 +112,17 @@ impl Watch {
         grpc.ready().await?;
         let watcher = "bench".into();
         let open = pb::WatchOpen { watcher, cluster_id, after_revision, ..pb::WatchOpen::default() };
-        let open = pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) };
-        // Keep the request stream open, as a real client does.
-        let requests = Request::new(stream::iter([open]).chain(stream::pending()));
+        let (requests, guard) = requests(open);
         let path = PathAndQuery::from_static("/registry.v1.Registry/Watch");
         let codec = ProstCodec::<pb::WatchRequest, Response>::default();
-        Ok(Self(
-            grpc.streaming(requests, path, codec).await.context("the node rejected the watch")?.into_inner(),
-        ))
+        let response = grpc.streaming(requests, path, codec).await.context("the node rejected the watch")?;
+        Ok(Self { messages: response.into_inner(), _requests: guard })
     }
 
     /// Returns the next message.
     pub async fn next(&mut self) -> Result<WatchMessage> {
         let message =
-            self.0.message().await.context("the watch has ended")?.context("the watch has ended")?;
+            self.messages.message().await.context("the watch has ended")?.context("the watch has ended")?;
         Ok(match message {
             Response { reset: Some(_), .. } => WatchMessage::Reset,
             Response { events: Some(Events { events }), .. } => {

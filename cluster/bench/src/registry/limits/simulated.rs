@@ -13,7 +13,6 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
-use futures_util::{StreamExt as _, stream};
 use http::uri::PathAndQuery;
 use proto::registry::v1 as pb;
 use proto::registry::v1::{acknowledge_response::Result as Receipt, deploys_client::DeploysClient};
@@ -23,7 +22,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tonic::{
-    Request, Response, Status,
+    Response, Status,
     client::Grpc,
     transport::{Channel, Endpoint},
 };
@@ -222,8 +221,7 @@ impl Balancer {
         let (cluster_id, after_revision) = self.position.borrow().clone();
         let open =
             pb::WatchOpen { cluster_id, after_revision, watcher: self.id(), ..pb::WatchOpen::default() };
-        let open = pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) };
-        let requests = Request::new(stream::iter([open]).chain(stream::pending()));
+        let (requests, _guard) = crate::registry::watchers::requests(open);
         let mut client = Grpc::new(channel);
         timeout(TIMEOUT, client.ready()).await??;
         let path = PathAndQuery::from_static("/registry.v1.Registry/Watch");
