@@ -65,7 +65,8 @@ fn generate(root: &Path, out: &Path) {
 
 #[test]
 fn generated_code_is_current() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs the test");
+    let root = Path::new(&root);
     let fresh = tempfile::tempdir().expect("a temporary directory");
     generate(root, fresh.path());
     let mut stale = Vec::new();
