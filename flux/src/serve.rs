@@ -27,6 +27,9 @@ type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// A server that registers itself and shuts down without failing a request. Created by [`Client::serve`]. Await it to
 /// run it.
+///
+/// If a handler does not read an HTTP/1 request body, the server discards up to 64 MiB of it within 10 s, so that the
+/// connection stays usable.
 #[must_use = "a server does nothing until it is awaited"]
 pub struct Serve {
     client: Client,

@@ -22,7 +22,7 @@ use axum::{
     Router,
     body::{Body, HttpBody},
     extract::{Request, State},
-    http::{Extensions, HeaderMap, StatusCode, Version, header},
+    http::{Extensions, HeaderMap, StatusCode, header},
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
@@ -113,7 +113,7 @@ pub enum HttpAdapter {
 impl HttpAdapter {
     /// Returns the handler for the adapter's port. Until `context` is set, every request fails with the status that makes
     /// the protocol's clients keep their last list.
-    pub fn handler(self, context: Arc<OnceLock<Context>>, limits: Arc<Limits>) -> Handler {
+    pub fn handler(self, context: Arc<OnceLock<Context>>) -> Handler {
         let (protocol, routes, not_ready): (_, fn(Context) -> Router, _) = match self {
             HttpAdapter::Consul => ("consul", consul::router, StatusCode::INTERNAL_SERVER_ERROR),
             HttpAdapter::Eureka => ("eureka", eureka::router, StatusCode::SERVICE_UNAVAILABLE),
@@ -121,7 +121,6 @@ impl HttpAdapter {
         let started = OnceLock::new();
         Handler::new(move |request| {
             let Some(context) = context.get() else {
-                discard_body(&limits, request);
                 let response =
                     (not_ready, "the node is starting; retry, or use another node").into_response();
                 return future::ready(response).boxed();
@@ -200,14 +199,6 @@ pub async fn read_body(limits: &Limits, body: Body) -> Result<Bytes, Rejection> 
     let headers = HeaderMap::new();
     let read = api::read(&headers, body, limits.message_bytes_max);
     Ok(timeout(limits.body_timeout, read).await.map_err(late)??)
-}
-
-/// Discards the body of a request that is answered without it. Over HTTP/1.1 an unread body would reset the connection,
-/// and the client would lose the response.
-pub fn discard_body(limits: &Limits, request: Request) {
-    if request.version() < Version::HTTP_2 && !request.body().is_end_stream() {
-        tokio::spawn(timeout(limits.body_timeout, api::discard(request.into_body())));
-    }
 }
 
 /// Fails with 403 if the request can change state and may come from another site's web page. Insert the caller's

@@ -71,7 +71,7 @@ use registry_core::{
     registry::{Answer, Error, Gate, Registry},
 };
 pub use reply::Problem;
-pub use request::{Connection, discard, read};
+pub use request::{Connection, read};
 pub use serve::{accept, serve};
 pub use slow_consumer::in_chunks;
 pub use startup::Startup;

@@ -11,6 +11,7 @@ use axum::response::Response;
 use http::HeaderValue;
 use http::header::CONNECTION;
 use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -30,6 +31,9 @@ const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// The timeout for reading a request head. It also closes idle connections.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The timeout for discarding a request body. No operation reads one.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection of this age is closed after its current response. A client that never reads its responses therefore
 /// cannot hold a connection slot forever. Scrapers reconnect.
@@ -81,7 +85,10 @@ pub async fn serve_connection(
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
     builder.max_header_size(HEAD_BYTES_MAX).max_buf_size(HEAD_BYTES_MAX);
-    let connection = builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+    let router = TowerToHyperService::new(router);
+    let service =
+        service_fn(move |request| router.call(flux_body::discard_if_unread(request, DISCARD_TIMEOUT)));
+    let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
     if let Ok(result) = tokio::time::timeout(age_max, connection.as_mut()).await {
         return result;

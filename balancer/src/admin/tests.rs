@@ -23,6 +23,14 @@ async fn client_that_never_reads_is_disconnected() {
     assert!(served.expect("the connection is closed in time").is_ok());
 }
 
+#[tokio::test]
+async fn unread_body_does_not_close_the_connection() {
+    let (client, stream) = tokio::io::duplex(4096);
+    let long = Duration::from_secs(60);
+    tokio::spawn(server::serve_connection(stream, Router::new(), long, long));
+    testkit::http::assert_survives_unread_body(client, "POST /", 404).await;
+}
+
 /// With ten thousand endpoints, a scrape takes longer than a failed endpoint may stay in rotation.
 #[tokio::test]
 async fn slow_response_does_not_block_the_runtime() {

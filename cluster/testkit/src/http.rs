@@ -11,7 +11,7 @@ use hyper::{HeaderMap, Response};
 use hyper_util::client::legacy::{self, connect::HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use crate::wait::TIMEOUT;
@@ -121,6 +121,32 @@ pub async fn http1_over(
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection.with_upgrades());
     Ok(sender)
+}
+
+/// Sends the head of `call`, such as `PUT /a`, and its body only once the response has begun. Asserts that the response
+/// has `status`, and that the connection then serves another request.
+pub async fn assert_survives_unread_body(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    call: &str,
+    status: u16,
+) {
+    let (head, body) = (format!("{call} HTTP/1.1\r\nhost: localhost\r\n"), "x".repeat(1 << 20));
+    let mut responses = Vec::new();
+    let count =
+        |responses: &[u8]| String::from_utf8_lossy(responses).matches(&format!("HTTP/1.1 {status} ")).count();
+    let exchange = async {
+        for (answered, expect) in ["", "expect: 100-continue\r\n"].into_iter().enumerate() {
+            stream
+                .write_all(format!("{head}{expect}content-length: {}\r\n\r\n", body.len()).as_bytes())
+                .await?;
+            while count(&responses) == answered && stream.read_buf(&mut responses).await? > 0 {}
+            stream.write_all(body.as_bytes()).await?;
+        }
+        stream.write_all(format!("{head}connection: close\r\n\r\n").as_bytes()).await?;
+        stream.read_to_end(&mut responses).await
+    };
+    timeout(TIMEOUT, exchange).await.expect("timed out").unwrap_or_else(|error| panic!("{call}: {error}"));
+    assert_eq!(count(&responses), 3, "{call}: {}", String::from_utf8_lossy(&responses));
 }
 
 /// Starts an HTTP/2 connection on `stream`.

@@ -35,6 +35,8 @@ use tracing::debug;
 const CONNECTIONS_MAX: usize = 4_096;
 /// Timeout for reading the request headers. It also applies to a client that sends nothing.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for discarding a request body that the handler does not read.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of the request headers, as in the registry and the balancer. Larger requests get 431.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 /// Delay after a failed accept, for example when file descriptors have run out.
@@ -90,6 +92,7 @@ fn connection(
             // hyper's buffer limit is approximate: it accepts a larger head that arrives in few reads.
             let bytes: usize =
                 request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+            let request = flux_body::discard_if_unread(request, DISCARD_TIMEOUT);
             let response = (bytes <= HEADER_BYTES_MAX as usize).then(|| router.call(request));
             async move {
                 match response {

@@ -7,6 +7,7 @@ mod misreads;
 mod outcomes;
 mod pipeline;
 mod registration;
+mod serve;
 mod supervisor;
 mod tables;
 mod transport;

@@ -21,7 +21,7 @@ use registry_core::{
 use registry_formats::eureka::{BODY_BYTES_MAX, Call, Format, PathError, basic_token, read_registration};
 
 use self::reads::{List, ListCache, Reader};
-use super::{Context, Operation, Rejection, discard_body, peer, read_body, refuse_cross_origin};
+use super::{Context, Operation, Rejection, peer, read_body, refuse_cross_origin};
 use crate::api::{self, Encoding};
 
 struct Eureka {
@@ -40,10 +40,7 @@ async fn handle(State(eureka): State<Arc<Eureka>>, mut request: Request) -> Resp
     let admitted = eureka.admit(&mut request, operation).await;
     let result = match admitted.and_then(|registry| Ok((registry, call?))) {
         Ok((registry, call)) => Box::pin(eureka.run(&registry, call, request)).await,
-        Err(failure) => {
-            discard_body(&eureka.context.limits, request);
-            Err(failure)
-        }
+        Err(failure) => Err(failure),
     };
     let mut response = result.into_response();
     response.extensions_mut().insert(Operation(operation));

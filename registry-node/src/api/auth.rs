@@ -6,21 +6,16 @@
 use axum::{
     body::Body,
     extract::{FromRequestParts, Request},
-    http::{Extensions, HeaderMap, Version, header, request::Parts},
+    http::{Extensions, HeaderMap, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use registry_core::{
     access::Credential,
     registry::{Client, Error, Registry},
 };
-use tokio::time::timeout;
 use tonic::Status;
 
-use super::{
-    Api, convert,
-    reply::Problem,
-    request::{Connection, discard, is_grpc},
-};
+use super::{Api, convert, reply::Problem, request::Connection};
 
 /// Adds the caller's handle to the request, unless its path is open to everyone. `operation` names a denial.
 pub async fn authenticate(api: &Api, request: &mut Request, operation: Option<&str>) -> Result<(), Error> {
@@ -59,17 +54,12 @@ pub fn credential(headers: &HeaderMap) -> Credential {
 }
 
 /// Builds the response to a request that is rejected for its headers, without waiting for its body.
-pub fn refuse(api: &Api, request: Request, error: &Error) -> Response {
+pub fn refuse(grpc: bool, error: &Error) -> Response {
     // The leader's address is omitted, because the client has not shown that it may know the members.
-    let response = match is_grpc(request.headers()) {
+    match grpc {
         true => convert::status(error, None).into_http::<()>().map(|()| Body::empty()),
         false => Problem::of(error, None).into_response(),
-    };
-    if request.version() < Version::HTTP_2 && !request.headers().contains_key(header::EXPECT) {
-        // An unread body would reset the connection, and the client would lose the response.
-        tokio::spawn(timeout(api.limits.body_timeout, discard(request.into_body())));
     }
-    response
 }
 
 /// Returns whether the request has a valid token.

@@ -11,10 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::FutureExt;
-use tokio::{
-    sync::{OwnedSemaphorePermit, TryAcquireError},
-    time::timeout,
-};
+use tokio::sync::{OwnedSemaphorePermit, TryAcquireError};
 use tonic::Code;
 
 use super::{
@@ -25,7 +22,7 @@ use super::{
     origin,
     overload::{self, Limit},
     reply::{self, Problem},
-    request::{Connection, discard, is_grpc},
+    request::{Connection, is_grpc},
     slow_consumer, tokens, warnings,
 };
 
@@ -56,10 +53,9 @@ pub async fn run<F: Future<Output = Response>>(
         let authenticated =
             auth::authenticate(&api, &mut request, call.map(|(operation, _)| operation)).await;
         if let Err(error) = authenticated.and(deadline) {
-            return auth::refuse(&api, request, &error);
+            return auth::refuse(grpc, &error);
         }
         if let Err(problem) = origin::check(&request) {
-            let _ = Box::pin(timeout(api.limits.body_timeout, discard(request.into_body()))).await; // refused either way
             return refuse(grpc, Code::PermissionDenied, problem);
         }
         let Ok(permit) = permit.transpose() else {

@@ -29,7 +29,7 @@ use super::{
     event_source::Reconnect,
     health,
     reply::Problem,
-    request::{Connection, discard, is_grpc},
+    request::{Connection, is_grpc},
 };
 
 /// Maximum connections per port that are being rejected at the same time. Each uses a file descriptor.
@@ -131,7 +131,7 @@ pub fn too_many_connections(max: usize, handler: Handler) -> Handler {
         let mut response = Reconnect::of(&request).apply(refuse(grpc, Limit::Connections, max));
         if request.version() < Version::HTTP_2 {
             // Closing a connection with an unread body resets it, and the client would lose the response.
-            discard(request.into_body()).await;
+            flux_body::discard(request.into_body()).await;
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response

@@ -35,10 +35,6 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind.starts_with(b"application/grpc"))
 }
 
-/// Maximum bytes to drain from a rejected body. Without draining, a client that is still sending would get a connection
-/// reset instead of the response.
-const DISCARD_BYTES_MAX: usize = 64 << 20;
-
 /// Per-connection state, added to the extensions of every request.
 #[derive(Clone, Debug)]
 pub struct Connection {
@@ -249,16 +245,6 @@ pub async fn read(headers: &HeaderMap, mut body: Body, bytes_max: usize) -> Resu
 }
 
 async fn refuse(body: Body, bytes_max: usize) -> Problem {
-    discard(body).await;
+    flux_body::discard(body).await;
     Problem::too_large(bytes_max)
-}
-
-/// Reads and discards a body, up to `DISCARD_BYTES_MAX`.
-pub async fn discard(mut body: Body) {
-    let mut discarded = 0;
-    while discarded < DISCARD_BYTES_MAX
-        && let Some(Ok(frame)) = body.frame().await
-    {
-        discarded += frame.data_ref().map_or(0, Bytes::len);
-    }
 }

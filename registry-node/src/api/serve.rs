@@ -47,7 +47,7 @@ use super::{
     Handler, observe,
     overload::{self, Limit, REJECTION_TIMEOUT, REJECTIONS_MAX, Refusals},
     reply::Problem,
-    request::{Connection, discard, is_grpc},
+    request::{Connection, is_grpc},
     slow_consumer::{StreamExecutor, run_until_stalled},
     write_buffer,
 };
@@ -172,7 +172,7 @@ async fn serve_client(
             streams: streams.clone(),
             tls,
         });
-        ResponseFuture::new(&handler, request)
+        ResponseFuture::new(&handler, request, &limits)
     });
     let http = builder(&limits);
     let (stream, flusher) = write_buffer::wrap(stream, is_http2);
@@ -208,9 +208,10 @@ struct ResponseFuture {
 }
 
 impl ResponseFuture {
-    fn new(handler: &Handler, request: Request<Incoming>) -> ResponseFuture {
+    fn new(handler: &Handler, request: Request<Incoming>, limits: &Limits) -> ResponseFuture {
         let drops_body = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
-        ResponseFuture { response: handler.call(request.map(Body::new)), drops_body }
+        let request = flux_body::discard_if_unread(request, limits.body_timeout);
+        ResponseFuture { response: handler.call(request), drops_body }
     }
 }
 
@@ -231,13 +232,13 @@ async fn refuse_plain_text(stream: DetectedConnection, limits: &Limits) {
         let mut response = observe::refuse(grpc, tonic::Code::FailedPrecondition, Problem::tls_required(why));
         if request.version() < Version::HTTP_2 {
             // Closing a connection with an unread body resets it, and the client would lose the response.
-            discard(request.into_body()).await;
+            flux_body::discard(request.into_body()).await;
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         response
     };
     let handler = Handler::new(move |request| Box::pin(refuse(request)));
-    let service = service_fn(|request| ResponseFuture::new(&handler, request));
+    let service = service_fn(|request| ResponseFuture::new(&handler, request, limits));
     let http = builder(limits);
     let _ = timeout(REJECTION_TIMEOUT, http.serve_connection(TokioIo::new(stream), service)).await;
 }

@@ -1,11 +1,14 @@
 //! Serves the client ports while the node starts, so that probes and clients learn why it is not ready.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    future,
+    sync::{Arc, OnceLock},
+};
 
 use axum::{
     body::Body,
     extract::Request,
-    http::{StatusCode, Version},
+    http::StatusCode,
     response::{IntoResponse, Response},
 };
 use futures_util::FutureExt;
@@ -14,12 +17,7 @@ use registry_core::{
     registry::Error,
 };
 
-use super::{
-    Handler, convert,
-    event_source::Reconnect,
-    reply::Problem,
-    request::{discard, is_grpc},
-};
+use super::{Handler, convert, event_source::Reconnect, reply::Problem, request::is_grpc};
 
 /// The progress of a starting node. Cheap to clone.
 #[derive(Clone, Default)]
@@ -47,16 +45,16 @@ impl Startup {
         let startup = self.clone();
         Handler::new(move |request| match startup.0.api.get() {
             Some(api) => api.call(request),
-            None => startup.clone().respond(request).boxed(),
+            None => future::ready(startup.respond(&request)).boxed(),
         })
     }
 
-    async fn respond(self, request: Request) -> Response {
+    fn respond(&self, request: &Request) -> Response {
         let opening = || "opening and verifying the data directory".to_owned();
         let why = self.0.peers.get().map_or_else(opening, PeerServer::startup_phase);
         let error = Error::from(consensus::Error::NotReady { why });
         let verbose = request.uri().query().is_some_and(|query| query.contains("verbose"));
-        let response = match request.uri().path() {
+        match request.uri().path() {
             "/livez" | "/healthz" => "ok\n".into_response(),
             "/readyz" => {
                 let check = if verbose { "[-]startup failed: " } else { "" };
@@ -65,13 +63,7 @@ impl Startup {
             _ if is_grpc(request.headers()) => {
                 convert::status(&error, None).into_http::<()>().map(|()| Body::empty())
             }
-            _ => Reconnect::of(&request).apply(Problem::of(&error, None).into_response()),
-        };
-        if request.version() < Version::HTTP_2 {
-            // An unread body would reset the connection, and the client would lose the response.
-            let _ =
-                tokio::time::timeout(super::overload::REJECTION_TIMEOUT, discard(request.into_body())).await;
+            _ => Reconnect::of(request).apply(Problem::of(&error, None).into_response()),
         }
-        response
     }
 }

@@ -46,7 +46,7 @@ impl Listeners {
             ("Consul's API", settings.consul, HttpAdapter::Consul),
             ("Eureka's API", settings.eureka, HttpAdapter::Eureka),
         ] {
-            let handler = || adapter.handler(Arc::clone(&context), limits.clone());
+            let handler = || adapter.handler(Arc::clone(&context));
             ports.extend(address.map(|address| (what, address, handler())));
         }
         for (what, address, handler) in ports {

@@ -188,7 +188,8 @@ async fn silent_connections_are_closed() {
     let body = b"POST /api/v1/services/register HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\n{";
     // This request has no gRPC content type, but is still routed to the gRPC service.
     let message = b"POST /registry.v1.Registry/Register HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\n\0";
-    for sent in [&b""[..], b"PRI * HTTP/2", b"GET /livez HTTP/1.1\r\nhost:", body, message] {
+    let unread = b"POST /v1/unknown HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\n{";
+    for sent in [&b""[..], b"PRI * HTTP/2", b"GET /livez HTTP/1.1\r\nhost:", body, message, unread] {
         let mut stream = TcpStream::connect(address).await.expect("the node should accept the connection");
         stream.write_all(sent).await.expect("the write should succeed");
         waits.push(tokio::spawn(async move {

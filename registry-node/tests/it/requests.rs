@@ -3,6 +3,8 @@
 use proto::registry::v1 as pb;
 use proto::registry::v1::registry_client::RegistryClient;
 use serde_json::{Value, json};
+use testkit::http::assert_survives_unread_body;
+use tokio::net::TcpStream;
 use tonic::Code;
 
 use super::node::{Cluster, until};
@@ -18,6 +20,18 @@ fn assert_rejected(reply: &Reply, status: u16, words: &str) {
 
 async fn revision(node: &str) -> Value {
     call("GET", &format!("{node}/v1/services"), "").await.json()["header"]["revision"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unread_body_does_not_close_the_connection() {
+    let cluster = Cluster::start(1, &[]).await;
+    let address = cluster.nodes[0].rest.strip_prefix("http://").expect("http");
+    for (call, status) in
+        [("PUT /v1/balancers/a/acknowledge", 405), ("POST /v1/unknown", 404), ("GET /v1/services", 200)]
+    {
+        let stream = TcpStream::connect(address).await.expect("a connection");
+        assert_survives_unread_body(stream, call, status).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -50,10 +50,7 @@ pub(super) async fn admit(State(consul): State<Consul>, mut request: Request, ne
             request.extensions_mut().insert(call);
             next.run(request).await
         }
-        Err(failure) => {
-            adapters::discard_body(&consul.limits, request);
-            failure.into_response()
-        }
+        Err(failure) => failure.into_response(),
     }
 }
 

@@ -11,7 +11,6 @@ use registry_formats::consul::quote;
 use tracing::warn;
 
 use super::{Consul, blocking, call::Call, reply::Failure};
-use crate::adapters;
 
 /// The feature behind each prefix of an unsupported path under `/v1/`.
 const FEATURES: &[(&str, &str)] = &[
@@ -72,10 +71,10 @@ async fn read_key(State(consul): State<Consul>, call: Call, uri: Uri) -> Result<
 }
 
 /// Responds to a path without a handler.
-pub(super) async fn path(State(consul): State<Consul>, request: Request) -> Failure {
+pub(super) async fn path(request: Request) -> Failure {
     let path = request.uri().path();
     let endpoint = path.strip_prefix("/v1/").unwrap_or_default();
-    let failure = if NAMED.contains(&endpoint.trim_end_matches('/')) {
+    if NAMED.contains(&endpoint.trim_end_matches('/')) {
         Failure::bad_request(format!("the name is missing: use /v1/{}/NAME", endpoint.trim_end_matches('/')))
     } else if let Some((_, feature)) = FEATURES.iter().find(|(prefix, _)| endpoint.starts_with(prefix)) {
         let message = format!(
@@ -86,14 +85,11 @@ pub(super) async fn path(State(consul): State<Consul>, request: Request) -> Fail
     } else {
         let hint = "this port serves the part of Consul's API that docs/reference/consul-api.md lists";
         Failure::not_found(format!("no route for {}: {hint}", quote(path)))
-    };
-    adapters::discard_body(&consul.limits, request);
-    failure
+    }
 }
 
 /// Responds to a method that the path does not have. The router adds the `Allow` header.
-pub(super) async fn method(State(consul): State<Consul>, request: Request) -> Failure {
+pub(super) async fn method(request: Request) -> Failure {
     let message = format!("method {} is not allowed for {}", request.method(), quote(request.uri().path()));
-    adapters::discard_body(&consul.limits, request);
     Failure::new(StatusCode::METHOD_NOT_ALLOWED, message)
 }
