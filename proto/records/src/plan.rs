@@ -121,9 +121,11 @@ impl Plan {
     pub fn assign(&mut self, assignment: &Assignment) {
         let old = std::mem::replace(&mut self.assignment, assignment.clone());
         self.orders = assignment.orders.clone().unwrap_or_default();
-        if self.profile().fixed {
+        // Only the end of its deploy clears the failure of a candidate, so there is none outside a deploy.
+        if self.profile().fixed || assignment.deploy_id == 0 {
             self.assignment.candidate = None;
-        } else if !["", self.version()].contains(&assignment.version.as_str()) {
+        }
+        if !self.profile().fixed && !["", self.version()].contains(&assignment.version.as_str()) {
             self.change_version(&assignment.version);
         }
         if old.deploy_id != assignment.deploy_id {
