@@ -5,7 +5,7 @@ import re
 import shutil
 from pathlib import Path
 
-from world import GUIDE, IMAGES, Machine, World, domain
+from world import GUIDE, IMAGES, Machine, World, domain, in_parallel
 
 PROGRAMS = Path(__file__).with_name("programs")
 
@@ -28,11 +28,14 @@ def express_release(hosts: list[Machine], service: str, version: str, code: str 
     for host in hosts:
         release = host.root / "srv" / service / version
         shutil.copytree(host.root / "opt/api", release, ignore=shutil.ignore_patterns("node_modules", "index.html"), dirs_exist_ok=True)
-        host.run(f"ln -sfn /opt/api/node_modules /srv/{service}/{version}/node_modules")
         shutil.copy(PROGRAMS / "routes.js", release / "routes/index.js")
+        (release / ".npmrc").write_text("update-notifier=false\n")
         app, manifest = release / "app.js", release / "package.json"
         app.write_text(app.read_text().replace("app.use(", f"{code}\napp.use(", 1))
         manifest.write_text(json.dumps(json.loads(manifest.read_text()) | {"version": version}))
+        # This comes last, so that a supervisor that waits for the release cannot start a part of it.
+        (release / "node_modules").unlink(missing_ok=True)
+        (release / "node_modules").symlink_to("/opt/api/node_modules")
 
 
 def express_command(service: str, flags: str = "") -> str:
@@ -43,8 +46,7 @@ def express_command(service: str, flags: str = "") -> str:
 def install_express(world: World, hosts: list[Machine], service: str, flags: str = "") -> None:
     world.add_name(service)
     express_release(hosts, service, "v1")
-    for host in hosts:
-        host.run(express_command(service, flags))
+    in_parallel(lambda host: host.run(express_command(service, flags)), hosts)
 
 
 def push_express_image(builder: Machine, tag: str, version: str, code: str = "") -> None:

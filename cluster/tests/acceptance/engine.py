@@ -23,6 +23,8 @@ class Engine(contextlib.ExitStack):
         # The shell is process 1. It keeps the namespaces while the daemon restarts, and reaps orphans.
         command = ["nsenter", f"--net=/run/netns/{host.namespace}", "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
         holder = subprocess.Popen([*command, "bash", "-ec", "mount -t tmpfs tmpfs /run; echo; sleep infinity & wait"], stdout=subprocess.PIPE)
+        # An interrupt does not reach the thread of a step, so the site stops the daemon too.
+        site.callback(stop, holder)
         self.callback(stop, holder)
         assert holder.stdout and holder.stdout.readline()
         self.inside = enter(first_child(holder))

@@ -1,33 +1,100 @@
 """Installs the guide's site, and runs scenarios on those machines. `run.sh` starts it.
 
-Usage: main.py SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY [SCENARIO...]
+Usage: main.py SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY [SCENARIO | SCENARIO.STEP]...
 
-A scenario is a module in `scenarios` with a list STEPS. Each step finds three hosts that run v1 of `web` and `jobs`, unless
-an earlier step of its own scenario has changed that. A scenario restores that state, and removes the services that it added.
+A scenario is a module in `scenarios`, and a step is one of its functions. Most steps mainly wait, so several sequences of them run
+at once. Only the first sequence may touch `web` and `jobs`, which it finds and leaves at v1. Any other step installs services under
+names of its own, and removes them. A failure ends the run only during the setup.
 """
 
-import importlib
 import sys
+import threading
 import time
+import traceback
+from collections.abc import Callable, Iterable
 
 from machines import Site
-from scenarios.tutorial import SETUP
+from scenarios import (
+    containers,
+    deploys,
+    footprint,
+    recovery,
+    tutorial,
+    variables,
+    verdicts,
+)
 from world import World
 
-SCENARIOS = ("tutorial", "variables", "deploys", "recovery", "containers", "verdicts", "footprint")
+Step = Callable[[World], None]
+
+SETUP = (tutorial.create_cluster, tutorial.copy_release, tutorial.install_site, tutorial.inspect)
+SEQUENCES = (
+    (
+        footprint.idle,
+        variables.secrets_stay_private,
+        tutorial.change_secret,
+        tutorial.migrate_and_roll_back,
+        verdicts.crashes_show_their_traceback,
+        recovery.gunicorn_and_celery_end,
+        recovery.missing_copy_is_named,
+    ),
+    (verdicts.quiet_sites,),
+    (variables.syntax, deploys.replace_copies, recovery.release_arrives_late, recovery.node_ends),
+    (containers.run_image,),
+)
+# These need the machines to themselves.
+LAST = (footprint.heavy_output, recovery.no_problem_remains)
+JOURNAL_LINES = 40
+
+
+def name(step: Step) -> str:
+    return f"{step.__module__.removeprefix('scenarios.')}.{step.__name__}"
+
+
+def matches(step: Step, pattern: str) -> bool:
+    return f"{name(step)}.".startswith(f"{pattern}.")
+
+
+def attempt(step: Step, world: World, failures: dict[str, str]) -> bool:
+    since = time.monotonic()
+    try:
+        step(world)
+    except Exception:  # noqa: BLE001 - The run reports it at the end.
+        failures[name(step)] = traceback.format_exc()
+        print(failures[name(step)])
+        for host in world.hosts:
+            lines = host.output(f"journalctl -u 'flux-run@*' | grep ' registryctl: ' | tail -n {JOURNAL_LINES}")
+            print(f"--- the supervisors of {host.name}\n{lines}")
+    has_passed = name(step) not in failures
+    print(f"acceptance: {name(step)} {'passed' if has_passed else 'FAILED'} in {time.monotonic() - since:.0f} s")
+    return has_passed
 
 
 def main(system: str, work: str, packages: str, *wanted: str) -> None:
-    if unknown := set(wanted) - set(SCENARIOS):
-        sys.exit(f"no such scenario: {', '.join(unknown)}; choose from {', '.join(SCENARIOS)}")
-    modules = [importlib.import_module(f"scenarios.{name}") for name in SCENARIOS if name in wanted or not wanted]
+    known = [step for steps in (SETUP, *SEQUENCES, LAST) for step in steps]
+    if unknown := [pattern for pattern in wanted if not any(matches(step, pattern) for step in known)]:
+        sys.exit(f"no such scenario or step: {', '.join(unknown)}; choose from {', '.join(sorted(map(name, known)))}")
+    failures: dict[str, str] = {}
     with Site(system, work) as site:
         world = World(site, packages)
-        for step in (*SETUP, *(step for module in modules for step in module.STEPS)):
-            since = time.monotonic()
-            step(world)
-            print(f"acceptance: {step.__module__}.{step.__name__} passed in {time.monotonic() - since:.0f} s")
-        print(world.hosts[0].run("registryctl doctor"))
+
+        def run(steps: Iterable[Step]) -> None:
+            for step in steps:
+                if not wanted or any(matches(step, pattern) for pattern in wanted):
+                    attempt(step, world, failures)
+
+        if all(attempt(step, world, failures) for step in SETUP):
+            # Daemon threads let an interrupt remove the machines at once.
+            threads = [threading.Thread(target=run, args=(steps,), daemon=True) for steps in SEQUENCES]
+            for thread in threads:
+                thread.start()
+            for thread in threads:
+                thread.join()
+            run(LAST)
+    for step, error in failures.items():
+        print(f"--- {step}\n{error}")
+    if failures:
+        sys.exit(f"acceptance: failed: {' '.join(failures)}")
 
 
 if __name__ == "__main__":

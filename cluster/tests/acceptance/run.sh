@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Runs a Django site, a Celery worker and an Express service on three Debian machines with the package.
 #
-#   cluster/tests/acceptance/run.sh PACKAGE_DIRECTORY [SCENARIO...]
+#   cluster/tests/acceptance/run.sh PACKAGE_DIRECTORY [SCENARIO | SCENARIO.STEP]...
 #
-# The packages of `cluster/deploy/package --debug` are enough. `main.py` lists the scenarios.
+# The packages of `cluster/deploy/package --debug` are enough. `main.py` lists the steps.
 # Needs root. The machines and the test itself are on a private network.
 set -euo pipefail
-packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY [SCENARIO...]}")
+packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY [SCENARIO | SCENARIO.STEP]...}")
 cd "$(dirname "$0")"
 ../../../.ci/need /usr/sbin/dockerd:docker.io chromium:chromium curl:curl openssl:openssl python3:python3-venv
 ../../testkit/scripts/pebble.sh --install

@@ -22,7 +22,7 @@ class RequestError(Exception):
 
 class Visitor:
     def __init__(self, world: World, service: str) -> None:
-        self.tls, self.domain = world.tls, domain(service)
+        self.tls, self.service, self.domain = world.tls, service, domain(service)
         self.balancers = itertools.cycle([host.address for host in world.hosts])
 
     def request(self, path: str = "/", body: str | None = None, headers: dict[str, str] | None = None) -> str:

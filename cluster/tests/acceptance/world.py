@@ -7,7 +7,8 @@ import ssl
 import subprocess
 import time
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -35,6 +36,15 @@ def within(seconds: float, what: str, condition: Callable[[], object], since: fl
     assert elapsed <= seconds, f"not within {seconds} s: {what}"
 
 
+def in_parallel(action: Callable[[Any], Any], items: Collection[Any]) -> list[Any]:
+    """Returns the result for each item, or raises all the failures."""
+    with ThreadPoolExecutor(max(len(items), 1)) as pool:
+        results = [pool.submit(action, item) for item in items]
+    if failures := [error for result in results if (error := result.exception())]:
+        raise BaseExceptionGroup(f"{len(failures)} of {len(items)} failed", failures)
+    return [result.result() for result in results]
+
+
 class Machine(Host):
     """A host on which each script has a shell of its own, so that threads can share it."""
 
@@ -56,6 +66,11 @@ class Machine(Host):
 
     def journal(self, service: str) -> str:
         return self.run(f"journalctl --sync; journalctl -o cat -u flux-run@{service}")
+
+    def last_start(self, service: str) -> float:
+        """Returns when the supervisor last started a copy, on the clock of `time.monotonic`."""
+        entry = self.run(f"journalctl --sync; journalctl -o json -u flux-run@{service} --grep ': started process ' --reverse -n 1")
+        return int(json.loads(entry)["__MONOTONIC_TIMESTAMP"]) / 1e6
 
     def supervisor(self, service: str) -> str:
         return self.unit(f"flux-run@{service}", "MainPID")
@@ -104,6 +119,5 @@ class World:
         return self.storage.run(f'cd /; runuser -u postgres -- psql -At shop -c "{query}"')
 
     def remove(self, service: str, hosts: list[Machine]) -> None:
-        for host in hosts:
-            host.run(f"registryctl uninstall {service} --delete-variables")
+        in_parallel(lambda host: host.run(f"registryctl uninstall {service} --delete-variables"), hosts)
         self.hosts[0].run(f"registryctl service set {service} --route none")

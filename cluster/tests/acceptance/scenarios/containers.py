@@ -38,11 +38,11 @@ def check_recovery(site: Visitor, host: Machine, engine: Engine) -> None:
         engine.start(live_restore=True)
 
     supervisor, since = host.supervisor("boxed"), time.time()
-    recovers(site, "exit code 0", lambda: site.request("/exit", ""))
-    recovers(site, "docker kill", lambda: host.run("docker kill $(docker ps -q)"))
-    recovers(site, "running out of memory", lambda: site.request("/leak", ""))
+    recovers(host, site, "exit code 0", lambda: site.request("/exit", ""))
+    recovers(host, site, "docker kill", lambda: host.run("docker kill $(docker ps -q)"))
+    recovers(host, site, "running out of memory", lambda: site.request("/leak", ""))
     assert "container oom" in host.run(f"docker events --since {since} --until {time.time()}")
-    recovers(site, "a restart of Docker", restart_docker)
+    recovers(host, site, "a restart of Docker", restart_docker)
 
     running = site.sample("copy")
     engine.stop()
@@ -68,6 +68,3 @@ def run_image(world: World) -> None:
         check_recovery(site, host, engines[host])
         world.remove("boxed", [host])
         assert host.run("docker ps -aq") == ""
-
-
-STEPS = (run_image,)

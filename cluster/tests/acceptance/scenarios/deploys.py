@@ -33,6 +33,3 @@ def replace_copies(world: World) -> None:
     assert site.sample("version") == {"v4"}
     assert [len(host.processes("api", "node")) for host in world.hosts] == [2, 2, 2]
     world.remove("api", world.hosts)
-
-
-STEPS = (replace_copies,)

@@ -46,10 +46,8 @@ def heavy_output(world: World) -> None:
         return not host.output(f"ls {state}/start")
 
     eventually("the output ends", has_ended, 300)
-    print(f"at {500 / (time.monotonic() - since):.0f} MB/s, the supervisor went from {sizes[0]:.1f} to {max(sizes):.1f} MiB")
-    assert max(sizes) < sizes[0] + 2
+    rate = 500 / (time.monotonic() - since)
+    print(f"at {rate:.0f} MB/s, the supervisor went from {sizes[0]:.1f} to {max(sizes):.1f} MiB")
+    assert rate >= 50 and max(sizes) < sizes[0] + 2
     assert "word word" in host.run("registryctl logs noisy --tail 5")
     world.remove("noisy", [host])
-
-
-STEPS = (idle, heavy_output)

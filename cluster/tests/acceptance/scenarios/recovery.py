@@ -9,19 +9,28 @@ from applications import express_release, install_express
 from machines import eventually
 from playwright.sync_api import sync_playwright
 from visitors import Visitor, visits
-from world import World, within
+from world import Machine, World, within
 
-# The promised 15 s, and 10 s for the program's start.
-RECOVERY_S = 25
+# A copy must be started within RESTART_S of the end of a fault. The program has START_S more to serve.
+RESTART_S = 15
+START_S = 10
 REPORT_S = 30
 
 
-def recovers(site: Visitor, what: str, fault: Callable[[], object]) -> None:
+def comes_back(host: Machine, service: str, what: str, is_back: Callable[[], object]) -> None:
+    """Checks both limits, for a fault that has just ended."""
+    since = time.monotonic()
+    within(RESTART_S + START_S, f"{service} is back after {what}", is_back, since)
+    delay = host.last_start(service) - since
+    assert delay <= RESTART_S, f"{service} was started {delay:.1f} s after {what}"
+
+
+def recovers(host: Machine, site: Visitor, what: str, fault: Callable[[], object]) -> None:
     """After `fault`, a new copy serves, and the site has as many as before."""
     before = site.sample("copy")
     assert None not in before
     fault()
-    within(RECOVERY_S, f"serving after {what}", lambda: site.page().get("copy") not in {None, *before})
+    comes_back(host, site.service, what, lambda: site.page().get("copy") not in {None, *before})
     eventually("all copies serve", lambda: None not in (now := site.sample("copy")) and len(now) == len(before))
 
 
@@ -32,13 +41,13 @@ def node_ends(world: World) -> None:
     site.await_version("v1")
     assert [host.unit("flux-run@single", key) for key in ("MemoryMax", "OOMPolicy")] == [str(2**30), "continue"]
     supervisor = host.supervisor("single")
-    recovers(site, "exit code 0", lambda: site.request("/exit", ""))
-    recovers(site, "a kill of node", lambda: host.signal("single", "node", "KILL"))
-    recovers(site, "a kill of npm", lambda: host.signal("single", "npm", "KILL"))
-    recovers(site, "a full heap", lambda: site.request("/leak", ""))
+    recovers(host, site, "exit code 0", lambda: site.request("/exit", ""))
+    recovers(host, site, "a kill of node", lambda: host.signal("single", "node", "KILL"))
+    recovers(host, site, "a kill of npm", lambda: host.signal("single", "npm", "KILL"))
+    recovers(host, site, "a full heap", lambda: site.request("/leak", ""))
     assert "out of memory" in host.run("registryctl logs single --tail 1000")
     assert host.supervisor("single") == supervisor
-    recovers(site, "a kill of the supervisor", lambda: host.run(f"kill -KILL {supervisor}"))
+    recovers(host, site, "a kill of the supervisor", lambda: host.run(f"kill -KILL {supervisor}"))
     assert len(host.processes("single", "node")) == 1
     world.remove("single", [host])
 
@@ -48,9 +57,9 @@ def gunicorn_and_celery_end(world: World) -> None:
 
     def end(signal: str) -> None:
         servers, workers = host.processes("web", "gunicorn"), host.processes("jobs", "celery")
-        recovers(site, f"SIG{signal} to gunicorn", lambda: host.signal("web", "gunicorn", signal))
+        recovers(host, site, f"SIG{signal} to gunicorn", lambda: host.signal("web", "gunicorn", signal))
         host.signal("jobs", "celery", signal)
-        within(RECOVERY_S, f"working after SIG{signal} to Celery", lambda: len(host.processes("jobs", "celery") - workers) == len(workers))
+        comes_back(host, "jobs", f"SIG{signal} to Celery", lambda: len(host.processes("jobs", "celery") - workers) == len(workers))
         assert not (servers | workers) & (host.processes("web", "gunicorn") | host.processes("jobs", "celery"))
 
     end("TERM")
@@ -70,15 +79,17 @@ def release_arrives_late(world: World) -> None:
         late.run("systemctl start flux-run@late")
         # By then, the pause between two starts has reached its limit.
         eventually("seven failed starts", lambda: late.journal("late").count("/srv/late/v2") >= 7)
+        serving = site.sample("copy")
         express_release([late], "late", "v2")
-        within(RECOVERY_S, "serving after the release arrived", lambda: len(site.sample("copy")) == 2)
+        comes_back(late, "late", "the release arrived", lambda: site.page().get("copy") not in {None, *serving})
     assert site.sample("version") == {"v2"}
     world.remove("late", [first, late])
 
 
 def missing_copy_is_named(world: World) -> None:
     first, _, broken = world.hosts
-    token = first.run("registryctl token create monitor --grant read --out monitor.token >/dev/null 2>&1; cat monitor.token")
+    first.run("test -e monitor.token || registryctl token create monitor --grant read --out monitor.token")
+    token = first.run("cat monitor.token")
     scrape = f"curl -fsS --cacert /etc/flux/ca.pem -H 'Authorization: Bearer {token}' https://10.0.0.{{1,2,3}}:8081/metrics"
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
@@ -87,26 +98,34 @@ def missing_copy_is_named(world: World) -> None:
         page.get_by_label("Token").fill(token)
         page.keyboard.press("Enter")
         page.get_by_role("link", name="web", exact=True).wait_for()
+        # Each pattern captures a service that lacks its copy on that host.
         reports = {
-            "doctor": lambda service: f"{service} has no ready copy on {broken.address}" in first.output("registryctl doctor"),
-            "services": lambda service: re.search(rf"(?m)^{service} .*2/3.*{broken.address}", first.run("registryctl services")),
-            "the metric": lambda service: f'registry_placement_failing{{host="{broken.address}",service="{service}"}} 1' in first.run(scrape),
-            "the page": lambda service: page.get_by_role("row").filter(has_text=service).filter(has_text=broken.address).count(),
+            "doctor": (lambda: first.output("registryctl doctor"), rf"(\w+) has no ready copy on {broken.address}"),
+            "services": (lambda: first.run("registryctl services"), rf"(?m)^(\w+) .*2/3.*{broken.address}"),
+            "the metric": (lambda: first.run(scrape), rf'registry_placement_failing{{host="{broken.address}",service="(\w+)"}} 1'),
+            "the page": (
+                lambda: "\n".join(" ".join(row.split()) for row in page.get_by_role("row").all_inner_texts()),
+                rf"(?m)^(\w+) .*{broken.address}",
+            ),
         }
 
-        def all_clear() -> bool:
-            return not any(report(service) for report in reports.values() for service in ("web", "jobs"))
+        def named(report: str) -> set[str]:
+            read, pattern = reports[report]
+            return set(re.findall(pattern, read())) & {"web", "jobs"}
 
-        eventually("no problem is reported", all_clear)
+        eventually("no problem is reported", lambda: not any(map(named, reports)))
         since = time.monotonic()
         broken.run("mv /srv/web /srv/moved")
-        broken.signal("web", "gunicorn", "KILL")
-        broken.signal("jobs", "celery", "KILL")
-        for name, report in reports.items():
-            within(REPORT_S, f"{name} names the host", lambda report=report: report("web") and report("jobs"), since)
-        print(first.run("registryctl services; registryctl doctor", codes=(1,)))
-        broken.run("mv /srv/moved /srv/web")
-        eventually("the reports end", all_clear)
+        try:
+            broken.signal("web", "gunicorn", "KILL")
+            broken.signal("jobs", "celery", "KILL")
+            for report in reports:
+                within(REPORT_S, f"{report} names the host", lambda report=report: named(report) == {"web", "jobs"}, since)
+            print(first.run("registryctl services; registryctl doctor", codes=(1,)))
+        finally:
+            broken.run("mv /srv/moved /srv/web")
+        eventually("the reports end", lambda: not any(map(named, reports)))
 
 
-STEPS = (node_ends, gunicorn_and_celery_end, release_arrives_late, missing_copy_is_named)
+def no_problem_remains(world: World) -> None:
+    print(world.hosts[0].run("registryctl doctor"))

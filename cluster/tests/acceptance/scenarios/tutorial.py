@@ -6,28 +6,35 @@ import re
 import secrets
 import shutil
 from collections.abc import Iterator
+from operator import methodcaller
 
 from applications import append, django_project
 from hosts import AUTHORITY, invitation_in
 from machines import eventually
 from visitors import Visitor, visits
-from world import GUIDE, World
+from world import GUIDE, World, in_parallel
+
+
+def commands(heading: str) -> list[tuple[str, str]]:
+    """Returns the blocks of one section, as (place, script)."""
+    [section] = re.findall(rf"^## {heading}\n(.*?)(?=^## |\Z)", GUIDE.read_text(), re.DOTALL | re.MULTILINE)
+    blocks = re.findall(r"```sh\n# On (.+?), as root\n(.*?)```", section, re.DOTALL)
+    assert len(blocks) == section.count("```sh") > 0
+    return blocks
 
 
 def follow(world: World, heading: str) -> str:
     """Runs the commands of one section where it says, and returns their output."""
-    [section] = re.findall(rf"^## {heading}\n(.*?)(?=^## |\Z)", GUIDE.read_text(), re.DOTALL | re.MULTILINE)
-    hosts, output = world.hosts, ""
-    places = {"every host": hosts, "the first host": hosts[:1], "each other host": hosts[1:], "any host": hosts[-1:]}
-    blocks = re.findall(r"```sh\n# On (.+?), as root\n(.*?)```", section, re.DOTALL)
-    assert len(blocks) == section.count("```sh") > 0
-    for place, block in blocks:
+    (first, second, third), output = world.hosts, ""
+    # The hosts of an inner list run a command at once. So two race for the first migration, and the third comes after it.
+    places = {"every host": [[first, second], [third]], "the first host": [[first]], "each other host": [[second], [third]], "any host": [[third]]}
+    for place, block in commands(heading):
         script = block.replace("PASSWORD", world.password)
         script = script.replace("--acme-email", f"--acme-directory https://{AUTHORITY}:14000/dir --acme-ca-file ca.pem --acme-email")
         if "INVITATION" in script:
             script = script.replace("INVITATION", invitation_in(output))
-        for host in places[place]:
-            output += "\n" + host.run(script)
+        for hosts in places[place]:
+            output += "\n" + "\n".join(in_parallel(methodcaller("run", script), hosts))
     print(output)
     return output
 
@@ -69,6 +76,8 @@ def copy_release(world: World) -> None:
 
 
 def install_site(world: World) -> None:
+    for service, (_, script) in zip(("web", "jobs"), commands("Install the site"), strict=True):
+        assert re.fullmatch(rf"registryctl install {service} [^\n;&|>]+\n", script.replace("\\\n", "")), f"not one command: {script}"
     follow(world, "Install the site")
     site = Visitor(world, "web")
     site.await_version("v1")
@@ -95,7 +104,7 @@ def change_secret(world: World) -> None:
     check_version(world, "v1", migrate_runs=1)
 
 
-def deploy_migration(world: World) -> None:
+def migrate_and_roll_back(world: World) -> None:
     first = world.hosts[0]
     append(first.root / "root/shop/orders/models.py", "    note = models.TextField(null=True)\n")
     first.run("cd shop; SECRET_KEY=unused /srv/web/v1/.venv/bin/python -B manage.py makemigrations")
@@ -106,12 +115,6 @@ def deploy_migration(world: World) -> None:
     assert "note" in Visitor(world, "web").page()["latest"]
     check_version(world, "v2", migrate_runs=2)
 
-
-def roll_back(world: World) -> None:
     with customers(world):
         follow(world, "Roll back")
     check_version(world, "v1", migrate_runs=2)
-
-
-SETUP = (create_cluster, copy_release, install_site)
-STEPS = (inspect, change_secret, deploy_migration, roll_back)

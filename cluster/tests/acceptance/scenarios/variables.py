@@ -47,6 +47,3 @@ def secrets_stay_private(world: World) -> None:
         assert world.password not in host.run("journalctl -o cat; systemctl show flux-run@web; ps axww")
         host.run(f"grep -r {world.password} /var/lib/flux-registry/", codes=(1,))
         assert "Permission denied" in host.run("registryctl exec jobs -- cat /etc/flux/variables/web.env", codes=(1,))
-
-
-STEPS = (syntax, secrets_stay_private)

@@ -1,12 +1,11 @@
 """Deploys of good and bad releases to quiet sites, with the default holds."""
 
 import contextlib
-from concurrent.futures import ThreadPoolExecutor
 
 from applications import express_release, install_express
 from scenarios.tutorial import customers
 from visitors import Visitor, visits
-from world import World
+from world import World, in_parallel
 
 # These pass the health check, which only connects.
 BROKEN = {
@@ -25,12 +24,11 @@ def quiet_sites(world: World) -> None:
     """Each release has a service of its own, so that the holds pass side by side."""
     releases = BROKEN | GOOD
     hosts = dict(zip(releases, world.hosts * 2, strict=True))
-    for service, host in hosts.items():
-        install_express(world, [host], service)
-        Visitor(world, service).await_version("v1")
 
     def judge(service: str) -> None:
         host, site, is_good = hosts[service], Visitor(world, service), service in GOOD
+        install_express(world, [host], service)
+        site.await_version("v1")
         # Without the check, visitors can meet the broken release, and the deploy may wait for a person.
         for version, visit, flags, refusals in (("v2", None, "", (7,)), ("v3", site.request, "", (7,)), ("v4", site.page, "--check none", (7, 8))):
             express_release([host], service, version, releases[service])
@@ -43,10 +41,7 @@ def quiet_sites(world: World) -> None:
             assert site.sample("version") == {version if is_good else "v1"}
         world.remove(service, [host])
 
-    with ThreadPoolExecutor(len(releases)) as pool:
-        results = [pool.submit(judge, service) for service in releases]
-    if failures := [error for result in results if (error := result.exception())]:
-        raise BaseExceptionGroup("wrong verdicts", failures)
+    in_parallel(judge, releases)
 
 
 def crashes_show_their_traceback(world: World) -> None:
@@ -61,6 +56,3 @@ def crashes_show_their_traceback(world: World) -> None:
             print(output)
             assert f'{version}/{file}", line' in output and "RuntimeError: cannot use" in output
             assert world.password not in output + world.hosts[0].run(f"registryctl logs {service}")
-
-
-STEPS = (quiet_sites, crashes_show_their_traceback)
