@@ -5,7 +5,7 @@ import re
 import shutil
 from pathlib import Path
 
-from world import GUIDE, IMAGES, Machine, World, domain, in_parallel
+from world import GUIDE, Machine, World, domain, in_parallel
 
 PROGRAMS = Path(__file__).with_name("programs")
 
@@ -47,14 +47,3 @@ def install_express(world: World, hosts: list[Machine], service: str, flags: str
     world.add_name(service)
     express_release(hosts, service, "v1")
     in_parallel(lambda host: host.run(express_command(service, flags)), hosts)
-
-
-def push_express_image(builder: Machine, tag: str, version: str, code: str = "") -> None:
-    express_release([builder], "image", version, code)
-    recipe = 'FROM localhost/node\nWORKDIR /app\nCOPY . .\nCMD ["npm", "start"]\n'
-    (builder.root / "srv/image" / version / "Dockerfile").write_text(recipe)
-    builder.run(f"""
-        docker image inspect localhost/node || docker import /opt/node.tar localhost/node
-        tar -chC /srv/image/{version} . | docker build -t {IMAGES}/api:{tag} -
-        docker push {IMAGES}/api:{tag}
-    """)

@@ -40,7 +40,9 @@ class Engine(contextlib.ExitStack):
         config, log = self.work / "daemon.json", self.work / "log"
         config.write_text(json.dumps(settings))
         with log.open("w") as output:
-            self.daemon = subprocess.Popen([*self.inside, "/usr/sbin/dockerd", "--config-file", config], stdout=output, stderr=output)
+            # Linux can share the CPU by session, and under systemd the daemon has its own.
+            command = [*self.inside, "/usr/sbin/dockerd", "--config-file", config]
+            self.daemon = subprocess.Popen(command, stdout=output, stderr=output, start_new_session=True)
 
         def responds() -> str:
             assert self.daemon.poll() is None, log.read_text()

@@ -56,7 +56,8 @@ class Machine(Host):
 
     def run(self, script: str, codes: tuple[int, ...] = (0,)) -> str:
         """Runs `script` in /root, checks its exit code, and returns its standard output and error."""
-        command = [*self.enter, "bash", "-ec", f"exec 2>&1; cd /root\n{script}"]
+        # As after a login, the script has its own session. Linux can share the CPU by session.
+        command = ["setsid", *self.enter, "bash", "-ec", f"exec 2>&1; cd /root\n{script}"]
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_S, check=False)
         assert done.returncode in codes, f"exit code {done.returncode} on {self.name}:\n{script}\nOutput:\n{done.stdout}{done.stderr}"
         return done.stdout.strip()

@@ -1,11 +1,10 @@
 """The Express service as a container, pulled from an image registry."""
 
-import contextlib
 import json
 import time
 
-from applications import push_express_image
 from engine import Engine
+from images import Images
 from machines import eventually
 from scenarios.recovery import recovers
 from visitors import Visitor, visits
@@ -15,19 +14,19 @@ INSTALL = f"""registryctl install boxed --route {domain("boxed")} --version v1 -
     --container-port 3000 --health-path /users --env GREETING='two\nlines' --memory 200MiB"""
 
 
-def check_deploys(site: Visitor, host: Machine, builder: Machine) -> None:
+def check_deploys(site: Visitor, host: Machine, images: Images) -> None:
     def deploy(tag: str, code: int, serving: str) -> str:
         output = host.run(f"registryctl deploy boxed {tag} --hold 2s", codes=(code,))
         print(output)
         assert site.sample("version") == {serving}
         return output
 
-    push_express_image(builder, "v2", "v2")
+    images.push("v2", "v2")
     deploy("v2", 0, "v2")
-    push_express_image(builder, "v2", "v2-rebuilt")
+    images.push("v2", "v2-rebuilt")
     deploy("v2", 0, "v2-rebuilt")
     assert "api:v3" in deploy("v3", 7, "v2-rebuilt")
-    push_express_image(builder, "v3", "v3", 'throw new Error("no licence key");')
+    images.push("v3", "v3", 'throw new Error("no licence key");')
     assert "Error: no licence key" in deploy("v3", 7, "v2-rebuilt")
 
 
@@ -52,19 +51,17 @@ def check_recovery(site: Visitor, host: Machine, engine: Engine) -> None:
 
 
 def run_image(world: World) -> None:
-    host, builder, site = world.hosts[2], world.storage, Visitor(world, "boxed")
-    with contextlib.ExitStack() as stack:
-        engines = {machine: stack.enter_context(Engine(world.site, machine)) for machine in (host, builder)}
-        for engine in engines.values():
-            engine.start()
-        push_express_image(builder, "v1", "v1")
+    host, images, site = world.hosts[2], Images(world.storage), Visitor(world, "boxed")
+    with Engine(world.site, host) as engine:
+        engine.start()
+        images.push("v1", "v1")
         world.add_name("boxed")
         print(host.run(INSTALL))
         site.await_version("v1")
         assert json.loads(site.request("/variables"))["GREETING"] == "two\nlines"
         assert host.run("registryctl exec boxed -- node -p 'process.cwd() + process.env.GREETING'") == "/apptwo\nlines"
         with visits(site.request):
-            check_deploys(site, host, builder)
-        check_recovery(site, host, engines[host])
+            check_deploys(site, host, images)
+        check_recovery(site, host, engine)
         world.remove("boxed", [host])
         assert host.run("docker ps -aq") == ""
