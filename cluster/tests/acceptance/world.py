@@ -29,7 +29,7 @@ def domain(service: str) -> str:
 def within(seconds: float, what: str, condition: Callable[[], object], since: float | None = None) -> None:
     """Checks a promised time, counted from `since` or from now, and prints the actual one."""
     since = since or time.monotonic()
-    eventually(what, condition, since + seconds - time.monotonic())
+    eventually(what, condition, round(since + seconds - time.monotonic(), 1))
     elapsed = time.monotonic() - since
     print(f"{what}: after {elapsed:.1f} s")
     # A slow `condition` can succeed after the deadline.

@@ -12,7 +12,8 @@ from .tasks import write_receipt
 def index(_request: HttpRequest) -> JsonResponse:
     # The query names every column, so it fails if a migration is missing.
     latest = Order.objects.values().last()
-    copy = {"version": settings.BASE_DIR.name, "host": socket.gethostname(), "copy": f"{socket.gethostname()}:{os.getppid()}"}
+    # Unlike its parent, the process group of a worker stays the same when gunicorn is killed.
+    copy = {"version": settings.BASE_DIR.name, "host": socket.gethostname(), "copy": f"{socket.gethostname()}:{os.getpgrp()}"}
     return JsonResponse({**copy, "signature": Signer().signature("shop"), "latest": latest})
 
 
