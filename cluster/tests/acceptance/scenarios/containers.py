@@ -43,11 +43,11 @@ def check_recovery(site: Visitor, host: Machine, engine: Engine) -> None:
     assert "container oom" in host.run(f"docker events --since {since} --until {time.time()}")
     recovers(host, site, "a restart of Docker", restart_docker)
 
-    running = site.sample("copy")
-    engine.stop()
-    engine.start(live_restore=True)
+    # The machine cannot see the container's processes, so its supervisor must replace the container that survives.
+    # cluster/tests/external/containers checks that a supervisor that sees them keeps it.
+    recovers(host, site, "a restart of Docker with live-restore", restart_docker)
     eventually("output arrives again", lambda: site.page() and site.request("/?again") and "/?again" in host.run("registryctl logs boxed"))
-    assert (site.sample("copy"), host.supervisor("boxed")) == (running, supervisor)
+    assert (len(host.run("docker ps -q").split()), host.supervisor("boxed")) == (1, supervisor)
 
 
 def run_image(world: World) -> None:
