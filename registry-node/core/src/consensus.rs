@@ -64,7 +64,7 @@ pub use self::{
     },
     server::{PeerServer, PeerService, Renew, ServeDeploy},
     startup::{Parts, StartError, verify},
-    status::{Header, NodeStatus},
+    status::{Header, NodePosition, NodeStatus},
     types::{Address, EncodedProposal, LeaderState},
     writes::{
         proposer::{Outcome, Reply},

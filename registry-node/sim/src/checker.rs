@@ -18,7 +18,7 @@ use std::{
 use registry_catalog::{Catalog, Command, Event, EventKind, InstanceId, Proposal, Record, ServiceName};
 use registry_core::{
     consensus::{
-        NodeStatus, Role,
+        NodePosition, Role,
         test_support::{Entry, What},
     },
     registry::Lookup,
@@ -184,7 +184,7 @@ impl Claim {
 /// A node's status at a tick.
 pub struct Observed {
     pub id: u64,
-    pub status: NodeStatus,
+    pub status: NodePosition,
 }
 
 impl Checker {

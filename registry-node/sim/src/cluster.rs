@@ -162,10 +162,9 @@ impl Cluster {
 
     /// Returns the status of every running node, for the checker.
     pub fn observe(&self) -> Vec<Observed> {
-        self.processes()
-            .iter()
-            .map(|process| Observed { id: process.id, status: process.consensus.status() })
-            .collect()
+        let state = self.state();
+        let processes = state.nodes.values().filter_map(|node| node.process.as_ref());
+        processes.map(|process| Observed { id: process.id, status: process.consensus.position() }).collect()
     }
 
     /// Creates a node that will join through node `through`.
@@ -315,7 +314,8 @@ impl Cluster {
             if !node.status.quarantined {
                 self.state().nodes.get_mut(&node.id).expect("a known node").damaged = false;
             } else if !self.state().nodes[&node.id].damaged {
-                self.note_quarantine(node.id, node.status.alarm.as_deref().unwrap_or_default());
+                let alarm = self.process(node.id).and_then(|process| process.consensus.alarm());
+                self.note_quarantine(node.id, &alarm.unwrap_or_default());
             }
         }
     }

@@ -88,8 +88,8 @@ impl World {
         }
         // Delay faults until the bootstrap entry is replicated, because losing it would destroy the cluster.
         let founded = |world: &mut Self| {
-            let all = world.cluster.observe();
-            all.iter().all(|node| node.status.applied_index > 0 && node.status.not_ready.is_none())
+            let mut all = world.cluster.processes().into_iter().map(|node| node.consensus.status());
+            all.all(|status| status.applied_index > 0 && status.not_ready.is_none())
         };
         if !self.wait(RECOVERY, founded).await {
             let states = self.states();

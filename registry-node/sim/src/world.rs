@@ -8,7 +8,6 @@ use std::{
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    checker::Observed,
     clients::Client,
     cluster::{Cluster, ClusterParams, Process},
     injected_fault::InjectedFault,
@@ -172,9 +171,8 @@ impl World {
     }
 
     pub fn states(&self) -> String {
-        let observed = self.cluster.observe();
-        let line = |node: &Observed| {
-            let s = &node.status;
+        let line = |node: &Process| {
+            let s = node.consensus.status();
             format!(
                 "node {} {:?} term {} log {} committed {} applied {} revision {}{}",
                 node.id,
@@ -187,6 +185,6 @@ impl World {
                 s.not_ready.as_ref().map(|why| format!(" ({why})")).unwrap_or_default()
             )
         };
-        observed.iter().map(line).collect::<Vec<_>>().join("; ")
+        self.cluster.processes().iter().map(line).collect::<Vec<_>>().join("; ")
     }
 }

@@ -74,6 +74,29 @@ pub struct NodeStatus {
     pub leader_rounds: u64,
 }
 
+/// The part of a [`NodeStatus`] that is cheap to read.
+#[derive(Debug, Clone, Copy)]
+pub struct NodePosition {
+    /// The node's role.
+    pub role: Role,
+    /// Its term.
+    pub term: u64,
+    /// The last log entry it has applied.
+    pub applied_index: u64,
+    /// The last log index known to be committed.
+    pub committed_index: u64,
+    /// The last index in its log.
+    pub last_log_index: u64,
+    /// Whether it is out of service until its peers have repaired it.
+    pub quarantined: bool,
+    /// Registered instances.
+    pub instances: usize,
+    /// Hash of the catalog.
+    pub catalog_hash: u64,
+    /// The catalog's revision.
+    pub revision: u64,
+}
+
 impl Consensus {
     /// Builds the header for a response at `revision`.
     pub fn header(&self, revision: u64, compact_revision: u64) -> Header {
@@ -94,14 +117,35 @@ impl Consensus {
         Header { cluster_id, node_id, term, revision, compact_revision, leader, age }
     }
 
-    /// This node's state.
-    pub fn status(&self) -> NodeStatus {
+    /// Returns how far this node's log and catalog have got.
+    pub fn position(&self) -> NodePosition {
         let (instances, catalog_hash, revision) =
             self.0.node.watchable().read(|c| (c.len(), c.hash(), c.revision()));
+        // Taken from the state machine, because openraft's metrics can lag behind the catalog.
+        let applied_index = (*self.0.node.applied().borrow()).map_or(0, |id| id.index);
+        let quarantined = self.quarantined().is_some();
+        let metrics = self.0.node.raft().metrics();
+        let metrics = metrics.borrow_watched();
+        NodePosition {
+            role: role(metrics.state),
+            term: metrics.current_term,
+            applied_index,
+            committed_index: metrics.cluster_committed.map_or(0, |id| id.index),
+            last_log_index: metrics.last_log_index.unwrap_or(0),
+            quarantined,
+            instances,
+            catalog_hash,
+            revision,
+        }
+    }
+
+    /// This node's state.
+    pub fn status(&self) -> NodeStatus {
         let [quorum_rounds, leader_rounds] = self.0.reads.rounds();
         let space = self.0.disk.space();
         // Clone to release the lock. Calls below borrow the metrics again, which would deadlock with a waiting writer.
         let metrics = self.0.node.raft().metrics().borrow_watched().clone();
+        let position = self.position();
         let lead = self.leader_state();
         let age = self.0.leadership.age(&lead);
         let not_ready =
@@ -114,21 +158,20 @@ impl Consensus {
                 _ => None,
             };
         NodeStatus {
-            node: Member::new(self.0.node.id(), self.0.node.settings().own.clone(), role(metrics.state)),
-            role: role(metrics.state),
-            term: metrics.current_term,
-            // Taken from the state machine, because openraft's metrics can lag behind the catalog.
-            applied_index: (*self.0.node.applied().borrow()).map_or(0, |id| id.index),
-            committed_index: metrics.cluster_committed.map_or(0, |id| id.index),
-            last_log_index: metrics.last_log_index.unwrap_or(0),
+            node: Member::new(self.0.node.id(), self.0.node.settings().own.clone(), position.role),
+            role: position.role,
+            term: position.term,
+            applied_index: position.applied_index,
+            committed_index: position.committed_index,
+            last_log_index: position.last_log_index,
             snapshot_index: metrics.snapshot.map_or(0, |id| id.index),
             purged_index: metrics.purged.map_or(0, |id| id.index),
-            instances,
+            instances: position.instances,
             watchers: self.0.node.watchable().watchers(),
             not_ready: not_ready.map(|symptom| self.explain_not_ready(symptom)),
-            quarantined: self.quarantined().is_some(),
-            catalog_hash,
-            revision,
+            quarantined: position.quarantined,
+            catalog_hash: position.catalog_hash,
+            revision: position.revision,
             disk_free: space.free(),
             disk_full: space.for_proposals().err().map(|full| full.to_string()),
             disk_slow: self.disk_slow(),
