@@ -22,8 +22,8 @@ use tokio::task::JoinSet;
 use self::site::Site;
 use crate::{actor::Actor, cluster::Cluster, trace::Trace};
 
-/// One in this many seeds runs the workload. They are not the seeds of the other workloads.
-const EVERY: u64 = 5;
+/// One in this many seeds runs the workload. They are not the seeds of the other workloads, and take twice as long.
+const EVERY: u64 = 10;
 /// How long the workload may take after the last fault. It takes 8 s for a killed supervisor to vanish, and up to 10 s for
 /// a failed copy to be started again.
 pub const SETTLES_WITHIN: Duration = Duration::from_secs(30);

@@ -1,5 +1,5 @@
 //! A host with `run --follow --restart always`. The production [`Plan`] makes every decision, and this module only carries
-//! out its actions. The host is sometimes cut off from the registry, and its supervisor is sometimes killed.
+//! out its actions. The host is sometimes cut off from the registry, and its supervisor is sometimes killed or stopped.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -47,17 +47,41 @@ pub async fn run(mut actor: Actor, site: Site, host: usize) {
             () = disturb(&mut actor, &site, host) => {}
             () = supervisor => {}
         }
-        actor.trace.note(&[18, actor.number], "supervisor killed");
-        actor.checker().count(|counts| counts.supervisor_kills += 1);
         site.lock().hosts[host].processes.clear();
-        sleep(actor.up_to_ms(1_000)).await;
+        if site.lock().hosts[host].is_stopped {
+            leave(&mut actor, &site, host, generation).await;
+        } else {
+            actor.trace.note(&[18, actor.number], "supervisor killed");
+            actor.checker().count(|counts| counts.supervisor_kills += 1);
+            sleep(actor.up_to_ms(1_000)).await;
+        }
         site.lock().hosts[host].started_after = actor.checker().read(|it| it.versions(&service()).latest);
     }
 }
 
-/// Cuts the host off now and then, and returns when its supervisor is to be killed.
+/// Sends the last report of a supervisor that the user has stopped, and waits until the user starts the next.
+async fn leave(actor: &mut Actor, site: &Site, host: usize, generation: u32) {
+    actor.trace.note(&[18, actor.number], "supervisor stopped");
+    let name = site.lock().hosts[host].name.clone();
+    let profile = Some(site.lock().hosts[host].profile.clone());
+    let id = format!("{name}.{generation}");
+    let last = FollowerReport { id, host: name, seq: u64::MAX, leaving: true, profile, ..Default::default() };
+    loop {
+        let report = last.clone();
+        let send = async |registry: Registry| registry.follow_deploys(service(), report, u64::MAX).await;
+        if actor.call("leave", Duration::ZERO, send).await.is_some() {
+            break;
+        }
+    }
+    site.lock().hosts[host].has_left = true;
+    while site.lock().hosts[host].is_stopped {
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Cuts the host off now and then, and returns when its supervisor is to be killed or stopped.
 async fn disturb(actor: &mut Actor, site: &Site, host: usize) {
-    while !site.fault(actor, 500) {
+    while !site.fault(actor, 500) && !site.lock().hosts[host].is_stopped {
         if site.fault(actor, 200) {
             let most = [1_000, 12_000][actor.rng.usize(..2)];
             site.lock().hosts[host].cut_off_until = Instant::now() + actor.up_to_ms(most);

@@ -41,6 +41,7 @@ pub struct State {
     pub prepared: BTreeSet<String>,
     /// The deploys whose leader has accepted a report of failures of the new version.
     pub reported: BTreeSet<u64>,
+    /// Whether a copy of the first version has started. A deploy can come before that.
     has_started: bool,
 }
 
@@ -53,6 +54,9 @@ pub struct Host {
     pub started_after: u64,
     /// The failure that its supervisor reports.
     pub failure: Option<String>,
+    /// Whether the user wants its supervisor stopped, and whether that has told the leader.
+    pub is_stopped: bool,
+    pub has_left: bool,
     pub cut_off_until: Instant,
     answered: Instant,
     /// Whether a deploy may ever have gone ahead without it.
@@ -100,6 +104,8 @@ impl Site {
             processes: BTreeMap::new(),
             started_after: 0,
             failure: None,
+            is_stopped: false,
+            has_left: false,
             cut_off_until: Instant::now(),
             answered: Instant::now(),
             was_away: false,
@@ -146,7 +152,10 @@ impl State {
             _ if version == FIRST_VERSION && !self.has_started => {}
             Some(left @ 1..) => *left -= 1,
             _ => {
-                return Err(format!("P6: {} runs --before-deploy for {version} again", self.hosts[host].name));
+                return Err(format!(
+                    "P6: {} runs --before-deploy for {version} again",
+                    self.hosts[host].name
+                ));
             }
         }
         Ok(())
@@ -164,7 +173,7 @@ impl State {
         let process =
             Process { instance, version: version.clone(), release: *release, started: Instant::now() };
         self.hosts[host].processes.insert(*id, process);
-        self.has_started = true;
+        self.has_started |= version == FIRST_VERSION;
         let Host { name, profile, processes, .. } = &self.hosts[host];
         // A rollback may return to a first version that a deploy has overtaken.
         if profile.before_deploy && !self.prepared.iter().any(|it| it == version || version == FIRST_VERSION)

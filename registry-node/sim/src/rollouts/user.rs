@@ -43,14 +43,20 @@ pub async fn run(actor: Actor, site: Site) {
         user.change(request).await;
         sleep(user.actor.up_to_ms(100)).await;
     }
-    // A request whose outcome was unknown may still start a deploy.
-    loop {
-        let rows = user.until_ended().await;
-        let Err(what) = user.check_placements(&rows.versions).await else { break };
-        user.site.lock().unmet = Some(format!("P5: {what}"));
-        sleep(user.actor.up_to_ms(400)).await;
+    user.until_placed().await;
+    // In some runs, a host misses the last deploy, so that no later one can bring it up to date.
+    let hosts = user.site.lock().hosts.len();
+    let absent = (hosts > 1 && user.actor.rng.u32(..3) == 0).then(|| user.actor.rng.usize(..hosts));
+    if let Some(host) = absent {
+        user.site.lock().unmet = Some("P5: a supervisor cannot leave".to_owned());
+        user.site.lock().hosts[host].is_stopped = true;
+        while !user.site.lock().hosts[host].has_left {
+            sleep(Duration::from_millis(50)).await;
+        }
     }
     user.deploy_last().await;
+    user.site.lock().hosts.iter_mut().for_each(|host| host.is_stopped = false);
+    user.until_placed().await;
     user.site.lock().unmet = None;
 }
 
@@ -163,6 +169,17 @@ impl User {
             && deploy.hosts.iter().all(|host| host.state != HostState::Vanished);
         if is_promoted && has_evidence && !deploy.skips_holds && !from.ends_with(FAILS) {
             checker.violated(format!("P8: deploy {id} has promoted {to}, which failed every request"));
+        }
+    }
+
+    /// Waits until P5 holds.
+    async fn until_placed(&mut self) {
+        loop {
+            // A request whose outcome was unknown may still start a deploy.
+            let rows = self.until_ended().await;
+            let Err(what) = self.check_placements(&rows.versions).await else { return };
+            self.site.lock().unmet = Some(format!("P5: {what}"));
+            sleep(self.actor.up_to_ms(400)).await;
         }
     }
 
