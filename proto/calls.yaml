@@ -255,7 +255,7 @@ Settings.GetSettings:
 
 Settings.UpdateSettings:
   label: set_settings
-  grant: operate
+  grant: operate # `register` allows a change of only `internal`.
   limit: none
   sdk: { label: settings, retry: safe }
   rest:
@@ -463,7 +463,7 @@ Overview.ListRotation:
   label: list_rotation
   grant: visible
   limit: none
-  sdk: null
+  sdk: { label: tables, retry: safe }
   rest:
     GET /v1/rotation: { id: listRotation, summary: Summarise the states at the balancers, errors: [409] }
 

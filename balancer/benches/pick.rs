@@ -1,6 +1,6 @@
 //! Measures the cost of a pick: `cargo bench -p balancer --bench pick`.
 //!
-//! Prints the median nanoseconds per pick for every strategy at 10, 100 and 1,000 endpoints. Endpoints have requests in
+//! Prints the median nanoseconds per pick for each strategy but `adaptive` at 10, 100 and 1,000 endpoints. Endpoints have requests in
 //! flight and latencies, as under load, and every pick has a different turn, draw and key. With `--bound`, meant for a
 //! quiet machine, it fails if a median at 1,000 endpoints exceeds its limit. `cargo test` runs a few picks as a smoke
 //! test.
@@ -79,7 +79,7 @@ fn round(settings: &Settings, keys: &Keys, pool: &Pool, picks: u64, rng: &mut fa
     let input: Vec<(u64, Option<Key>)> = (0..picks).map(|_| (rng.u64(..), key(rng))).collect();
     let now = Instant::now();
     for (turn, (draw, key)) in input.into_iter().enumerate() {
-        let request = PickRequest { turn, draw, now, key, tried: &[] };
+        let request = PickRequest { turn, draw, now, key, tried: &[], is_safe: true };
         black_box(picker::pick(settings, pool, black_box(&request)).map(|e| e.endpoint.key).ok());
     }
     now.elapsed().as_nanos() as f64 / picks as f64

@@ -8,6 +8,7 @@ pub mod discovery;
 mod endpoint_set;
 mod endpoint_state;
 mod hosts;
+mod internal;
 mod obstacles;
 mod occupancy;
 pub mod outlier;
@@ -31,6 +32,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use flux_client::tables::{Problem, ProblemKind};
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -42,6 +44,7 @@ use crate::report::Report;
 use crate::route::Routes;
 use crate::table::Table;
 use crate::telemetry::metrics::Metrics;
+use internal::InternalServices;
 use obstacles::Obstacle;
 use pauses::PauseTracker;
 use probe::Prober;
@@ -88,6 +91,7 @@ pub struct Control {
     tables: Tables,
     sources: RouteSources,
     pauses: PauseTracker,
+    internal: InternalServices,
     /// The last revision from the watch, until it is acknowledged. That of a restored catalog is never acknowledged,
     /// because it may belong to another cluster.
     unacknowledged: Option<u64>,
@@ -188,6 +192,7 @@ impl Control {
             pending_queue: parts.pending_queue,
             tables,
             pauses: PauseTracker::default(),
+            internal: InternalServices::default(),
             participant: parts.participant,
             watch,
             settings: parts.settings,
@@ -297,6 +302,7 @@ impl Control {
     }
 
     fn apply_update(&mut self, update: flux_client::Update, now: Instant) {
+        self.internal.note_update(&update, |service| !self.state.records_of(&service.into()).is_empty());
         let change = discovery::change(update);
         match &change {
             Change::Reset { revision, records } => {
@@ -328,12 +334,17 @@ impl Control {
     }
 
     fn apply_settings(&mut self, settings: flux_client::Settings) {
+        self.internal.note_settings(self.settings.cluster_id(), &settings);
+        self.merge_routes(Instant::now());
         let (revision, deploys) = (settings.revision, discovery::deploys(&settings));
         if deploys != *self.state.deploys() {
             info!(revision, running = deploys.len(), "deploys changed");
             self.unsaved = true;
             self.state.set_deploys(deploys);
         }
+        let limits = discovery::request_limits(&settings);
+        self.unsaved |= limits != *self.state.request_limits();
+        self.state.set_request_limits(limits);
         let (previous, traffic) = (discovery::previous_traffic(&settings), discovery::traffic(settings));
         if traffic != *self.state.traffic() || previous != *self.state.previous_traffic() {
             info!(revision, services = traffic.len(), "traffic shares changed");
@@ -357,7 +368,9 @@ impl Control {
     fn acknowledge(&mut self, now: Instant) {
         let Some(obstacles) = self.state.take_obstacles(now) else { return };
         self.pauses.count(&self.state, &mut self.tables);
-        if self.pauses.has_arrived {
+        // A service in the cache may have become internal since.
+        if self.pauses.has_arrived && (self.internal.has_settings() || self.discovery.received.initialized())
+        {
             self.discovery.pauses_known.cancel();
         }
         // Without the stored routes, their instances would count as ready.
@@ -375,6 +388,11 @@ impl Control {
                 report.set_revision(revision);
             }
             report.set_settings_revision(settings_revision);
+            if let Some(notes) = self.state.take_notes() {
+                let notice = |(key, reason)| (key, Problem { kind: ProblemKind::Notice, reason });
+                report
+                    .set_problems(flux_client::tables::Table::INSTANCE_NOTES, notes.into_iter().map(notice));
+            }
             self.tables.acknowledge(report);
         });
     }
@@ -461,6 +479,8 @@ impl Control {
         saved.traffic = self.state.traffic().clone();
         saved.previous_traffic = self.state.previous_traffic().clone();
         saved.deploys = self.state.deploys().clone();
+        saved.set_internal(self.internal.marks().clone());
+        saved.request_limits = self.state.request_limits().clone();
         saved.pauses = self.pauses.rows().clone();
         saved.addresses = self.state.hosts().known();
         let store = store.clone();
@@ -483,6 +503,7 @@ impl Control {
     fn restore(&mut self) {
         let mut loaded = self.store.as_ref().map(Store::load);
         if let Some(Ok(Some(saved))) = &mut loaded {
+            self.internal.restore(std::mem::take(&mut saved.internal));
             self.pauses.restore(std::mem::take(&mut saved.pauses), &mut self.state);
         }
         match loaded {
@@ -498,6 +519,7 @@ impl Control {
                 self.state.set_traffic(saved.traffic, 0);
                 self.state.set_previous_traffic(saved.previous_traffic);
                 self.state.set_deploys(saved.deploys);
+                self.state.set_request_limits(saved.request_limits);
                 self.state.hosts().restore(saved.addresses);
                 self.publish();
                 let _ = self.discovery.restored.set((Instant::now(), age));

@@ -16,7 +16,8 @@
 
 mod acme;
 #[doc(hidden)]
-pub mod admin;
+pub mod adaptive;
+mod admin;
 mod admin_tokens;
 #[doc(hidden)]
 pub mod attempts;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::pool::{Endpoint, Entry, Pool, Slot};
 
+mod adaptive;
 mod hashed;
 mod load;
 mod session;
@@ -40,6 +41,8 @@ pub enum Strategy {
     Random,
     /// The same endpoint for the same session cookie.
     StickySessions,
+    /// Each endpoint in turn, avoiding those that are busier, slower or fail more than the others.
+    Adaptive,
 }
 
 impl Strategy {
@@ -53,6 +56,7 @@ impl Strategy {
             Strategy::ConsistentHash => "consistent_hash",
             Strategy::Random => "random",
             Strategy::StickySessions => "sticky_sessions",
+            Strategy::Adaptive => "adaptive",
         }
     }
 }
@@ -123,8 +127,10 @@ pub struct PickRequest<'a> {
     pub turn: usize,
     /// A random number.
     pub draw: u64,
-    /// The current time. Only [`Strategy::PeakEwma`] uses it.
+    /// The current time. Only [`Strategy::PeakEwma`] and [`Strategy::Adaptive`] use it.
     pub now: Instant,
+    /// Whether the request can be sent twice without an effect.
+    pub is_safe: bool,
     /// The request's affinity key. Without one, sticky sessions and consistent hashing behave like
     /// [`Strategy::LeastRequest`].
     pub key: Option<Key>,
@@ -167,8 +173,7 @@ struct Filter<'a> {
 impl Filter<'_> {
     fn admits(&self, endpoint: &Endpoint) -> bool {
         // `tried` is almost always empty, and reading the key would touch another cache line.
-        (self.tried.is_empty() || !self.tried.contains(&endpoint.key))
-            && (self.requests_max == u32::MAX || endpoint.in_flight() < self.requests_max)
+        (self.tried.is_empty() || !self.tried.contains(&endpoint.key)) && endpoint.has_room(self.requests_max)
     }
 }
 
@@ -185,6 +190,7 @@ pub fn pick<'a>(
         Strategy::LeastConnections => load::least_connections(pool, request.turn, &filter),
         Strategy::LeastRequest => load::least_request(pool, request.draw, &filter),
         Strategy::PeakEwma => load::peak_ewma(pool, request.draw, request.now, &filter),
+        Strategy::Adaptive => adaptive::pick(pool, request, &filter),
         Strategy::Random => round_robin(pool, request.draw as usize, &filter),
         Strategy::RoundRobin => round_robin(pool, request.turn, &filter),
         Strategy::ConsistentHash | Strategy::StickySessions => match request.key {
@@ -199,7 +205,7 @@ pub fn pick<'a>(
 
 /// Picks an eligible endpoint in another zone, for use when the local zone has no free slot.
 fn pick_standby<'a>(pool: &'a Pool, turn: usize, filter: &Filter<'_>) -> Option<&'a Entry> {
-    if filter.requests_max == u32::MAX {
+    if pool.slots().iter().all(|slot| slot.endpoint.limit(filter.requests_max) == u32::MAX) {
         return None;
     }
     let peers = || pool.standbys().filter(|e| filter.admits(&e.endpoint));
@@ -208,8 +214,7 @@ fn pick_standby<'a>(pool: &'a Pool, turn: usize, filter: &Filter<'_>) -> Option<
 }
 
 fn pick_error(pool: &Pool, filter: &Filter<'_>) -> PickError {
-    let any = Filter { requests_max: u32::MAX, ..*filter };
-    let untried = pool.slots().iter().any(|slot| any.admits(&slot.endpoint));
+    let untried = pool.slots().iter().any(|slot| !filter.tried.contains(&slot.endpoint.key));
     if untried { PickError::Full } else { PickError::NoEndpoint }
 }
 

@@ -11,6 +11,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use crate::adaptive::{Baseline, Vitals};
+
 mod address;
 mod deploy;
 mod endpoint;
@@ -28,12 +30,12 @@ mod zones;
 
 pub use address::{Address, AddressError};
 pub use deploy::{Deploy, DeployPhase, PIN_COOKIE_PREFIX, RequestTraits, Side};
-pub use endpoint::{Endpoint, InFlight};
+pub use endpoint::{Endpoint, InFlight, clock_micros};
 pub use flux_routes::hashing::{hash, mix};
 pub use health::HealthStatus;
 pub use host::{Host, Resolution};
 pub use maglev::{Maglev, SLOTS};
-pub use networks::{AllowedNetworks, Forbidden};
+pub use networks::{AllowedNetworks, Forbidden, InternalAddresses};
 pub use pending_queue::{PendingQueue, QueueFull, QueueTicket};
 pub use protocol::Protocol;
 pub use split::{Shares, Split, Splits, Version};
@@ -253,6 +255,14 @@ impl Pool {
     /// Returns the rotation in its compact form.
     pub fn slots(&self) -> &[Slot] {
         &self.rotation
+    }
+
+    /// Returns the vitals of some endpoints in rotation, from the position `draw`, and then of those in other zones.
+    pub(crate) fn sample_vitals(&self, draw: usize) -> Vec<&Vitals> {
+        let (before, from) = self.rotation.split_at(draw % self.rotation.len().max(1));
+        let endpoints = from.iter().chain(before).map(|slot| &slot.endpoint);
+        let endpoints = endpoints.chain(self.standbys().map(|entry| &entry.endpoint));
+        endpoints.take(Baseline::GROUP_MAX).map(|endpoint| &endpoint.vitals).collect()
     }
 
     /// Returns the largest effective weight in the rotation.

@@ -28,6 +28,8 @@ pub enum Failure {
     Timeout,
     /// The endpoint responded with 502, 503 or 504. Reported only if `outlierDetection.gatewayErrors` is set.
     Gateway,
+    /// `Aborted` or `Timeout` under the strategy `adaptive`, which ejects for them only by comparison with other endpoints.
+    Compared,
     /// The connection was reset, which can happen to any reused connection. One reset triggers a probe; a second in a
     /// row marks the endpoint as down.
     Reset,

@@ -17,7 +17,9 @@ use anyhow::{Context as _, Result, bail};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 
 use crate::{
-    Cluster,
+    Cluster, Kind,
+    backend::fault::Fault,
+    http,
     output::{Format, note, print_line},
     program, prometheus, prometheus_targets,
     state::Recent,
@@ -65,6 +67,14 @@ enum Command {
     Partition(Names),
     /// Remove the partition.
     Heal,
+    /// Make a sample backend slow, failing or silent while its health check passes.
+    Degrade {
+        /// A sample backend, such as backend-2.
+        name: String,
+        /// The fault. It lasts until the next one, or until the backend restarts.
+        #[arg(value_enum)]
+        fault: Fault,
+    },
     /// Send requests to the balancers and writes to the registry, and print the results every second.
     Load(load::Load),
     /// Replace every sample backend under load, and print each step with its duration and failed requests.
@@ -129,7 +139,8 @@ struct Up {
     /// Number of sample backends [default: 3].
     #[arg(long, value_name = "N")]
     backends: Option<usize>,
-    /// Load-balancing strategy, such as round_robin, least_request or sticky_sessions.
+    /// Load-balancing strategy, such as round_robin, least_request or sticky_sessions. An existing cluster keeps its
+    /// strategy [default: adaptive].
     #[arg(long)]
     strategy: Option<String>,
     /// Where the nodes of a new cluster keep the Raft log. An existing cluster keeps its store [default: sled].
@@ -213,6 +224,7 @@ async fn run(cli: Cli) -> Result<()> {
             print_line("partition removed; all nodes are connected");
             Ok(())
         }
+        Command::Degrade { name, fault } => degrade(&open()?, &name, fault).await,
         Command::Load(load) => load::load(&open()?, &load).await,
         Command::Deploy { broken } => Box::pin(deploy::deploy(&open()?, broken)).await,
         Command::Logs { name, follow, lines } => {
@@ -299,6 +311,21 @@ async fn partition(cluster: &Cluster, Names { names }: Names) -> Result<()> {
     let names = resolve_all(cluster, names).await?;
     cluster.partition(&names)?;
     print_line(&format!("{} partitioned from the other nodes; run `heal` to reconnect", names.join(", ")));
+    Ok(())
+}
+
+async fn degrade(cluster: &Cluster, name: &str, fault: Fault) -> Result<()> {
+    let Kind::Backend { metrics, .. } = cluster.spec(name)?.kind else {
+        bail!("{name} is not a sample backend; name one such as backend-1, or use `pause` or `kill`");
+    };
+    let (fault, effect) = fault.describe();
+    match http::post(&format!("{metrics}/degrade/{fault}"), load::CALL_TIMEOUT).await {
+        Ok(response) if response.is_ok() => print_line(&format!("{name} {effect}")),
+        Ok(response) => {
+            bail!("{name} responded with {}, as older releases do; restart the cluster", response.status)
+        }
+        Err(error) => bail!("cannot reach {name}: {error}; `start` or `resume` it"),
+    }
     Ok(())
 }
 

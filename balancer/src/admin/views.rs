@@ -85,7 +85,7 @@ struct Endpoint {
     /// `unusable`: its URL is invalid or forbidden. `superseded`: a newer instance has taken its address.
     #[schemars(extend("enum" = HealthStatus::ALL.map(HealthStatus::name)))]
     state: &'static str,
-    /// The reason for the state.
+    /// The reason for the state, or why the strategy `adaptive` gives the endpoint less traffic.
     why: String,
     /// Whether the endpoint gets new requests.
     in_rotation: bool,
@@ -279,7 +279,10 @@ impl Endpoint {
             state: entry.health.name(),
             why: match stands_by {
                 true => format!("{}; on standby while the local zone has capacity", entry.why),
-                false => entry.why.clone(),
+                false => endpoint
+                    .note()
+                    .filter(|_| entry.health == HealthStatus::Up)
+                    .unwrap_or_else(|| entry.why.clone()),
             },
             zone: entry.zone.clone(),
             in_rotation: share.is_some(),

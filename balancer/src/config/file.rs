@@ -130,7 +130,7 @@ pub struct File {
     pub outlier_detection: Option<OutlierFile>,
     /// Limit on requests in flight to one endpoint. Default: none.
     pub max_requests_per_endpoint: Option<u32>,
-    /// Lets requests [wait](#queue) when all endpoints are full. Requires `maxRequestsPerEndpoint`. Default: none.
+    /// Lets requests [wait](#queue) when all endpoints are at `maxRequestsPerEndpoint` or their service's limit. Default: none.
     pub queue: Option<QueueFile>,
     /// Enables [tracing](#tracing). Default: none.
     pub tracing: Option<Tracing>,
@@ -195,11 +195,21 @@ pub struct File {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Tracing {
-    /// `http` URL of an OTLP collector. Spans are posted to `/v1/traces`. Default: required.
+    /// `http` or `https` URL of an OTLP collector. Spans are posted to `/v1/traces`. Default: required.
     pub endpoint: String,
     /// Fraction of new traces to record, 0 to 1. Default: `0.01`.
     #[serde(default = "sample_ratio")]
     pub sample_ratio: f64,
+    /// Replaces the balancer's `name` as the spans' `service.name`. Default: none.
+    pub service_name: Option<String>,
+    /// Map of headers to send to the collector. `${NAME}` in a value is an environment variable. Default: none.
+    pub headers: Option<BTreeMap<String, super::secret::Secret>>,
+    /// CA certificates that verify the collector, in place of the system's. Default: none.
+    pub ca_file: Option<PathBuf>,
+    /// Client certificate for mutual TLS. Default: none.
+    pub cert_file: Option<PathBuf>,
+    /// Private key of `certFile`. Default: none.
+    pub key_file: Option<PathBuf>,
 }
 
 fn sample_ratio() -> f64 {
@@ -304,7 +314,10 @@ fn may_be_blank(path: &str) -> bool {
 const POLICY: yaml::Policy = yaml::Policy {
     may_be_blank,
     // A response body may be a script.
-    may_have_variables: |path| matches!(path, "stickySecret" | "registryToken" | "routes.respond.body"),
+    may_have_variables: |path| {
+        matches!(path, "stickySecret" | "registryToken" | "routes.respond.body")
+            || path.starts_with("tracing.headers.")
+    },
 };
 
 /// Reads the document. `listeners` may be blank only if `port` or `host` asks for a plain HTTP listener in its place.

@@ -31,11 +31,6 @@ pub fn settings(flags: &Flags, file: &File, warnings: &mut Vec<String>) -> Resul
     let strategy = flags.strategy.or(file.strategy).unwrap_or(Strategy::RoundRobin);
     let queue = file.queue.as_ref();
     let size = queue.map_or(0, |q| q.size.unwrap_or(100));
-    if queue.is_some() && file.max_requests_per_endpoint.is_none() {
-        let why =
-            "queue needs maxRequestsPerEndpoint, because requests only wait when endpoints are at that limit";
-        return Err(Error::Value(why.into()));
-    }
     if file.sticky_drain_idle_timeout.is_some() && file.sticky_while_draining.is_none() {
         warnings.push("stickyDrainIdleTimeout has no effect without stickyWhileDraining: true".into());
     }
@@ -137,6 +132,7 @@ pub fn outliers(file: &File) -> Result<outlier::Policy, Error> {
         failures_min: number(block.failures, 5),
         share_min_percent: percent("failureShare", block.failure_share, default.share_min_percent)?,
         consecutive_max: number(block.consecutive_failures, 0),
+        compares: enabled,
         base,
         max,
         ejected_max_percent: percent("maxEjected", block.max_ejected, default.ejected_max_percent)?,

@@ -95,7 +95,7 @@ fn target(address: SocketAddr, keys: TcpFile, routes: &mut Vec<String>) -> Resul
         return Err("idleTimeout must be longer than 0".into());
     }
     let strategy = keys.strategy.unwrap_or(Strategy::LeastConnections);
-    if matches!(strategy, Strategy::StickySessions | Strategy::PeakEwma) {
+    if matches!(strategy, Strategy::StickySessions | Strategy::PeakEwma | Strategy::Adaptive) {
         return Err(format!(
             "the strategy {} needs HTTP; use least_connections or consistent_hash",
             strategy.name()

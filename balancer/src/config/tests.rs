@@ -237,12 +237,6 @@ fn invalid_load_balancing_keys_are_rejected() {
         expect!["stickySecret: a secret needs at least 16 bytes, not 5; try: openssl rand -hex 32"],
     );
     refused(
-        "queue: {size: 5}\n",
-        expect![
-            "queue needs maxRequestsPerEndpoint, because requests only wait when endpoints are at that limit"
-        ],
-    );
-    refused(
         "outlierDetection: {panic: 5}\n",
         expect![[
             r#"config.yaml:1:20: unknown key "panic"; expected one of enabled, window, failures, failureShare, consecutiveFailures, gatewayErrors, baseEjection, maxEjection, maxEjected, panicThreshold"#

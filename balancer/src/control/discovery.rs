@@ -4,7 +4,8 @@ use failpoints::Bug;
 use flux_probe::{Definition, key};
 
 use super::record::{
-    Change, Deploys, Event, InstanceStatus, PreviousTraffic, Record, RouteTags, TTL_MS_DEFAULT, Traffic,
+    Change, Deploys, Event, InstanceStatus, PreviousTraffic, Record, RequestLimits, RouteTags,
+    TTL_MS_DEFAULT, Traffic,
 };
 use crate::pool::{Deploy, DeployPhase, Protocol};
 
@@ -28,6 +29,12 @@ pub fn change(update: flux_client::Update) -> Change {
 pub fn traffic(settings: flux_client::Settings) -> Traffic {
     let shares = settings.services.into_iter().map(|(service, settings)| (service, settings.traffic));
     shares.filter(|(_, shares)| !shares.is_empty()).collect()
+}
+
+/// Returns the services' request limits.
+pub fn request_limits(settings: &flux_client::Settings) -> RequestLimits {
+    let services = settings.services.iter().filter(|(_, settings)| settings.max_requests > 0);
+    services.map(|(service, settings)| (service.clone(), settings.max_requests)).collect()
 }
 
 /// Returns the previous traffic shares of the services that have any.

@@ -275,6 +275,7 @@ impl EndpointState {
             self.sessions = None;
         }
         if is_new_incarnation {
+            self.endpoint.vitals.reset();
             self.refresh_host();
             (self.superseded, self.refused_at) = (None, None);
             self.consecutive_failures = 0;
@@ -492,6 +493,10 @@ impl EndpointState {
                 self.count_failure(report.answered, now);
                 self.probe_due = self.probe_due.min(now);
             }
+            Failure::Compared => {
+                self.count_consecutive_failure(report.answered);
+                self.probe_due = self.probe_due.min(now);
+            }
             Failure::Reset => {
                 self.probe_due = self.probe_due.min(now);
                 if self.resets_again(&report, now) {
@@ -536,6 +541,9 @@ impl EndpointState {
 
     /// Changes the verdict and resets the counters that lead to a change.
     pub fn set_verdict(&mut self, verdict: Verdict, why: String, now: Instant) {
+        if self.verdict == Verdict::Down {
+            self.endpoint.vitals.reset();
+        }
         self.verdict = verdict;
         self.why = why;
         self.since = now;
@@ -571,6 +579,10 @@ impl EndpointState {
 
     fn count_failure(&mut self, answered: u64, now: Instant) {
         self.outlier.failure(now);
+        self.count_consecutive_failure(answered);
+    }
+
+    fn count_consecutive_failure(&mut self, answered: u64) {
         if std::mem::replace(&mut self.responses_seen, answered) != answered {
             self.consecutive_failures = 0;
         }

@@ -17,6 +17,8 @@ pub struct Policy {
     pub share_min_percent: u32,
     /// Consecutive failures that eject an endpoint regardless of the rate. `None` disables this rule.
     pub consecutive_max: Option<u32>,
+    /// Whether the strategy `adaptive` ejects an endpoint that fails more than its peers.
+    pub compares: bool,
     /// The duration of the first ejection. Each further ejection lasts this much longer.
     pub base: Duration,
     /// The maximum duration of an ejection. The duration returns to `base` once twice this time has passed since the
@@ -33,6 +35,7 @@ impl Default for Policy {
             failures_min: Some(5),
             share_min_percent: 1,
             consecutive_max: None,
+            compares: true,
             base: Duration::from_secs(5),
             max: Duration::from_secs(60),
             ejected_max_percent: 50,

@@ -25,6 +25,9 @@ pub type PreviousTraffic = BTreeMap<String, Vec<Shares>>;
 /// The running deploys by service.
 pub type Deploys = BTreeMap<String, Deploy>;
 
+/// The limit on requests in flight at each instance, for the services that have one.
+pub type RequestLimits = BTreeMap<String, u32>;
+
 /// A registered instance, reduced to the fields that the balancer uses.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Record {

@@ -10,7 +10,7 @@
 //!   which may mean that the registry lost its data. The existing endpoints are then marked as stale, and stay until
 //!   they fail or [`Policy::hold`] has passed.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -24,13 +24,15 @@ use super::hosts::Hosts;
 use super::obstacles::{Obstacle, Obstacles};
 use super::occupancy::Occupancy;
 use super::pools::Pools;
-use super::record::{Change, Deploys, Event, PreviousTraffic, Record, Traffic};
+use super::record::{Change, Deploys, Event, PreviousTraffic, Record, RequestLimits, Traffic};
 use crate::pool::{AllowedNetworks, Endpoint, HealthStatus, PendingQueue, UpstreamTls};
 use crate::report::Report;
 use crate::table::Table;
 
 pub use super::endpoint_state::{Policy, ProbeResult};
 
+mod comparison;
+mod limits;
 mod pauses;
 mod records;
 mod routed;
@@ -67,7 +69,7 @@ pub struct ProbeOrder {
     /// Whether the probe uses no TLS, whatever the URL. The certificate of a passed-through service is for its clients.
     pub is_plain: bool,
     /// The forms in which the routes' traffic reaches the endpoint.
-    pub forms: Vec<Form>,
+    pub forms: Arc<[Form]>,
     /// Which of them the endpoint accepts.
     pub search: Arc<Mutex<FormSearch>>,
 }
@@ -117,6 +119,11 @@ pub struct State {
     /// The services in which an instance with route tags has changed.
     retagged: BTreeSet<Arc<str>>,
     routed: Routed,
+    /// Caches the forms of each service's traffic until the routes change.
+    forms: HashMap<Arc<str>, Arc<[Form]>>,
+    request_limits: RequestLimits,
+    /// See [`State::take_notes`].
+    notes: Option<Vec<(String, String)>>,
 }
 
 impl State {
@@ -142,6 +149,9 @@ impl State {
             health_changes: Vec::new(),
             retagged: BTreeSet::new(),
             routed: Routed::default(),
+            forms: HashMap::new(),
+            request_limits: RequestLimits::new(),
+            notes: None,
         }
     }
 
@@ -244,6 +254,7 @@ impl State {
         if self.counted.is_none_or(|at| at + COUNT_INTERVAL <= now) {
             self.counted = Some(now);
             self.endpoints.count_requests(now);
+            self.compare_endpoints(now);
         }
         self.pools.tick(now);
         self.stop_unrouted_probes(now);
@@ -273,6 +284,10 @@ impl State {
     /// Returns up to `max` due probes, most overdue first and those of slow endpoints last. The rest stay due. Each counts as running until its result
     /// is passed to [`State::probed`].
     pub fn due(&mut self, now: Instant, max: usize) -> Vec<ProbeOrder> {
+        // Services that are gone must not pile up.
+        if self.forms.len() > 2 * self.endpoints.by_id().len() {
+            self.forms.clear();
+        }
         let slow = self.endpoints.due_probes(now, true).take(SLOW_PROBES_MAX - self.slow_tickets.len());
         let due: Vec<String> = self.endpoints.due_probes(now, false).chain(slow).take(max).cloned().collect();
         let orders = due.into_iter().filter_map(|id| {
@@ -286,8 +301,11 @@ impl State {
                 member.probe_not_before = now + PROBE_GAP;
                 let tcp = routes.is_tcp_service(&member.record.service).then_some(Kind::Tcp);
                 let definition = Definition { kind: member.probe().or(tcp), ..member.record.definition() };
-                let mut forms = routes.forms(&member.endpoint.service);
-                forms.iter_mut().for_each(|form| definition.overrule(form));
+                let cached = self.forms.entry(member.endpoint.service.clone());
+                let mut forms = cached.or_insert_with_key(|service| routes.forms(service).into()).clone();
+                if !definition.host.is_empty() || !definition.scheme.is_empty() {
+                    Arc::make_mut(&mut forms).iter_mut().for_each(|form| definition.overrule(form));
+                }
                 ProbeOrder {
                     ticket: ProbeTicket { id: id.clone(), number },
                     endpoint: member.endpoint.clone(),
@@ -424,8 +442,16 @@ impl State {
             member.count_requests(now);
             member.should_eject(&self.policy.outlier)
         });
-        let can_eject = |_: &String| self.pools.can_eject(id, &self.endpoints, &self.policy);
-        let Some(why) = why.flatten().filter(can_eject) else { return };
+        if let Some(why) = why.flatten() {
+            self.try_eject(id, &why, now);
+        }
+    }
+
+    /// Ejects `id` if its pools can do without it.
+    fn try_eject(&mut self, id: &str, why: &str, now: Instant) {
+        if !self.pools.can_eject(id, &self.endpoints, &self.policy) {
+            return;
+        }
         self.endpoints.change(id, |member| {
             let until = member.outlier.eject(&self.policy.outlier, now);
             let rest = until.saturating_duration_since(now).as_secs();

@@ -14,7 +14,8 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::hosts::KnownAddresses;
-use super::record::{Deploys, PreviousTraffic, Record, Traffic};
+use super::internal::Marks;
+use super::record::{Deploys, PreviousTraffic, Record, RequestLimits, Traffic};
 use crate::pool::Protocol;
 
 /// The format version. A file with another version is ignored.
@@ -35,6 +36,12 @@ pub struct Saved {
     pub revision: u64,
     /// All records.
     pub records: Vec<Record>,
+    /// The internal services.
+    #[serde(default, skip_serializing_if = "Marks::is_empty")]
+    pub internal: Marks,
+    /// Their records, which the file keeps where an older balancer does not find them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    internal_records: Vec<Record>,
     /// The traffic shares of the services that have any.
     #[serde(default, skip_serializing_if = "Traffic::is_empty")]
     pub traffic: Traffic,
@@ -44,6 +51,9 @@ pub struct Saved {
     /// The running deploys, so that failed requests are still repeated after a restart.
     #[serde(default, skip_serializing_if = "Deploys::is_empty")]
     pub deploys: Deploys,
+    /// The services' request limits.
+    #[serde(default, skip_serializing_if = "RequestLimits::is_empty")]
+    pub request_limits: RequestLimits,
     /// The rows of the services that are paused or stopped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pauses: BTreeMap<String, String>,
@@ -63,12 +73,22 @@ impl Saved {
             protocols_are_named: true,
             revision,
             records,
+            internal: Marks::new(),
+            internal_records: Vec::new(),
             traffic: Traffic::new(),
             previous_traffic: PreviousTraffic::new(),
             deploys: Deploys::new(),
+            request_limits: RequestLimits::new(),
             pauses: BTreeMap::new(),
             addresses: KnownAddresses::new(),
         }
+    }
+
+    /// Adds the internal services before a save.
+    pub fn set_internal(&mut self, services: Marks) {
+        self.internal_records
+            .extend(self.records.extract_if(.., |record| services.contains_key(&record.service)));
+        self.internal = services;
     }
 
     /// How long ago it was saved, by the wall clock.
@@ -127,6 +147,7 @@ impl Store {
             other => other?,
         };
         let mut saved: Saved = serde_json::from_slice(&bytes)?;
+        saved.records.append(&mut saved.internal_records);
         if !saved.protocols_are_named {
             let unnamed = saved.records.iter_mut().filter(|r| r.protocol == Some(Protocol::Http1));
             unnamed.for_each(|record| record.protocol = None);

@@ -46,7 +46,7 @@ pub fn sample(
         return worker.local_metrics.attempts.observe(endpoint, |it| it.served += 1);
     }
     // Clients keep half of a request limit.
-    let requests_max = context.route().load_balancing.requests_max.div_ceil(2);
+    let requests_max = endpoint.limit(context.route().load_balancing.requests_max).div_ceil(2);
     let Some(slot) = pick::of_version(context, &endpoint.service, &deploy.old, requests_max) else { return };
     let (mut head, mut http2_head) = (Vec::new(), None);
     match slot.endpoint().protocol.is_http2() {

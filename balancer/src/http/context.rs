@@ -15,8 +15,9 @@ use super::deploy::{self, DeployState};
 use super::headers::{self, UpstreamRequestParts};
 use super::identity::Identity;
 use super::worker::Worker;
-use super::{max_forwards, prefix};
+use super::{internal, max_forwards, prefix};
 use crate::attempts::{Observed, Role};
+use crate::grpc::{self, CallStatus};
 use crate::message::{FieldSink, Http2Fields};
 use crate::picker::Key;
 use crate::pool::{Endpoint, InFlight};
@@ -51,10 +52,14 @@ pub struct RequestContext {
     pub affinity: Affinity,
     /// Present if the route leads to a service that is being deployed.
     pub deploy: Option<Box<DeployState>>,
+    /// Whether the strategy `adaptive` has repeated the request.
+    pub is_repeated: bool,
     /// Present once forward authentication has admitted the request.
     pub identity: Option<Box<Identity>>,
     /// What compression does to the response.
     pub coding: Coding,
+    /// The gRPC status, for telemetry.
+    pub call: CallStatus,
     /// The request target, if the route rewrites it.
     rewritten_target: Option<String>,
     /// The request ID, if the client did not send a valid one.
@@ -68,6 +73,21 @@ impl RequestContext {
     pub fn new(worker: &Rc<Worker>, request: &Request, client: &ClientInfo<'_>) -> RequestContext {
         let local = worker.table.latest();
         let found = with_match_input(request, client.scheme, |input| local.table.find(request.path(), input));
+        RequestContext::on_route(worker, local, found, request, client)
+    }
+
+    /// Like [`RequestContext::new`], on the internal listener with this `port`.
+    pub fn internal(
+        worker: &Rc<Worker>,
+        request: &Request,
+        client: &ClientInfo<'_>,
+        port: u16,
+    ) -> RequestContext {
+        let local = worker.table.latest();
+        let found = match request.host().filter(|_| !internal::is_from_balancer(request, port)) {
+            Some(authority) => local.table.routes.find_internal(authority, request.path()),
+            None => Err(MatchError::None),
+        };
         RequestContext::on_route(worker, local, found, request, client)
     }
 
@@ -111,8 +131,13 @@ impl RequestContext {
             target_draw,
             metrics,
             affinity,
+            is_repeated: false,
             identity: None,
             coding: Coding::Unaffected,
+            call: match client.protocol == "HTTP/2" && grpc::is_call(&request.fields) {
+                true => CallStatus::Open,
+                false => CallStatus::NoCall,
+            },
             generated_id,
             record: None,
         };
@@ -125,6 +150,15 @@ impl RequestContext {
     /// Returns the matched route.
     pub fn route(&self) -> &Route {
         self.local.table.routes.get(self.route_index)
+    }
+
+    /// Returns the service of the current attempt, or else the one that the route names.
+    fn service(&self) -> Option<&str> {
+        if let Some(endpoint) = self.metrics.endpoint() {
+            return Some(&endpoint.service);
+        }
+        let target = self.route().targets(self.target_draw).next()?;
+        self.local.table.routes.selector(target.selector).service.as_deref()
     }
 
     /// Makes a request that has waited take part in a deploy that began meanwhile.
@@ -193,7 +227,7 @@ impl RequestContext {
         let parts = self.request_parts(request, client, endpoint);
         head.clear();
         headers::start_request(&request.method, parts.full_target(), parts.sent_host(request), head);
-        self.write_request_fields(request, client, &parts, head);
+        self.write_request_fields(request, client, endpoint, &parts, head);
         head.extend_from_slice(b"\r\n");
     }
 
@@ -207,7 +241,7 @@ impl RequestContext {
         let parts = self.request_parts(request, client, endpoint);
         let more_bytes = parts.base_path.len() + parts.target.len() + parts.edits.added_lines().len();
         let mut fields = Http2Fields::for_forwarding(&request.fields, more_bytes);
-        self.write_request_fields(request, client, &parts, &mut fields);
+        self.write_request_fields(request, client, endpoint, &parts, &mut fields);
         let (host, target) = (parts.sent_host(request), parts.full_target());
         fields.into_request(&request.method, endpoint.address.is_tls, host, target)
     }
@@ -236,6 +270,7 @@ impl RequestContext {
         &self,
         request: &Request,
         client: &ClientInfo<'_>,
+        endpoint: &Endpoint,
         parts: &UpstreamRequestParts<'_>,
         head: &mut impl FieldSink,
     ) {
@@ -250,6 +285,9 @@ impl RequestContext {
         let forwarding = self.local.table.routes.forwarding();
         prefix::announce(self.route(), request, forwarding.trusted.is_some(), head);
         max_forwards::decrement(request, head);
+        if self.local.table.routes.has_internal() {
+            internal::announce(endpoint.address.port, head);
+        }
         if let Some(name) = &forwarding.via {
             let version = client.protocol.trim_start_matches("HTTP/");
             head.add_parts(b"via", [version, " ", name].map(str::as_bytes));
@@ -261,6 +299,8 @@ impl RequestContext {
         let role =
             |deploy: &DeployState| deploy.role(&self.worker.table.latest().table, in_flight.endpoint());
         let role = self.deploy.as_deref().map_or(Role::Plain, role);
+        // A URL that always fails would otherwise count twice against the old version.
+        let role = if self.is_repeated && role == Role::Judged { Role::Ignored } else { role };
         self.metrics.start_attempt(in_flight, role);
         if let Some(record) = &mut self.record {
             record.start_attempt();
@@ -284,6 +324,7 @@ impl RequestContext {
 
     /// Records that the attempt at `endpoint` failed.
     pub fn attempt_failed(&mut self, endpoint: &Endpoint, detail: &str) {
+        self.worker.metrics.versions.count_failed_attempt(&endpoint.service, &endpoint.version());
         if let Some(record) = &mut self.record {
             record.attempt_failed(endpoint, detail);
         }
@@ -327,14 +368,19 @@ impl RequestContext {
 
 impl Drop for RequestContext {
     fn drop(&mut self) {
-        let (Some(record), Some(telemetry)) = (self.record.take(), &self.worker.telemetry) else { return };
+        let record = self.record.take();
         let end = RequestEnd {
             status: self.metrics.status(),
+            grpc_status: self.call.code(),
+            service: self.service(),
             route: &self.route().name,
             endpoint: self.metrics.endpoint(),
             revision: self.local.table.revision,
         };
-        telemetry.close(record, &end);
+        self.metrics.record(&end);
+        if let (Some(record), Some(telemetry)) = (record, &self.worker.telemetry) {
+            telemetry.close(record, &end);
+        }
     }
 }
 

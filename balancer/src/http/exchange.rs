@@ -45,6 +45,7 @@ use crate::upstream::reuse::SentRequest;
 use crate::{clock, grpc};
 
 mod compress;
+mod elsewhere;
 mod ending;
 mod hold;
 mod observe;
@@ -81,6 +82,7 @@ pub struct Exchange<'a, D> {
     /// The client's own pool, if the current attempt uses it instead of the worker's.
     private_pool: Option<Rc<ConnectionPool>>,
     failover: Failover,
+    hang_check: Option<elsewhere::HangCheck>,
     /// Present for a gRPC call that must end if its endpoint drains.
     call_drain: Option<Box<StreamDrain>>,
 }
@@ -90,7 +92,12 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     pub fn new(worker: &Rc<Worker>, downstream: D, buffers: &'a mut ExchangeBuffers) -> Exchange<'a, D> {
         let ExchangeBuffers { response, head } = buffers;
         head.clear();
-        let context = RequestContext::new(worker, downstream.request(), &downstream.client());
+        let context = match *downstream.listener() {
+            ListenerKind::Internal(port) => {
+                RequestContext::internal(worker, downstream.request(), &downstream.client(), port)
+            }
+            _ => RequestContext::new(worker, downstream.request(), &downstream.client()),
+        };
         Exchange {
             upload: Upload::new(context.mirror.is_some(), context.route().body_bytes_max),
             selector: UpstreamSelector::new(&context, &downstream.request().method),
@@ -100,6 +107,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             },
             private_pool: None,
             failover: Failover::default(),
+            hang_check: None,
             context,
             downstream,
             response,
@@ -141,7 +149,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             };
             selection = match self.attempt(&endpoint, is_retry).await {
                 Ok(upstream) => {
-                    match self.context.deploy.is_some().then(|| self.review_response(&endpoint)).flatten() {
+                    self.hang_check = None;
+                    let next =
+                        self.context.deploy.is_some().then(|| self.review_response(&endpoint)).flatten();
+                    match next.or_else(|| self.repeat_server_error(&endpoint)) {
                         Some(selection) => selection,
                         None => return self.respond(&endpoint, upstream).await,
                     }
@@ -151,6 +162,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                     None => return self.client_closed(),
                 },
                 Err(AttemptError::Reset(fault, code)) => return self.pass_on_reset(&endpoint, fault, code),
+                Err(AttemptError::Hung(slot)) => {
+                    self.selector.repeat(&mut self.context, &endpoint, "has stopped responding", Ok(slot))
+                }
                 Err(AttemptError::Drained) => {
                     self.context.set_reason(Reason::Drained);
                     self.context.metrics.count_cut();
@@ -167,6 +181,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                     })
                 }
             };
+            self.hang_check = None;
             is_retry = true;
         }
     }
@@ -183,6 +198,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             self.context.reject(Reason::Misdirected);
             let text = "This host needs a connection of its own, with its name in SNI";
             return Some(LocalReply::plain(StatusCode::MISDIRECTED_REQUEST, text));
+        }
+        if matches!(listener, ListenerKind::Internal(_)) {
+            return local_reply::filter_internal(&mut self.context, request);
         }
         let must_redirect = matches!(listener, ListenerKind::Redirecting) && client.scheme != "https";
         https::filter(&self.context.worker.automatic, request, must_redirect)
@@ -329,6 +347,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             return Poll::Ready(Err(error));
         }
         if let Poll::Ready(error) = self.poll_overdue(cx, endpoint) {
+            return Poll::Ready(Err(error));
+        }
+        if let Poll::Ready(error) = self.poll_hang(cx, endpoint) {
             return Poll::Ready(Err(error));
         }
         self.poll_attempt_timeout(cx, upstream).map(Err)
@@ -502,6 +523,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         };
         self.downstream.start_response(&self.context, response, &mut download, self.head).ok()?;
         self.context.response_started(self.response.status);
+        self.context.call.read_head(self.response);
         let body = || self.upload.buffered_body().map(|data| (data, self.downstream.request_trailers()));
         mirror::spawn(&self.context, self.downstream.request(), &self.downstream.client(), body);
         self.upload.replay.discard();
@@ -548,7 +570,11 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         }
         let downloaded = self.downstream.poll_download(cx, download, upstream, self.head);
         self.context.set_body_bytes(self.upload.body_bytes, download.body_bytes);
+        if download.complete {
+            self.context.call.end(download.grpc_status.unwrap_or(grpc::Code::UNKNOWN));
+        }
         if download.call_end == grpc::CallEnd::ServerError {
+            self.context.metrics.hold_against_endpoint();
             self.context.metrics.count_failure(false);
         }
         if self.context.deploy.is_some() {
@@ -654,6 +680,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             let body =
                 if kind == ReplyKind::Scrape { self.context.worker.exposition.text().await } else { body };
             self.context.response_started(status);
+            self.context.call.end(grpc::Code::of_local_reply(status));
             self.context.set_body_bytes(self.upload.body_bytes, body.len() as u64);
             let request = self.downstream.request();
             let id = status.is_server_error().then(|| self.context.request_id(request).to_owned());

@@ -250,6 +250,7 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
         now: Instant::now(),
         key,
         tried: &tried,
+        is_safe: super::deploy::is_safe(request),
     };
     let draw = match key {
         None => fastrand::u64(..),
@@ -379,6 +380,10 @@ fn how(strategy: Strategy, affinity: &Affinity, pool: &Pool, entry: &Entry) -> S
             format!("fewer requests in flight relative to weight {by_load}; {draws}")
         }
         (Strategy::PeakEwma, _) => format!("lower expected latency {by_load}; {draws}"),
+        (Strategy::Adaptive, _) => match entry.endpoint.note() {
+            Some(note) => format!("due for a trial, or the others are busy; {note}"),
+            None => "next in turn among the endpoints that are not busier, slower or failing".to_owned(),
+        },
         (Strategy::Random, _) => format!("weighted random choice; {draws}"),
         (Strategy::ConsistentHash | Strategy::StickySessions, None) => {
             format!("the request has no hash key; fewer requests in flight {by_load}; {draws}")
@@ -474,12 +479,14 @@ impl<'a> Evaluator<'a> {
             return (Verdict::LeftOut, health);
         }
         let in_flight = entry.endpoint.in_flight();
-        if in_flight >= self.load_balancing.requests_max {
+        if !entry.endpoint.has_room(self.load_balancing.requests_max) {
             return (Verdict::LeftOut, format!("at its limit with {in_flight} requests in flight"));
         }
         if self.here.contains_key(&key) {
             return match entry.health {
-                HealthStatus::Up => (Verdict::Candidate, "in rotation".to_owned()),
+                HealthStatus::Up => {
+                    (Verdict::Candidate, entry.endpoint.note().unwrap_or_else(|| "in rotation".to_owned()))
+                }
                 _ => (Verdict::Candidate, format!("{health}; in rotation because no endpoint is healthier")),
             };
         }

@@ -54,7 +54,7 @@ fn has_healthy_endpoint(context: &RequestContext, tried: &[u64]) -> bool {
         *health == HealthStatus::Up
             && Some(endpoint.key) != current
             && !tried.contains(&endpoint.key)
-            && endpoint.in_flight() < route.load_balancing.requests_max
+            && endpoint.has_room(route.load_balancing.requests_max)
     };
     route.targets(context.target_draw).any(|target| {
         context.local.table.pool(target.selector, &latest.table).entries().iter().any(is_available)

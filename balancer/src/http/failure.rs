@@ -8,6 +8,7 @@ use http::StatusCode;
 use super::context::RequestContext;
 use super::relay::ClientError;
 use crate::clock;
+use crate::pool::InFlight;
 use crate::report::Failure;
 use crate::upstream::connection::UpstreamConnection;
 use crate::upstream::error::{ConnectError, HeadError};
@@ -23,6 +24,8 @@ pub enum AttemptError {
     Client(ClientError),
     /// The request is a gRPC call, and its endpoint has been draining for `streamDrainTimeout`.
     Drained,
+    /// The endpoint hangs, and the request is repeated in this slot of another one.
+    Hung(InFlight),
 }
 
 /// Connecting to the endpoint failed.

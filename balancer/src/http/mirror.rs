@@ -62,11 +62,20 @@ fn pick_endpoint(context: &RequestContext, selector: usize) -> Result<InFlight, 
     let requests_max = IN_FLIGHT_MAX.min(context.route().load_balancing.requests_max / 2);
     let settings = Settings { requests_max, ..Strategy::LeastRequest.into() };
     let (latest, draw) = (context.worker.table.latest(), fastrand::u64(..));
-    let request =
-        PickRequest { turn: draw as usize, draw, now: context.metrics.started(), key: None, tried: &[] };
+    let request = PickRequest {
+        turn: draw as usize,
+        draw,
+        now: context.metrics.started(),
+        key: None,
+        tried: &[],
+        is_safe: false,
+    };
     let pool = context.local.table.pool(selector, &latest.table);
     let entry = picker::pick_with_splits(&settings, pool, &request, &|_| 0)?;
-    let slot = entry.endpoint.try_begin(requests_max).ok_or(PickError::Full)?;
+    let slot = entry
+        .endpoint
+        .try_begin(requests_max.min(entry.endpoint.limit(u32::MAX) / 2))
+        .ok_or(PickError::Full)?;
     if entry.endpoint.is_paused() { Err(PickError::NoEndpoint) } else { Ok(slot) }
 }
 

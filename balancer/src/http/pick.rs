@@ -72,6 +72,7 @@ fn from_pool(
     let settings = &route.load_balancing;
     let now = match settings.strategy {
         Strategy::PeakEwma => Instant::now(),
+        Strategy::Adaptive => crate::clock::now(),
         // The other strategies ignore the time.
         _ => context.metrics.started(),
     };
@@ -79,7 +80,14 @@ fn from_pool(
     let turn_of = |pool: &Pool| if tried.is_empty() { pool.take_turn() } else { fastrand::usize(..) };
     for _ in 0..RACES_MAX {
         let (turn, draw) = (turn_of(pool), fastrand::u64(..));
-        let request = PickRequest { turn, draw, now, key: context.affinity.key(), tried };
+        let request = PickRequest {
+            turn,
+            draw,
+            now,
+            key: context.affinity.key(),
+            tried,
+            is_safe: context.metrics.is_safe(),
+        };
         let mut picked = picker::pick_with_splits(settings, pool, &request, &turn_of);
         if let Some(deploy) = &context.deploy {
             picked = deploy.steer(settings, pool, &request, &turn_of, picked);
@@ -125,8 +133,14 @@ pub fn of_version(
 ) -> Option<InFlight> {
     let settings = Settings { requests_max, ..Strategy::LeastRequest.into() };
     let (latest, draw) = (context.worker.table.latest(), fastrand::u64(..));
-    let request =
-        PickRequest { turn: draw as usize, draw, now: context.metrics.started(), key: None, tried: &[] };
+    let request = PickRequest {
+        turn: draw as usize,
+        draw,
+        now: context.metrics.started(),
+        key: None,
+        tried: &[],
+        is_safe: context.metrics.is_safe(),
+    };
     context.route().targets(context.target_draw).find_map(|target| {
         let split = context.local.table.pool(target.selector, &latest.table).splits().get(service)?;
         let entry = picker::pick(&settings, split.healthy_pool(version)?, &request).ok()?;

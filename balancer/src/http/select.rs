@@ -121,7 +121,7 @@ impl UpstreamSelector {
         targets.find_map(|target| match &routes.selector(target.selector).service {
             Some(service) => Some(service).filter(holds).cloned(),
             None if has_no_endpoint => {
-                pauses.keys().filter(|service| !routes.is_tcp_service(service)).find(holds).cloned()
+                pauses.keys().filter(|service| !routes.is_only_named(service)).find(holds).cloned()
             }
             None => None,
         })
@@ -185,7 +185,7 @@ impl UpstreamSelector {
     ) -> Selection {
         context.attempt_failed(endpoint, detail);
         self.tried.push(endpoint.key);
-        debug!(upstream = %endpoint.id, detail, "repeating a request during a deploy");
+        debug!(upstream = %endpoint.id, detail, "repeating a request");
         self.start(context, picked)
     }
 

@@ -18,6 +18,7 @@ use super::pending_queue::PendingQueue;
 use super::protocol::Protocol;
 use super::tls::TlsTarget;
 use super::{hash, mix};
+use crate::adaptive::{Micros, Vitals};
 
 /// The number of an endpoint's requests in each second that a deploy's versions are compared on.
 const SAMPLE_MAX: u32 = 10;
@@ -53,6 +54,7 @@ pub struct Endpoint {
     pub preferred_address: AtomicUsize,
     /// The instance's version, which a new registration can change.
     version: RwLock<Arc<str>>,
+    version_key: AtomicU64,
     /// See [`Endpoint::close`].
     closed: AtomicBool,
     /// See [`Endpoint::set_paused`].
@@ -61,6 +63,12 @@ pub struct Endpoint {
     idle: OnceLock<mpsc::Sender<Arc<str>>>,
     /// The second of the last sampled request, shifted by 8 bits, and the number of them in it.
     sampled: AtomicU32,
+    /// The service's limit on requests in flight. `u32::MAX` means none.
+    requests_max: AtomicU32,
+    /// See [`Endpoint::note`].
+    note: RwLock<Option<String>>,
+    /// Only the strategy `adaptive` records them.
+    pub(crate) vitals: Vitals,
     load: Load,
     pending_queue: Arc<PendingQueue>,
 }
@@ -98,10 +106,14 @@ impl Endpoint {
             tls: None,
             preferred_address: AtomicUsize::new(0),
             version: RwLock::default(),
+            version_key: AtomicU64::new(mix(hash(service.as_bytes()))),
             closed: AtomicBool::new(false),
             paused: AtomicBool::new(false),
             idle: OnceLock::new(),
             sampled: AtomicU32::new(0),
+            requests_max: AtomicU32::new(u32::MAX),
+            note: RwLock::default(),
+            vitals: Vitals::default(),
             load: Load::default(),
             pending_queue: Arc::default(),
         }
@@ -145,6 +157,39 @@ impl Endpoint {
     /// Sets the instance's version.
     pub fn set_version(&self, version: &str) {
         *self.version.write().unwrap_or_else(PoisonError::into_inner) = version.into();
+        let key = mix(hash(self.service.as_bytes())) ^ hash(version.as_bytes());
+        self.version_key.store(key, Ordering::Release);
+    }
+
+    /// Returns a hash of the service and the version, without a lock.
+    pub fn version_key(&self) -> u64 {
+        self.version_key.load(Ordering::Acquire)
+    }
+
+    /// Returns why the strategy `adaptive` gives the endpoint less traffic, as of the last second.
+    pub fn note(&self) -> Option<String> {
+        self.note.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets the result of [`Endpoint::note`].
+    pub fn set_note(&self, note: Option<String>) {
+        *self.note.write().unwrap_or_else(PoisonError::into_inner) = note;
+    }
+
+    /// Sets the service's limit on requests in flight.
+    pub fn set_requests_max(&self, limit: Option<u32>) {
+        self.requests_max.store(limit.unwrap_or(u32::MAX), Ordering::Relaxed);
+    }
+
+    /// Returns the lower of `limit` and the service's limit.
+    pub fn limit(&self, limit: u32) -> u32 {
+        limit.min(self.requests_max.load(Ordering::Relaxed))
+    }
+
+    /// Whether the requests in flight are below both `limit` and the service's limit.
+    pub fn has_room(&self, limit: u32) -> bool {
+        let limit = self.limit(limit);
+        limit == u32::MAX || self.in_flight() < limit
     }
 
     /// Makes [`Endpoint::try_begin`] fail, and returns the number of requests in flight. That number includes every
@@ -277,8 +322,9 @@ impl Endpoint {
     }
 
     /// Counts a request as in flight until the returned guard is dropped. Returns `None` if `limit` requests are in
-    /// flight or the endpoint is closed. Both checks are atomic.
+    /// flight, the service's limit is reached or the endpoint is closed. The checks are atomic.
     pub fn try_begin(self: &Arc<Self>, limit: u32) -> Option<InFlight> {
+        let limit = self.limit(limit);
         if limit == u32::MAX {
             self.load.in_flight.fetch_add(1, Ordering::SeqCst);
         } else {
@@ -300,6 +346,11 @@ static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 /// Returns the milliseconds since `EPOCH`. Wraps after 49 days, which [`Latency`] tolerates.
 fn clock_ms(now: Instant) -> u32 {
     now.saturating_duration_since(*EPOCH).as_millis() as u32
+}
+
+/// Returns `now` on the clock of the endpoints' vitals.
+pub fn clock_micros(now: Instant) -> Micros {
+    now.saturating_duration_since(*EPOCH).as_micros() as Micros + 1
 }
 
 impl fmt::Debug for Endpoint {

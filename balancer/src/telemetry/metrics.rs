@@ -16,6 +16,7 @@ mod family;
 mod local;
 mod series;
 mod traffic;
+mod versions;
 
 #[cfg(test)]
 mod tests;
@@ -25,12 +26,14 @@ pub use local::LocalSeries;
 pub use series::method_index;
 use series::{Scrape, Series};
 pub use traffic::{Bucket, RouteTraffic, Traffic};
+pub use versions::Versions;
 
 /// The `backend_id` of requests that reached no backend.
 pub const NO_BACKEND: &str = "none";
 
 /// The `reason` labels of `balancer_retries_total`.
-pub const RETRY_REASONS: [&str; 5] = ["connect", "unsent", "stale", "broke", "endpoint_down"];
+pub const RETRY_REASONS: [&str; 7] =
+    ["connect", "unsent", "stale", "broke", "endpoint_down", "server_error", "hung"];
 
 /// The `reason` labels of `balancer_refused_total`.
 pub const REFUSAL_REASONS: [&str; 16] = [
@@ -110,6 +113,8 @@ pub struct Metrics {
     pool_revision: IntGauge,
     pool_age: Gauge,
     mirrored: IntCounterVec,
+    /// Requests by service and version.
+    pub versions: Versions,
     /// Retries, by the reason that the previous attempt failed.
     pub retries: IntCounterVec,
     /// Requests that were not retried because the retry budget was exhausted.
@@ -197,6 +202,7 @@ impl Metrics {
                     "Time since the last contact with the registry; infinite if there has been none",
                 ),
             ),
+            versions: Versions::new(r),
             mirrored: counters(r, "balancer_mirrored_total", "Requests selected for mirroring", &["result"]),
             retries: counters(r, "balancer_retries_total", "Retried attempts", &["reason"]),
             retries_unaffordable: counter(

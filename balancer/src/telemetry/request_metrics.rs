@@ -1,20 +1,23 @@
 //! The measurements of one request, and the in-flight slot that it holds at its endpoint.
 //!
-//! [`RequestMetrics`] is created when the request head is complete. It records the request and frees the slot when it is
-//! dropped, so both happen exactly once, whether the response completes, is aborted, or its task is cancelled.
+//! [`RequestMetrics`] is created when the request head is complete. Dropping its owner records the request and frees the
+//! slot, so both happen exactly once, whether the response completes, is aborted, or its task is cancelled.
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use balancer_http1::Response;
 use flux_client::attempts::RequestKind;
 use http::{Method, StatusCode};
 
+use super::request_info::RequestEnd;
 use super::worker_metrics::WorkerMetrics;
+use crate::adaptive::{self, Micros, Vitals};
 use crate::attempts::{Observed, Role};
 use crate::picker::Strategy;
-use crate::pool::{Endpoint, InFlight};
+use crate::pool::{Endpoint, InFlight, clock_micros};
 use crate::report::{Failure, Report};
 use crate::table::local::LocalTable;
 use crate::telemetry::metrics::{NO_BACKEND, method_index};
@@ -41,6 +44,7 @@ pub struct RequestMetrics {
     has_waited: bool,
     attempts: u32,
     counted: bool,
+    is_adaptive: bool,
 }
 
 struct Attempt {
@@ -54,6 +58,8 @@ struct Attempt {
     counted: Cell<Counted>,
     role: Role,
     observation: Cell<Observation>,
+    /// Present under the strategy `adaptive`.
+    adaptive: Option<adaptive::Observation>,
 }
 
 /// How much of an attempt the judge of a deploy has been told.
@@ -102,6 +108,7 @@ impl RequestMetrics {
             has_waited: false,
             attempts: 0,
             counted: true,
+            is_adaptive: local.table.routes.get(route).load_balancing.strategy == Strategy::Adaptive,
         }
     }
 
@@ -125,7 +132,10 @@ impl RequestMetrics {
         let started = if self.has_waited { clock::refresh() } else { self.started };
         self.has_waited = true;
         self.attempts += 1;
+        self.end_observation();
+        let begin = || in_flight.endpoint().vitals.begin(self.is_safe(), clock_micros(started));
         self.attempt = Some(Attempt {
+            adaptive: self.is_adaptive.then(begin),
             in_flight,
             started,
             observed: Cell::new(false),
@@ -139,6 +149,49 @@ impl RequestMetrics {
                 Observation::Closed
             }),
         });
+    }
+
+    /// Whether the request can be sent twice without an effect.
+    pub fn is_safe(&self) -> bool {
+        self.kind != RequestKind::Other
+    }
+
+    /// Whether the route has the strategy `adaptive`.
+    pub fn is_adaptive(&self) -> bool {
+        self.is_adaptive
+    }
+
+    /// Records an event of the current attempt for the strategy `adaptive`.
+    fn update_vitals<T>(
+        &self,
+        now: impl FnOnce() -> Instant,
+        event: impl FnOnce(&adaptive::Observation, &Vitals, Micros) -> T,
+    ) -> Option<T> {
+        let attempt = self.attempt.as_ref()?;
+        Some(event(attempt.adaptive.as_ref()?, &attempt.in_flight.endpoint().vitals, clock_micros(now())))
+    }
+
+    fn end_observation(&self) {
+        if let Some(Attempt { adaptive: Some(observation), in_flight, .. }) = &self.attempt {
+            observation.end(&in_flight.endpoint().vitals);
+        }
+    }
+
+    /// Tells the strategy `adaptive` that the current attempt has failed.
+    pub fn hold_against_endpoint(&self) {
+        self.update_vitals(clock::refresh, adaptive::Observation::fail);
+    }
+
+    /// Tells the strategy `adaptive` that the current attempt has no response yet. Returns the time until the next call.
+    pub fn keep_waiting(&self, now: Instant) -> Option<Duration> {
+        self.update_vitals(|| now, adaptive::Observation::keep_waiting).map(Duration::from_micros)
+    }
+
+    /// Records that the current attempt is given up, because its endpoint hangs.
+    pub fn attempt_hung(&self) {
+        self.update_vitals(clock::now, adaptive::Observation::give_up);
+        self.attempt.iter().for_each(Attempt::count_error);
+        self.count_failure(true);
     }
 
     /// Counts all further attempts as repetitions on the old version of a deploy.
@@ -215,13 +268,21 @@ impl RequestMetrics {
     /// Ends the current attempt, if any, and returns its slot.
     pub fn end_attempt(&mut self) -> Option<InFlight> {
         self.has_waited = true;
+        self.end_observation();
         self.attempt.take().map(|attempt| attempt.in_flight)
     }
 
     /// Reports a failure of the current attempt's endpoint to the control plane.
     pub fn report_failure(&self, failure: Failure) {
         let Some(attempt) = &self.attempt else { return };
-        self.worker.reporter.report(Report::new(attempt.in_flight.endpoint(), failure, attempt.started));
+        let reported = match failure {
+            Failure::Aborted | Failure::Timeout if self.is_adaptive => {
+                self.hold_against_endpoint();
+                Failure::Compared
+            }
+            failure => failure,
+        };
+        self.worker.reporter.report(Report::new(attempt.in_flight.endpoint(), reported, attempt.started));
         if failure != Failure::Reset {
             attempt.count_error();
             self.count_failure(failure == Failure::Timeout);
@@ -247,6 +308,13 @@ impl RequestMetrics {
             StatusCode::OK => grpc::overload_status(&response.fields).unwrap_or(response.status),
             status => status,
         };
+        self.update_vitals(clock::now, |observation, vitals, now| {
+            let is_refused_call = grpc::is_call(&response.fields)
+                && grpc::CallEnd::of(response.fields.get_all(b"grpc-status").next())
+                    == grpc::CallEnd::ClientError;
+            let status = if is_refused_call { 400 } else { status.as_u16() };
+            observation.respond(vitals, if is_error { 500 } else { status }, now);
+        });
         if self.worker.gateway_failures && matches!(status.as_u16(), 502..=504) {
             endpoint.record_connect();
             return self.report_failure(Failure::Gateway);
@@ -272,6 +340,7 @@ impl RequestMetrics {
 
     /// Records that the client closed while the endpoint had the whole request but had not responded.
     pub fn attempt_abandoned(&self) {
+        self.update_vitals(clock::refresh, adaptive::Observation::abandon);
         if let Some(attempt) = &self.attempt {
             self.observe_latency(attempt, None);
         }
@@ -313,14 +382,18 @@ impl RequestMetrics {
         self.attempt.as_ref().map(|attempt| &**attempt.in_flight.endpoint())
     }
 
+    /// Like [`Self::endpoint`], for a caller that keeps it.
+    pub fn shared_endpoint(&self) -> Option<&Arc<Endpoint>> {
+        self.attempt.as_ref().map(|attempt| attempt.in_flight.endpoint())
+    }
+
     /// Records the status sent to the client.
     pub fn set_status(&mut self, status: StatusCode) {
         self.status = status.as_u16();
     }
-}
 
-impl Drop for RequestMetrics {
-    fn drop(&mut self) {
+    /// Records the finished request. Call it once.
+    pub fn record(&self, end: &RequestEnd<'_>) {
         if !self.counted {
             return;
         }
@@ -333,5 +406,12 @@ impl Drop for RequestMetrics {
             self.observe(Observed::Silent);
         }
         self.worker.observe_request(route, self.method, self.status, endpoint, duration);
+        self.worker.observe_version(end, duration);
+    }
+}
+
+impl Drop for RequestMetrics {
+    fn drop(&mut self) {
+        self.end_observation();
     }
 }

@@ -155,6 +155,8 @@ const SHARE: f64 = 0.2;
 const PER_SECOND: f64 = 10.0;
 /// Maximum balance: enough to retry all requests that a busy worker has in flight at an endpoint that crashes.
 const SAVED_MAX: f64 = 500.0;
+/// See [`RetryBudget::has_spare`].
+const RESERVE: f64 = 50.0;
 
 impl RetryBudget {
     /// Creates a budget with an initial balance, in case an endpoint is down when the first requests arrive.
@@ -170,6 +172,13 @@ impl RetryBudget {
     /// Whether [`RetryBudget::withdraw`] would succeed.
     pub fn can_withdraw(&self, now: Instant) -> bool {
         self.clone().withdraw(now)
+    }
+
+    /// Whether a request that an endpoint has received may be repeated. This leaves a reserve for failed connections,
+    /// which a URL that always fails would otherwise use up.
+    pub fn has_spare(&self, now: Instant) -> bool {
+        let mut after = self.clone();
+        after.withdraw(now) && after.tokens >= RESERVE
     }
 
     /// Withdraws the token for one retry. Returns false if the budget is exhausted.

@@ -7,6 +7,7 @@
 )]
 
 mod access_log;
+mod adaptive;
 mod addresses;
 mod admin;
 mod admin_token;
@@ -28,6 +29,7 @@ mod h2c;
 mod header_limits;
 mod health_checks;
 mod http2;
+mod internal;
 mod limits;
 mod listeners;
 mod load_balancing;
@@ -54,6 +56,7 @@ mod tcp;
 mod tls_backend;
 mod traces;
 mod upstream_tls;
+mod version_telemetry;
 
 #[cfg(feature = "system-tests")]
 mod bodies;

@@ -39,6 +39,10 @@ pub struct Limits {
 }
 
 impl Table {
+    /// The table under which a balancer reports why an instance gets less traffic, as a notice whose key is the service
+    /// and the instance's id. Older nodes accept such notices, and no barrier waits for them.
+    pub const INSTANCE_NOTES: Table = Table::Deploys;
+
     /// All tables, in the order of the variants.
     pub const ALL: [Table; 7] = [
         Table::Routes,

@@ -298,6 +298,7 @@ fn compile_retry(file: &RetryFile) -> Result<Retry, Problem> {
         retry.connect = has(RetryOn::Connect);
         retry.stale = has(RetryOn::Stale);
         retry.broke = has(RetryOn::Broke);
+        retry.sick = has(RetryOn::Sick);
     }
     Ok(retry)
 }

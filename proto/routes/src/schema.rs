@@ -225,7 +225,7 @@ pub struct TimeoutsFile {
 pub struct RetryFile {
     /// Total attempts, 1 to 10. 1 disables retries. Default: `4`.
     pub attempts: Option<Spanned<u8>>,
-    /// Any of `connect`, `stale` and `broke`. See [retries](load-balancing.md#retries). Default: all.
+    /// Any of `connect`, `stale`, `broke` and `sick`. See [retries](load-balancing.md#retries). Default: all.
     pub on: Option<Vec<RetryOn>>,
 }
 
@@ -239,6 +239,8 @@ pub enum RetryOn {
     Stale,
     /// The connection was lost before the response.
     Broke,
+    /// Under the strategy `adaptive`, the endpoint responded with a 5xx or hangs.
+    Sick,
 }
 
 /// `rateLimit`.

@@ -170,12 +170,14 @@ pub struct Retry {
     pub stale: bool,
     /// Retry after the connection is lost before the response.
     pub broke: bool,
+    /// Under the strategy `adaptive`, repeat a safe request after a 5xx or a hang.
+    pub sick: bool,
 }
 
 impl Default for Retry {
     /// Allows several attempts, because refused and stale connections fail quickly.
     fn default() -> Retry {
-        Retry { attempts: 4, connect: true, stale: true, broke: true }
+        Retry { attempts: 4, connect: true, stale: true, broke: true, sick: true }
     }
 }
 

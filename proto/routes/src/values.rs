@@ -75,6 +75,7 @@ pub const STRATEGIES: &[&str] = &[
     "consistent_hash",
     "random",
     "sticky_sessions",
+    "adaptive",
 ];
 
 /// One of [`STRATEGIES`].

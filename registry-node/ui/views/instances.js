@@ -101,7 +101,7 @@ function atBalancers(instance, balancers) {
   if (summary === "out") return pill("calm", "out of rotation");
   const { inRotation = 0, total = 0, exception } = summary;
   if (inRotation > 0) {
-    return [pill(inRotation === total ? "good" : "warn", `in rotation at ${inRotation} of ${total}`), exception && note(reasonAt(exception))];
+    return [pill(inRotation === total && !exception ? "good" : "warn", `in rotation at ${inRotation} of ${total}`), exception && note(reasonAt(exception))];
   }
   if (exception) return [statePill(exception.state), note(reasonAt(exception))];
   return total > 0 ? pill("calm", "out of rotation") : h("span", { class: "dim" }, "no balancers");

@@ -359,8 +359,11 @@ fn retry_keys_are_applied() {
         config(&file).expect("the configuration is valid").routes.get(0).retry
     };
     assert_eq!(compiled("attempts: 2"), Retry { attempts: 2, ..Retry::default() });
-    assert_eq!(compiled("on: connect"), Retry { stale: false, broke: false, ..Retry::default() });
-    assert_eq!(compiled("on: [stale, broke]"), Retry { connect: false, ..Retry::default() });
+    assert_eq!(
+        compiled("on: connect"),
+        Retry { stale: false, broke: false, sick: false, ..Retry::default() }
+    );
+    assert_eq!(compiled("on: [stale, broke, sick]"), Retry { connect: false, ..Retry::default() });
 }
 
 #[test]

@@ -16,6 +16,7 @@ impl State {
     /// Replaces the routes. Endpoints whose configured protocol changes are recreated.
     pub fn set_routes(&mut self, routes: Arc<Routes>, now: Instant) {
         self.pools.set_routes(routes, now);
+        self.forms.clear();
         for id in self.endpoints.by_id().keys().cloned().collect::<Vec<_>>() {
             self.review(&id, now);
         }
@@ -244,6 +245,7 @@ impl State {
             .with_queue(self.pending_queue.clone());
         endpoint.set_version(&record.version);
         endpoint.set_paused(self.pools.pauses().contains_key(&*record.service));
+        endpoint.set_requests_max(self.request_limits.get(&record.service).copied());
         self.next_key += 1;
         (endpoint, unusable)
     }

@@ -182,7 +182,8 @@ fn pick(worker: &Worker, service: &str, deploy: &DeployState, tried: &mut Vec<u6
     let settings = Strategy::LeastRequest.into();
     loop {
         let (latest, draw) = (worker.table.latest(), fastrand::u64(..));
-        let request = PickRequest { turn: draw as usize, draw, now: Instant::now(), key: None, tried };
+        let request =
+            PickRequest { turn: draw as usize, draw, now: Instant::now(), key: None, tried, is_safe: false };
         let pool = latest.table.services.get(service)?;
         let picked = picker::pick_with_splits(&settings, pool, &request, &|_| 0);
         let entry = deploy.steer(&settings, pool, &request, &|_| 0, picked).ok()?;

@@ -9,7 +9,7 @@ use balancer_http1::Framing;
 use http::StatusCode;
 
 use super::Exchange;
-use crate::grpc;
+use crate::grpc::{self, Code};
 use crate::http::downstream::{Abort, Downstream, Outcome};
 use crate::http::failure::{self, AttemptError};
 use crate::http::headers;
@@ -35,7 +35,14 @@ impl<D: Downstream> Exchange<'_, D> {
         let metrics = &self.context.metrics;
         let timeout = match grpc::timeout(&self.downstream.request().fields) {
             // The client's timer started before the attempt.
-            Some(timeout) => timeout / 4 * 3,
+            Some(timeout) => {
+                let timeout = timeout / 4 * 3;
+                // Some servers send the head of a call before they work on it.
+                if metrics.elapsed().1.is_some_and(|waited| waited >= timeout) {
+                    metrics.hold_against_endpoint();
+                }
+                timeout
+            }
             None if self.expects_stream() => return,
             // Long polls end like this too, but their endpoint is always slow.
             None => metrics
@@ -81,6 +88,7 @@ impl<D: Downstream> Exchange<'_, D> {
         self.context.attempt_failed(endpoint, &format!("reset the stream with {code:?}"));
         self.context.set_reason(fault.reason());
         self.context.response_started(StatusCode::BAD_GATEWAY);
+        self.context.call.end(Code::of_reset(code));
         self.downstream.abort(Abort::Reset(code));
         Outcome::Truncated
     }
@@ -93,13 +101,19 @@ impl<D: Downstream> Exchange<'_, D> {
         let takes_status = self.downstream.is_grpc()
             && grpc::is_call(&self.response.fields)
             && !matches!(self.response.framing, Some(Framing::Length(_)));
-        match (reason, upstream.reset_code()) {
-            (Reason::UpstreamBroke, Some(code)) => self.downstream.abort(Abort::Reset(code)),
-            _ if !takes_status => {}
-            (Reason::UpstreamBroke, None) => self.downstream.abort(Abort::Trailers(grpc::BROKEN_TRAILERS)),
-            (Reason::Drained, _) => self.downstream.abort(Abort::Trailers(grpc::DRAINING_TRAILERS)),
-            (Reason::Idle, _) => self.downstream.abort(Abort::Trailers(grpc::TIMEOUT_TRAILERS)),
-            _ => {}
+        let trailers = |lines, status| (Some(Abort::Trailers(lines)), status);
+        let (abort, status) = match (reason, upstream.reset_code()) {
+            (Reason::ClientLeft, _) => return Outcome::Truncated,
+            (Reason::UpstreamBroke, Some(code)) => (Some(Abort::Reset(code)), Code::of_reset(code)),
+            _ if !takes_status => (None, Code::INTERNAL),
+            (Reason::UpstreamBroke, None) => trailers(grpc::BROKEN_TRAILERS, Code::UNAVAILABLE),
+            (Reason::Drained, _) => trailers(grpc::DRAINING_TRAILERS, Code::UNAVAILABLE),
+            (Reason::Idle, _) => trailers(grpc::TIMEOUT_TRAILERS, Code::DEADLINE_EXCEEDED),
+            _ => (None, Code::INTERNAL),
+        };
+        self.context.call.end(status);
+        if let Some(abort) = abort {
+            self.downstream.abort(abort);
         }
         Outcome::Truncated
     }

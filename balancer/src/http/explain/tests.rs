@@ -107,6 +107,7 @@ fn every_strategy_explains_its_pick() {
         consistent_hash: the request's key maps to this endpoint
         random: weighted random choice; the pick is random and may differ
         sticky_sessions: the request's key maps to this endpoint
+        adaptive: next in turn among the endpoints that are not busier, slower or failing
     "#]]
     .assert_eq(&Strategy::value_variants().iter().map(line).collect::<String>());
 }

@@ -257,7 +257,8 @@ impl Downstream for H1Downstream<'_> {
         if response.is_buffered && framing != Framing::Chunked {
             let socket = stream::socket(&mut self.client.stream);
             // With a request limit, the slot must be free before the client can send its next request.
-            if context.route().load_balancing.requests_max == u32::MAX {
+            let limit = context.route().load_balancing.requests_max;
+            if context.metrics.endpoint().map_or(limit, |endpoint| endpoint.limit(limit)) == u32::MAX {
                 socket.batch_next();
             }
             if !self.keep_alive {

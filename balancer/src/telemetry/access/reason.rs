@@ -48,6 +48,10 @@ pub enum Reason {
     Timeout,
     /// Only a reason for a retry: the endpoint went down while the request was waiting.
     EndpointDown,
+    /// Only a reason for a retry: the endpoint responded with a 5xx.
+    ServerError,
+    /// Only a reason for a retry: the endpoint was found to hang.
+    Hung,
     /// `streamDrainTimeout` ended the stream. Status: 503, or as sent.
     Drained,
     /// `onRemoval: close` ended the TCP connection. Status: as sent.
@@ -66,7 +70,7 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Reason; 29] = [
+    pub const ALL: [Reason; 31] = [
         Reason::Malformed,
         Reason::Method,
         Reason::NoRoute,
@@ -89,6 +93,8 @@ impl Reason {
         Reason::Broke,
         Reason::Timeout,
         Reason::EndpointDown,
+        Reason::ServerError,
+        Reason::Hung,
         Reason::Drained,
         Reason::Removed,
         Reason::ClientLeft,
@@ -123,6 +129,8 @@ impl Reason {
             Reason::Broke => "broke",
             Reason::Timeout => "timeout",
             Reason::EndpointDown => "endpoint_down",
+            Reason::ServerError => "server_error",
+            Reason::Hung => "hung",
             Reason::Drained => "drained",
             Reason::Removed => "removed",
             Reason::ClientLeft => "client_left",

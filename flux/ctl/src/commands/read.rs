@@ -1,6 +1,6 @@
 //! The read-only commands: `services`, `instances`, `get`, `history` and `watch`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use clap::Args;
@@ -88,7 +88,11 @@ pub(crate) async fn instances(session: &mut Session<'_>, what: &Instances) -> Re
     answer.value.retain(|instance| what.selects(instance));
     let query = TrafficQuery::default().service(service.unwrap_or_default()).instances();
     let counted = if what.at.is_none() { traffic::read(session, query).await } else { Vec::new() };
-    session.print(&traffic::instances(&session.output, &answer, &counted))
+    let notes = match counted.is_empty() {
+        true => HashMap::new(),
+        false => traffic::notes(session, service.unwrap_or_default()).await,
+    };
+    session.print(&traffic::instances(&session.output, &answer, &counted, &notes))
 }
 
 pub(crate) async fn get(session: &mut Session<'_>, id: &str) -> Result<(), CliError> {

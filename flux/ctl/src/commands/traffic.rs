@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use flux_client::{Answer, Code, Instance, ServiceSummary, ServiceTraffic, TrafficQuery, TrafficSummary};
+use proto::registry::v1::{ListRotationRequest, rotation::State};
 use serde_json::{Value, json};
 
 use crate::Session;
@@ -37,6 +38,20 @@ pub(crate) async fn read(session: &mut Session<'_>, query: TrafficQuery) -> Vec<
     };
     session.log(&format!("traffic is not shown: {problem}"));
     Vec::new()
+}
+
+/// Returns why a balancer gives instances that are up less traffic or none, by id. [`read`] reports an unavailable leader.
+pub(crate) async fn notes(session: &Session<'_>, service: &str) -> HashMap<String, String> {
+    let call = Box::pin(session.call(ListRotationRequest { service: service.to_owned() }));
+    let Ok(Ok(answer)) = tokio::time::timeout(TIMEOUT, call).await else { return HashMap::new() };
+    let notes = answer.value.instances.into_iter().filter_map(|summary| {
+        let at = summary.exception.filter(|it| matches!(it.state(), State::InRotation | State::NotReady))?;
+        Some((
+            summary.instance_id,
+            format!("{}: {}", if at.name.is_empty() { at.id } else { at.name }, at.reason),
+        ))
+    });
+    notes.collect()
 }
 
 pub(crate) fn services(
@@ -90,21 +105,34 @@ pub(crate) fn instances(
     output: &Output,
     answer: &Answer<Vec<Instance>>,
     traffic: &[ServiceTraffic],
+    notes: &HashMap<String, String>,
 ) -> String {
     let all = traffic.iter().flat_map(|service| &service.instances);
     let by_id: HashMap<&str, &TrafficSummary> = all.map(|of| (of.id.as_str(), &of.summary)).collect();
     let traffic: Vec<_> =
         answer.value.iter().map(|instance| by_id.get(instance.id.as_str()).copied()).collect();
-    if traffic.iter().all(Option::is_none) {
+    let notes: Vec<_> = answer.value.iter().map(|instance| notes.get(&instance.id)).collect();
+    let has_notes = notes.iter().any(Option::is_some);
+    if traffic.iter().all(Option::is_none) && !has_notes {
         return output.instances(answer);
     }
     if output.json {
-        let instances = with_traffic(json!(answer.value), traffic.iter().map(|of| of.map(|of| json!(of))));
+        let mut instances =
+            with_traffic(json!(answer.value), traffic.iter().map(|of| of.map(|of| json!(of))));
+        for (object, note) in instances.as_array_mut().into_iter().flatten().zip(notes) {
+            if let Some(note) = note {
+                object["note"] = json!(note);
+            }
+        }
         return line(&json!({"revision": answer.revision, "instances": instances}));
     }
     let (mut header, mut rows) = instance_rows(&answer.value);
     header.extend(COLUMNS);
     rows.iter_mut().zip(traffic).for_each(|(row, summary)| row.extend(cells(summary, false)));
+    if has_notes {
+        header.push("NOTE");
+        rows.iter_mut().zip(notes).for_each(|(row, note)| row.push(note.cloned().unwrap_or_default()));
+    }
     table(&header, rows)
 }
 

@@ -13,15 +13,29 @@ use super::record::{BALANCER, Cluster, GRPC_PORT, NODE, PEER_PORT, Pending, REST
 use super::service_files::env_value;
 use super::shared::{SEALING_KEY_FILE, replace_files};
 use crate::CliError;
+use crate::internal_listener::URL_VARIABLE;
 
 /// The starts of the lines that `hosts refresh` replaces.
 pub(super) const REGISTRY_KEY: &str = "serviceRegistryURL: ";
 pub(super) const JOIN_KEY: &str = "join: ";
 
+/// The drop-in that starts the socket unit of each internal listener.
+pub(super) const INTERNAL_SOCKETS: &str = "etc/systemd/system/flux-balancer.service.d/20-internal.conf";
+
+/// The end of `balancer.yaml` for the role `internal`.
+const INTERNAL_SECTION: &str =
+    "strategy: adaptive\nqueue: { size: 100, timeout: 1s }\nstreamDrainTimeout: 10s\n";
+
 const DOCS: &str = "/usr/share/doc/flux/docs/reference";
 
 /// The end of `balancer.yaml`.
 pub(super) const ROUTES_SECTION: &str = "
+# Avoids instances that are slow, fail or hang.
+strategy: adaptive
+
+# Requests wait here while a service is at its --max-requests.
+queue: { size: 100, timeout: 1s }
+
 # WebSockets, event streams, gRPC calls and TCP connections end this long after their instance starts to drain.
 streamDrainTimeout: 10s
 
@@ -49,12 +63,13 @@ impl Files<'_> {
         // First, because the package's unit creates a CA of its own if this file is missing.
         changes.write(layout::CA, &cluster.ca_pem, 0o644, None)?;
         changes.write(layout::HOST_TOKEN, &line(&pending.host_token), 0o600, None)?;
-        let client = format!(
+        let mut client = format!(
             "# How registryctl and flux-run@.service reach the registry. `registryctl hosts refresh` updates the endpoints.\n\
              {ENDPOINTS_VARIABLE}{}\nREGISTRY_CA_FILE={}\n",
             cluster.endpoints.join(","),
             env_value(&layout.shown(layout::CA))
         );
+        client.extend(record.internal().map(|address| format!("{URL_VARIABLE}=http://{address}\n")));
         changes.write(layout::CLIENT_ENV, &client, 0o644, None)?;
         // A host that joins again may have fewer roles than before.
         if record.has(NODE) {
@@ -62,10 +77,13 @@ impl Files<'_> {
         } else {
             remove(changes, &[layout::CA_KEY, layout::NODE_KEY, layout::ROOT_TOKEN, layout::SEED])?;
         }
-        if record.has(BALANCER) {
+        if !record.has(BALANCER) {
+            remove(changes, &[layout::SEALING_KEY, INTERNAL_SOCKETS])?;
+        }
+        if record.has_balancer() {
             self.write_balancer(changes)?;
         } else {
-            remove(changes, &[layout::BALANCER_TOKEN, layout::SEALING_KEY])?;
+            remove(changes, &[layout::BALANCER_TOKEN])?;
         }
         if record.has(SERVICES) {
             changes.directory(layout::SERVICES, 0o700, None, None)?;
@@ -133,7 +151,8 @@ impl Files<'_> {
             changes.write(layout::SEALING_KEY, &shared.sealing_key, 0o600, user)?;
         }
         let acme = cluster.shared.as_ref().and_then(|shared| shared.acme.clone());
-        let listeners = record.listeners(acme.is_some());
+        let is_public = record.has(BALANCER);
+        let listeners = if is_public { record.listeners(acme.is_some()) } else { Vec::new() };
 
         let mut text = format!(
             "# Written by `registryctl {}`. The keys are described in {DOCS}/balancer-configuration.md.\n\
@@ -151,6 +170,12 @@ impl Files<'_> {
         self.add_paths(&mut text, &paths);
         add(&mut text, "admin", &scalar(&record.admin().to_string()));
         text += &listeners_section(&listeners);
+        if let Some(address) = record.internal() {
+            text.extend(is_public.then(|| {
+                format!("  # For calls between services. flux-internal@{address}.socket has this one.\n")
+            }));
+            text.extend(["  - ", &internal_entry(address, None), "\n"]);
+        }
         let proxies = cluster.shared.as_ref().and_then(|shared| shared.trusted_proxies.as_ref());
         add(&mut text, "trustedProxies", &proxies.map_or_else(|| "[]".to_owned(), Value::to_string));
         self.add_policies(&mut text, changes)?;
@@ -172,7 +197,7 @@ impl Files<'_> {
                 );
             }
         }
-        text += ROUTES_SECTION;
+        text += if is_public { ROUTES_SECTION } else { INTERNAL_SECTION };
         // Hooks, policies and the headers of routes may hold secrets, now or after an edit.
         changes.write(layout::BALANCER_CONFIG, &text, 0o600, user)?;
 
@@ -181,7 +206,9 @@ impl Files<'_> {
             true => format!("ListenStream={}\n", address.port()),
             false => format!("ListenStream={address}\n"),
         };
-        let sockets: String = listeners.iter().map(socket).collect();
+        // The service requires flux-balancer.socket, which needs an address.
+        let sockets: String =
+            listeners.iter().chain(&record.internal().filter(|_| !is_public)).map(socket).collect();
         for (unit, settings) in [
             ("flux-balancer.socket", format!("[Socket]\nBindIPv6Only=both\nListenStream=\n{sockets}")),
             // The name in the file applies.
@@ -191,6 +218,9 @@ impl Files<'_> {
             changes.directory(&directory, 0o755, None, None)?;
             let text = format!("# Written by `registryctl {}`.\n{settings}", record.command());
             changes.write(&format!("{directory}/10-host.conf"), &text, 0o644, None)?;
+        }
+        if let Some(address) = record.internal().filter(|_| is_public) {
+            changes.write(INTERNAL_SOCKETS, &format!("[Unit]\n{}", wants_socket(address)), 0o644, None)?;
         }
         Ok(())
     }
@@ -234,6 +264,17 @@ pub(super) fn listeners_section(addresses: &[SocketAddr]) -> String {
         text += option;
     }
     text
+}
+
+/// Returns the entry of `listeners` for an internal listener that admits `subnet`.
+pub(super) fn internal_entry(address: SocketAddr, subnet: Option<&str>) -> String {
+    let allow = subnet.map(|subnet| format!(", allow: [{subnet}]")).unwrap_or_default();
+    format!("{{ address: \"{address}\", internal: true{allow} }}")
+}
+
+/// Returns a line of [`INTERNAL_SOCKETS`].
+pub(super) fn wants_socket(address: SocketAddr) -> String {
+    format!("Wants=flux-internal@{address}.socket\n")
 }
 
 fn remove(changes: &mut Changes<'_>, paths: &[&str]) -> Result<(), CliError> {

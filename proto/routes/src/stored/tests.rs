@@ -146,7 +146,7 @@ fn invalid_files_give_the_line_and_the_fix() {
         2: the route on line 1 already matches b.com/; remove one of them
         1: regex "a{1000}{100}" is too large for a stored route; lower its repetition counts, or use + instead
         2: hashOn requires the consistent_hash strategy, but this route uses random
-        1: routes.strategy: unknown value "fastest"; expected one of round_robin, least_connections, least_request, peak_ewma, consistent_hash, random, sticky_sessions
+        1: routes.strategy: unknown value "fastest"; expected one of round_robin, least_connections, least_request, peak_ewma, consistent_hash, random, sticky_sessions, adaptive
         1: the route has 257 combinations of host, path and method, and the limit is 256; divide it
         1: the route has 8228 bytes as JSON, and the limit is 8192; shorten it or divide it
     "#]].assert_eq(&texts.iter().map(|text| file(text)).collect::<String>());

@@ -45,7 +45,7 @@ pub struct Rotation {
     pub name: String,
     /// The state.
     pub state: RotationState,
-    /// Empty if the instance is in rotation or drained.
+    /// Empty if the instance is drained, or in rotation with its full share.
     pub reason: String,
 }
 
@@ -128,7 +128,10 @@ impl<'a> Subject<'a> {
                 RotationState::Standby,
                 "its version has no traffic share, so it gets requests only if the versions with a share fail",
             ),
-            _ => (RotationState::InRotation, ""),
+            _ => (
+                RotationState::InRotation,
+                self.record.and_then(|record| entry.note(record)).unwrap_or_default(),
+            ),
         };
         (state, Reason::Described(reason))
     }
@@ -156,6 +159,7 @@ impl Tracker {
         now: Instant,
     ) -> RotationList {
         let connected = self.entries.values().filter(|entry| entry.state == State::Connected);
+        let noted: BTreeSet<&str> = connected.clone().flat_map(Entry::noted).collect();
         let reports = connected.filter_map(|entry| entry.report.as_ref());
         let obstructed: BTreeSet<_> = reports.flat_map(|report| report.obstacles.keys()).collect();
         let (mut list, records) = (RotationList::default(), catalog.list(service));
@@ -174,7 +178,11 @@ impl Tracker {
                 }
             }
             let is_critical = !is_up && record.spec.status == Status::Up;
-            if is_critical || record.mod_rev > *applied || obstructed.contains(&record.spec.id) {
+            if is_critical
+                || record.mod_rev > *applied
+                || obstructed.contains(&record.spec.id)
+                || noted.contains(record.spec.id.as_str())
+            {
                 if list.instances.len() < INSTANCES_MAX {
                     list.instances.push(self.summary(&subject(), now));
                 } else {
@@ -199,15 +207,17 @@ impl Tracker {
             if entry.state == State::Lost || !entry.sends_to(subject.service) {
                 continue;
             }
-            let (state, _) = subject.state_at(entry);
+            let (state, reason) = subject.state_at(entry);
+            let rank = (state, !matches!(reason, Reason::Described("")));
             in_rotation += u32::from(state == RotationState::InRotation);
             total += u32::from(state != RotationState::NotRouted);
-            if worst.is_none_or(|(so_far, _, _)| state > so_far) {
-                worst = Some((state, id, entry));
+            if worst.is_none_or(|(so_far, _, _)| rank > so_far) {
+                worst = Some((rank, id, entry));
             }
         }
-        let exception = worst
-            .filter(|(state, _, _)| !matches!(state, RotationState::InRotation | RotationState::Drained));
+        let exception = worst.filter(|(rank, _, _)| {
+            !matches!(rank, (RotationState::InRotation | RotationState::Drained, false))
+        });
         RotationSummary {
             service: subject.service.clone(),
             version: subject.version.to_owned(),

@@ -9,7 +9,7 @@ use super::{
     Unconfirmed, Verdict, verdict::Reason,
 };
 use crate::{
-    Catalog,
+    Catalog, Record,
     tables::{KEY_SEPARATOR, Table},
 };
 
@@ -158,6 +158,20 @@ impl Served {
 }
 
 impl Entry {
+    /// Iterates over the ids of the instances to which it gives less traffic.
+    pub(super) fn noted(&self) -> impl Iterator<Item = &str> {
+        let notes =
+            self.served.iter().flat_map(|served| served.problems(Table::INSTANCE_NOTES, String::new()));
+        notes.filter_map(|(key, _)| Some(key.split_once(KEY_SEPARATOR)?.1))
+    }
+
+    /// Returns why it gives an instance less traffic.
+    pub(super) fn note(&self, record: &Record) -> Option<&str> {
+        let problems = &self.served.as_ref().filter(|served| !served.problems.is_empty())?.problems;
+        let key = format!("{}{KEY_SEPARATOR}{}", record.service().as_str(), record.spec.id.as_str());
+        problems.get(&(Table::INSTANCE_NOTES, key)).map(|note| note.reason.as_str())
+    }
+
     /// Returns whether it sends requests to any service. Clients that balance for one service follow no table.
     fn is_balancer(&self) -> bool {
         self.participant.service.is_none()

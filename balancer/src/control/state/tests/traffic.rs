@@ -36,7 +36,14 @@ fn pick(
     tried: &[u64],
 ) -> Result<Arc<Endpoint>, PickError> {
     let turn = pool.take_turn();
-    let request = PickRequest { turn, draw: picker::mix(!(turn as u64)), now: Instant::now(), key, tried };
+    let request = PickRequest {
+        turn,
+        draw: picker::mix(!(turn as u64)),
+        now: Instant::now(),
+        key,
+        tried,
+        is_safe: true,
+    };
     picker::pick_with_splits(settings, pool, &request, &Pool::take_turn).map(|entry| entry.endpoint.clone())
 }
 

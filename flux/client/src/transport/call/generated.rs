@@ -995,6 +995,34 @@ impl Request for wire::ServeLogsRequest {
     }
 }
 
+impl Call for wire::ListRotationRequest {
+    type Reply = wire::ListRotationResponse;
+}
+
+impl Request for wire::ListRotationRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::OVERVIEW_LIST_ROTATION,
+            label: "tables",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::OVERVIEW_LIST_ROTATION, &[])
+            .query("service", &self.service)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ListRotationResponse| &reply.header)
+    }
+}
+
 impl Call for wire::SetPauseRequest {
     type Reply = wire::SetPauseResponse;
 }

@@ -45,7 +45,10 @@ fn traffic_follows_the_other_columns() {
         a   web      up      http://h:1  100     -     -        -      -       -     -
         b   web      up      http://h:1  100     -     -        2.0/s  100%    1.5s  failing
     "#]]
-    .assert_eq(&instances(&output, &answer(vec![instance("a"), instance("b")]), &traffic()));
+    .assert_eq(&instances(&output, &answer(vec![instance("a"), instance("b")]), &traffic(), &HashMap::new()));
+    let notes = HashMap::from([("b".to_owned(), "lb-1: gets less traffic".to_owned())]);
+    let text = instances(&output, &answer(vec![instance("a"), instance("b")]), &traffic(), &notes);
+    assert!(text.contains("NOTE\n") && text.trim_end().ends_with(&notes["b"]), "{text}");
 }
 
 #[test]

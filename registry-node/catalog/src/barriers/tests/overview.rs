@@ -157,3 +157,16 @@ fn a_ready_barrier_warns_if_no_route_selects_the_instance() {
     assert!(verdict.holds);
     assert_eq!(verdict.warnings, ["no balancer has a route to the instance, so it gets no requests"]);
 }
+
+#[test]
+fn an_instance_with_less_traffic_is_listed_but_stays_ready() {
+    let mut leader = Leader::new(0, &["p", "q"]);
+    let note = Problem { kind: ProblemKind::Notice, reason: "slow".to_owned() };
+    let problems = vec![(crate::tables::Table::INSTANCE_NOTES, "web\ta".to_owned(), Some(note))];
+    let (ack, extension) = (leader.current("q"), Extension { problems, ..Extension::default() });
+    let (catalog, now) = (&leader.catalog, leader.now);
+    let record = |tracker: &mut Tracker| tracker.acknowledge(catalog, &ack, now);
+    assert!(leader.tracker.acknowledge_with(catalog, &ack, Some(&extension), record).is_ok());
+    assert_eq!(leader.summaries(), ["* 2/2", "a 2/2, q: slow"]);
+    assert_eq!(leader.describe(&ready("a")), "holds");
+}

@@ -1,0 +1,287 @@
+//! What the workers record about the attempts at one endpoint.
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+
+use super::outcomes::Outcomes;
+
+/// A duration or a time in microseconds. The time 0 means never.
+pub type Micros = u64;
+
+pub const MILLISECOND: Micros = 1_000;
+pub const SECOND: Micros = 1_000_000;
+
+/// A shorter silence may be a garbage collection.
+pub const SILENCE_MIN: Micros = SECOND;
+
+/// A client that leaves sooner has not waited for the endpoint.
+const ABANDONED_MIN: Micros = 20 * MILLISECOND;
+
+/// An attempt that has taken this many times as long as a later one is taken for a long poll.
+const LONG_POLL_FACTOR: u64 = 8;
+
+/// A number that all workers share without a lock. Of two concurrent updates, one may be lost.
+#[derive(Debug, Default)]
+pub struct Shared(AtomicU64);
+
+impl Shared {
+    pub fn get(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+
+    fn set(&self, value: u64) {
+        self.0.store(value, Relaxed);
+    }
+}
+
+/// The attempts of either the safe requests or the others. An endpoint with a full disk fails only the latter.
+#[derive(Debug, Default)]
+pub struct Track {
+    outcomes: Shared,
+    pub started_at: Shared,
+    pub failed_at: Shared,
+}
+
+impl Track {
+    pub fn outcomes(&self) -> Outcomes {
+        Outcomes(self.outcomes.get())
+    }
+}
+
+/// The recent behaviour of one endpoint.
+#[derive(Debug, Default)]
+#[repr(align(64))]
+pub struct Vitals {
+    /// The attempts that wait for a response head, apart from long polls. Idle streams are therefore no load.
+    waiting: AtomicU32,
+    /// The number of 4xx responses in a row.
+    refusals: AtomicU32,
+    /// Indexed by whether the request is safe.
+    pub(super) tracks: [Track; 2],
+    /// The last 8 waiting times, one byte each, with the newest in the lowest.
+    waits: Shared,
+    /// The third longest of them.
+    pub(super) usual: Shared,
+    /// Likewise, the shortest response time in each of the last 8 rounds. Attempts that overlap are one round, so neither
+    /// a costly request nor the queue behind it makes the endpoint look slow.
+    rounds: Shared,
+    /// When the last round had its first response.
+    pub(super) round_at: Shared,
+    /// The start of the newest attempt that was answered.
+    pub(super) answered: Shared,
+    /// Since when a response has been due, with none arriving.
+    pub(super) silent_since: Shared,
+    /// The number of attempts during that silence that began at least [`SILENCE_MIN`] apart.
+    pub(super) trials: Shared,
+    /// The start of the last of them, or of the silence.
+    pub(super) trial_at: Shared,
+}
+
+impl Vitals {
+    /// Records the start of an attempt. The caller must [end](Observation::end) it.
+    pub fn begin(&self, is_safe: bool, now: Micros) -> Observation {
+        self.waiting.fetch_add(1, Relaxed);
+        self.tracks[usize::from(is_safe)].started_at.set(now);
+        if self.silent_since.get() == 0 {
+            self.set_silence(now);
+        } else if now >= self.trial_at.get() + SILENCE_MIN {
+            self.trials.set(self.trials.get() + 1);
+            self.trial_at.set(now);
+        }
+        Observation { is_safe, started: now, stage: Cell::new(Stage::Waiting), recorded_wait: Cell::new(0) }
+    }
+
+    /// Forgets what speaks against the endpoint, because another process now serves it.
+    pub fn reset(&self) {
+        self.tracks.iter().for_each(|track| track.outcomes.set(0));
+        self.rounds.set(0);
+        self.set_silence(0);
+    }
+
+    /// Returns the number of attempts that wait for a response head, apart from long polls.
+    pub fn waiting(&self) -> u32 {
+        self.waiting.load(Relaxed)
+    }
+
+    /// Returns the start of the last attempt.
+    pub fn started_at(&self) -> Micros {
+        self.tracks[0].started_at.get().max(self.tracks[1].started_at.get())
+    }
+
+    /// Whether the last attempt of this kind has failed.
+    pub fn last_failed(&self, is_safe: bool) -> bool {
+        self.tracks[usize::from(is_safe)].outcomes().last_failed()
+    }
+
+    /// Returns for how long a response has been due, with none arriving.
+    pub fn silence(&self, now: Micros) -> Micros {
+        match self.silent_since.get() {
+            0 => 0,
+            since => now.saturating_sub(since),
+        }
+    }
+
+    /// Whether the endpoint looks broken even without a comparison.
+    pub fn is_suspect(&self, is_safe: bool, now: Micros) -> bool {
+        self.tracks[usize::from(is_safe)].outcomes().0.trailing_ones() >= 3
+            || (self.trials.get() > 0 && self.silence(now) > SILENCE_MIN)
+    }
+
+    /// Whether the endpoint may be idle only because it rejects its requests.
+    pub(super) fn rejects(&self, is_safe: bool) -> bool {
+        self.last_failed(is_safe) || self.refusals.load(Relaxed) >= 3
+    }
+
+    /// Iterates over the shortest response time of each round, newest first.
+    pub(super) fn rounds(&self) -> impl Iterator<Item = Micros> + use<> {
+        self.rounds.get().to_le_bytes().into_iter().map(decode)
+    }
+
+    pub(super) fn last_round(&self) -> Micros {
+        decode(self.rounds.get() as u8)
+    }
+
+    pub(super) fn longest_wait(&self) -> Micros {
+        decode(self.waits.get().to_le_bytes().into_iter().fold(0, u8::max))
+    }
+
+    fn set_silence(&self, since: Micros) {
+        self.silent_since.set(since);
+        self.trial_at.set(since);
+        self.trials.set(0);
+    }
+
+    fn record_wait(&self, wait: Micros) {
+        let waits = (self.waits.get() << 8) | u64::from(encode(wait));
+        let longest = |[a, b, c]: [u8; 3], new: u8| [a.max(new), b.max(a.min(new)), c.max(b.min(new))];
+        self.waits.set(waits);
+        self.usual.set(decode(waits.to_le_bytes().into_iter().fold([0; 3], longest)[2]));
+    }
+
+    fn record_response_time(&self, started: Micros, now: Micros) {
+        let (took, rounds) = (now.saturating_sub(started), self.rounds.get());
+        self.record_wait(took);
+        if started >= self.round_at.get() {
+            self.rounds.set((rounds << 8) | u64::from(encode(took)));
+            self.round_at.set(now);
+        } else {
+            self.rounds.set(rounds.min((rounds & !0xff) | u64::from(encode(took))));
+        }
+    }
+}
+
+/// Rounds a duration down to 5 bits of exponent and 3 of mantissa, which keeps the order. 0 is left for no value.
+fn encode(time: Micros) -> u8 {
+    let time = time.clamp(8, u32::MAX.into());
+    ((time.ilog2() as u8) << 3) | ((time >> (time.ilog2() - 3)) as u8 & 7)
+}
+
+fn decode(code: u8) -> Micros {
+    if code == 0 { 0 } else { (u64::from(8 | (code & 7)) << (code >> 3)) >> 3 }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Waiting,
+    LongPoll,
+    Answered,
+    Ended,
+}
+
+/// One attempt. Its methods take the [`Vitals`] that began it.
+#[derive(Debug)]
+pub struct Observation {
+    is_safe: bool,
+    started: Micros,
+    stage: Cell<Stage>,
+    recorded_wait: Cell<Micros>,
+}
+
+impl Observation {
+    /// Records the response head. Only a status below 400 is timed, because errors are often the fastest responses.
+    pub fn respond(&self, vitals: &Vitals, status: u16, now: Micros) {
+        vitals.answered.set(vitals.answered.get().max(self.started));
+        let is_due = vitals.waiting() > 1 && vitals.started_at() > vitals.answered.get();
+        vitals.set_silence(if is_due { now } else { 0 });
+        if status >= 500 {
+            return self.fail(vitals, now);
+        }
+        if !self.is_open() {
+            return;
+        }
+        self.enter(vitals, Stage::Answered);
+        let track = &vitals.tracks[usize::from(self.is_safe)];
+        track.outcomes.set(track.outcomes().with(false).0);
+        if status >= 400 {
+            vitals.refusals.fetch_add(1, Relaxed);
+        } else {
+            vitals.refusals.store(0, Relaxed);
+            vitals.record_response_time(self.started, now);
+        }
+    }
+
+    /// Records a failure before or after the response head. Only the first one counts.
+    pub fn fail(&self, vitals: &Vitals, now: Micros) {
+        let track = &vitals.tracks[usize::from(self.is_safe)];
+        let outcomes = match self.enter(vitals, Stage::Ended) {
+            Stage::Ended => return,
+            // Many of them end together when their client stops.
+            Stage::LongPoll if track.outcomes().last_failed() => return,
+            Stage::Waiting | Stage::LongPoll => track.outcomes().with(true),
+            Stage::Answered => track.outcomes().with_late_failure(),
+        };
+        track.outcomes.set(outcomes.0);
+        track.failed_at.set(now);
+    }
+
+    /// Records that the client has stopped waiting.
+    pub fn abandon(&self, vitals: &Vitals, now: Micros) {
+        if self.is_open() && now >= self.started + ABANDONED_MIN {
+            self.fail(vitals, now);
+        }
+    }
+
+    /// Records that the request leaves because the endpoint seems to hang. All that one trial sets free count once.
+    pub fn give_up(&self, vitals: &Vitals, now: Micros) {
+        if vitals.tracks[usize::from(self.is_safe)].failed_at.get() < vitals.trial_at.get() {
+            self.fail(vitals, now);
+        }
+        self.end(vitals);
+    }
+
+    /// The time after its start at which an attempt is first passed to [`Observation::keep_waiting`].
+    pub const FIRST_CHECK: Micros = 500 * MILLISECOND;
+
+    /// Records that the attempt has no response yet, and returns the time until the next call.
+    pub fn keep_waiting(&self, vitals: &Vitals, now: Micros) -> Micros {
+        let waited = now.saturating_sub(self.started);
+        // This shows that long waits are normal for a service before the first of them ends.
+        if waited >= (2 * self.recorded_wait.get()).max(vitals.usual.get()) {
+            self.recorded_wait.set(waited);
+            vitals.record_wait(waited);
+        }
+        let is_overtaken = vitals.answered.get() > self.started;
+        if self.is_open() && is_overtaken && waited >= (LONG_POLL_FACTOR * vitals.last_round()).max(SECOND) {
+            self.enter(vitals, Stage::LongPoll);
+        }
+        (waited / if is_overtaken { 2 } else { 16 }).clamp(100 * MILLISECOND, 10 * SECOND)
+    }
+
+    /// Ends the attempt without an outcome, unless it has had one.
+    pub fn end(&self, vitals: &Vitals) {
+        self.enter(vitals, Stage::Ended);
+    }
+
+    fn is_open(&self) -> bool {
+        matches!(self.stage.get(), Stage::Waiting | Stage::LongPoll)
+    }
+
+    /// Returns the previous stage.
+    fn enter(&self, vitals: &Vitals, stage: Stage) -> Stage {
+        let before = self.stage.replace(stage);
+        if before == Stage::Waiting {
+            vitals.waiting.fetch_sub(1, Relaxed);
+        }
+        before
+    }
+}

@@ -1,0 +1,149 @@
+//! The strategy `adaptive`, and the request limits of services.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use crate::backend::Backend;
+use crate::balancer::{Balancer, eventually, system_with};
+use crate::client;
+use crate::registry::Registry;
+use crate::scripted::ScriptedBackend;
+
+const ERROR: &str = "HTTP/1.1 500 No\r\ncontent-length: 0\r\n\r\n";
+const ERROR_IN_TRAILERS: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/grpc\r\ntransfer-encoding: chunked\r\n\r\n0\r\ngrpc-status: 13\r\n\r\n";
+
+struct System {
+    lb: Balancer,
+    good: Vec<Backend>,
+    bad_requests: Arc<AtomicUsize>,
+    _servers: (Registry, Vec<ScriptedBackend>),
+}
+
+impl System {
+    /// Starts `good` backends, and then adds `s0`, `s1` and so on, each with a version and its answer to every request.
+    async fn start(settings: &str, good: usize, bad: &[(&str, &'static str)]) -> System {
+        let (registry, good, lb) =
+            system_with(good, &format!("workers: 1\nstrategy: adaptive\n{settings}")).await;
+        for _ in 0..60 * good.len() {
+            client::get(lb.http, "/").await.unwrap();
+        }
+        let (bad_requests, mut servers) = (Arc::new(AtomicUsize::new(0)), Vec::new());
+        for &(version, answer) in bad {
+            let (id, requests) = (format!("s{}", servers.len()), bad_requests.clone());
+            let server = ScriptedBackend::start(move |mut connection| {
+                let requests = requests.clone();
+                async move {
+                    while connection.request().await.is_some() {
+                        requests.fetch_add(1, Ordering::SeqCst);
+                        connection.send(answer).await;
+                    }
+                }
+            })
+            .await;
+            registry.register_as(&id, &server.url, &json!({"version": version}));
+            eventually("the instance is up", async || lb.endpoint(&id, "state").await == "up").await;
+            servers.push(server);
+        }
+        System { lb, good, bad_requests, _servers: (registry, servers) }
+    }
+
+    async fn get(&self) -> u16 {
+        client::get(self.lb.http, "/").await.unwrap().status
+    }
+
+    fn bad_requests(&self) -> usize {
+        self.bad_requests.load(Ordering::SeqCst)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failing_instance_is_ejected_and_its_gets_are_repeated() {
+    let check = async |answer| {
+        let system = System::start("", 1, &[("", answer)]).await;
+        eventually("the instance is ejected", async || {
+            assert_eq!(system.get().await, 200);
+            system.lb.endpoint("s0", "why").await.to_string().contains("against 0 of 58 elsewhere; ejected")
+        })
+        .await;
+    };
+    tokio::join!(check(ERROR), check(ERROR_IN_TRAILERS));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_instance_of_a_version_is_avoided_with_a_reason_but_not_ejected() {
+    let system = System::start("", 1, &[("v2", ERROR)]).await;
+    eventually("the evidence would do for an ejection", async || {
+        assert_eq!(system.get().await, 200);
+        let why = system.lb.endpoint("s0", "why").await.to_string();
+        why.contains("gets less traffic: 5 of its last 5")
+    })
+    .await;
+    assert_eq!(system.lb.metric("balancer_ejections_total").await, 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn posts_and_routes_that_opt_out_are_not_repeated() {
+    let routes =
+        "routes:\n- { match: { path: /once }, service: '*', retry: { on: [connect] } }\n- { service: '*' }\n";
+    let system = System::start(routes, 1, &[("", ERROR)]).await;
+    let (before, mut failed) = (system.good[0].requests(), [0, 0]);
+    for _ in 0..20 {
+        failed[0] += usize::from(client::post(system.lb.http, "/", "").await.unwrap().status == 500);
+    }
+    for _ in 0..20 {
+        failed[1] += usize::from(client::get(system.lb.http, "/once").await.unwrap().status == 500);
+    }
+    assert!(failed[0] > 0 && failed[1] > 0, "{failed:?}");
+    assert_eq!(system.good[0].requests() - before + system.bad_requests(), 40);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outage_of_all_repeats_once_and_ejects_nothing() {
+    for (answer, status) in [(ERROR, 500), ("not HTTP\r\n\r\n", 502)] {
+        let system = System::start("", 0, &[("", answer); 3]).await;
+        for _ in 0..30 {
+            assert_eq!(system.get().await, status);
+        }
+        assert_eq!((system.bad_requests(), system.lb.metric("balancer_ejections_total").await), (60, 0.0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gets_leave_an_instance_that_hangs() {
+    let (system, mut calls) = (System::start("", 1, &[("", "")]).await, JoinSet::new());
+    eventually("a request is repeated", async || {
+        calls.spawn(client::get(system.lb.http, "/"));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        system.lb.metric("balancer_retries_total{reason=\"hung\"}").await > 0.0
+    })
+    .await;
+    assert!(calls.join_all().await.into_iter().all(|response| response.unwrap().status == 200));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn service_limit_queues_requests_until_it_is_lifted() {
+    let (registry, backend) = (Registry::start().await.over("grpc"), Backend::start("a"));
+    registry.deploys().set_deploy(json!({"service": "web", "maxRequests": 1}));
+    registry.register("a", &backend.url());
+    let config = format!(
+        "port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\nqueue: {{ size: 1, timeout: 1m }}\n",
+        registry.url()
+    );
+    let lb = Balancer::spawn(&[], &config).await;
+    lb.wait_for_rotation(&["a"]).await;
+    let mut calls = JoinSet::new();
+    let refused = eventually("the queue overflows", async || {
+        calls.spawn(client::get(lb.http, "/held"));
+        calls.try_join_next().map(|call| call.unwrap().unwrap().status)
+    })
+    .await;
+    assert_eq!(refused, 503);
+    let before = lb.endpoint("a", "in_flight").await.as_u64();
+    registry.deploys().set_deploy(json!({"service": "web"}));
+    eventually("the queued request starts", async || lb.endpoint("a", "in_flight").await.as_u64() > before)
+        .await;
+}
