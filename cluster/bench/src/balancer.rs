@@ -17,6 +17,7 @@ mod others;
 mod reconnects;
 mod rounds;
 pub(crate) mod routes;
+pub(crate) mod sick;
 mod slow;
 
 use std::{net::SocketAddr, path::Path, time::Duration};

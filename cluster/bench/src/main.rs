@@ -5,7 +5,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | `registry` | Measures the registry, using `load` as the load generator and `etcd` and `consul` as the baselines |
-//! | `balancer` | Measures the balancer against HAProxy and nginx, and the cost of stored routes |
+//! | `balancer` | Measures the balancer against HAProxy and nginx, also with sick instances, and the cost of stored routes |
 //! | `deploys` | Counts failed requests while a whole cluster is restarted and reconfigured |
 //! | `certificates` | Measures a balancer with many automatic certificates, against HAProxy |
 //! | `drains` | Times drain barriers, for `registry` and `deploys` |
@@ -65,6 +65,8 @@ enum Bench {
     Certificates(certificates::Args),
     /// Measure changes, memory and startup with many stored routes, against nginx if it is installed.
     Routes(balancer::routes::Args),
+    /// Measure what one slow, failing or hanging instance costs callers, against HAProxy and nginx if they are installed.
+    Sick(balancer::sick::Args),
 }
 
 impl Bench {
@@ -76,6 +78,7 @@ impl Bench {
             Self::Deploys(args) => deploys::run(args, note).await,
             Self::Certificates(args) => Box::pin(certificates::run(args, note)).await,
             Self::Routes(args) => Box::pin(balancer::routes::run(args, note)).await,
+            Self::Sick(args) => Box::pin(balancer::sick::run(args, note)).await,
         }
     }
 
@@ -87,6 +90,7 @@ impl Bench {
             Self::Deploys(args) => args.check,
             Self::Certificates(args) => args.check,
             Self::Routes(args) => args.check,
+            Self::Sick(args) => args.check,
         }
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn role_main() -> Option<ExitCode> {
 }
 
 /// Finds `cluster`, which is shipped as `program`, or else `program`. This program's directory comes before `PATH`.
-fn command(program: &str) -> Result<Command> {
+pub(crate) fn command(program: &str) -> Result<Command> {
     let exe = env::current_exe()?;
     let beside = |name| Some(exe.with_file_name(name)).filter(|path| path.is_file());
     let names = ["cluster", program];

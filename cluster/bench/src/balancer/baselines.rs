@@ -415,10 +415,15 @@ impl Proxy {
         child: Child,
         backends: usize,
     ) -> Result<Proxy> {
-        let pid = i32::try_from(child.id()).context("invalid process id")?;
+        Self::adopt(name, setup, ports, KillOnDrop(child))?.ready(backends).await
+    }
+
+    /// Takes over a started program.
+    pub fn adopt(name: &'static str, setup: Setup<'_>, ports: [u16; 2], child: KillOnDrop) -> Result<Proxy> {
+        let pid = i32::try_from(child.0.id()).context("invalid process id")?;
         let [address, http2] = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        let (tls, process) = (setup.tls_client(), Process::Theirs(KillOnDrop(child)));
-        Proxy { name, address, http2, tls, pid, process }.ready(backends).await
+        let (tls, process) = (setup.tls_client(), Process::Theirs(child));
+        Ok(Proxy { name, address, http2, tls, pid, process })
     }
 
     /// Waits until the proxy has served as many requests as there are backends.
