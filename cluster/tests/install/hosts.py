@@ -131,10 +131,10 @@ def check_services(host: Host) -> None:
     """Arguments arrive as they were given, a failed change keeps the old copy, and a failed first start leaves nothing."""
     flags = """--route other.example.com --meta 'note=two "words"' --version v1"""
     install = f"registryctl install other {flags} -- /srv/web/v1/server"
-    # A command that was interrupted while its program was starting is replaced.
+    # A command that was killed while its program was starting is replaced.
     host.run("registryctl install other -- sleep 600 >/dev/null &")
     eventually("the unit starts", lambda: host.unit("flux-run@other", "ActiveState") == "activating")
-    host.run("kill $!")
+    host.run("kill -KILL $!")
     output = host.run(install + """ 'a "b"' '$HOME' '%i' 'c\\d' '$PORT' 2>&1""")
     assert re.search("warning: .*certificate", output), output
     [instance] = json.loads(host.run("registryctl instances other -o json"))["instances"]

@@ -19,6 +19,7 @@ SCRIPTS = {
     "/variables": 'printf %s "$KEY,$OWN"',
     "/user": 'touch ~/file && echo $(id -un) $HOME',
     "/upload": 'cd "/srv/up loads" && mkdir -p new && printf x | tee -a old/file >>new/file && cat new/file',
+    "/process": "echo $PPID",
     "/rank": "cat /proc/self/oom_score_adj",
 }
 print("started")
@@ -34,6 +35,13 @@ class Handler(BaseHTTPRequestHandler):
 ThreadingHTTPServer(("", int(os.environ["PORT"])), Handler).serve_forever()
 """
 
+PREPARE = """import json, socket
+stream = socket.socket(socket.AF_UNIX)
+stream.connect("/run/flux-prepare.socket")
+stream.sendall(json.dumps({"service": "web", "version": "v4"}).encode())
+stream.shutdown(socket.SHUT_WR)
+print(len(stream.recv(100)))"""
+
 
 def install(service: str, flags: str = "") -> str:
     return f"registryctl install {service} --version v1 --directory '/srv/app/{{version}}' {flags} -- ./server"
@@ -45,7 +53,7 @@ def placed(host: Host) -> set[str]:
 
 def upgrade(host: Host) -> None:
     """A service of the unit of 0.1.2 is restarted only once it needs a lasting user, and keeps its data."""
-    host.run(f"rm /{GENERATOR}; sed -i -E '/^(User|RuntimeDirectory)=/d; s/ FLUX_RESTART.*//' /{TEMPLATE}")
+    host.run(f"rm /{GENERATOR}; sed -i -E '/^(User|RuntimeDirectory)=|PREPARE/d; s/ FLUX_RESTART.*//' /{TEMPLATE}")
     host.run(f"{install('old')}; registryctl exec old -- sh -c 'echo kept >$STATE_DIRECTORY/data'; dpkg -i flux_*.deb")
     assert "unchanged" in host.run(install("old"))
     host.run(install("old", "--env KEY=new"))
@@ -64,6 +72,8 @@ def variables(host: Host) -> None:
         (f"echo KEY=two >web.env; {command}", "two,"),
         (f"""echo "OWN='a b' \\"c\\" d\\\\e #f " >>/etc/flux/services/web.env; {command}""", "two,a bcde #f"),
         (f"sed -i /^OWN/d /etc/flux/services/web.env; {command}", "two,"),
+        ("echo OWN=new >>/etc/flux/services/web.env; registryctl restart web", "two,new"),
+        ("systemctl reload flux-run@web; sed -i /^OWN/d /etc/flux/services/web.env; registryctl restart web", "two,"),
         (f"echo KEY=three >>{copy}; registryctl restart web", "three,"),
         (f"echo KEY=four >>{copy}; registryctl deploy web v2 --steps 100 --hold 1s", "four,"),
     ]:
@@ -89,7 +99,7 @@ def paths_and_users(host: Host) -> None:
         install -m 600 /dev/null /srv/private; ln -s /srv/private '/srv/up loads/link'""")
     assert "Read-only" in get(host, "web", "/upload")
     host.run(install("web", "--writable '/srv/up loads' --writable '/srv/app/{version}/tmp' --writable /tmp/shared"))
-    host.run(install("old", "--writable '/srv/up loads' --user www-data"))
+    assert "--user flux-run-web" in host.run(install("old", "--writable '/srv/up loads' --user www-data") + " 2>&1")
     assert [get(host, service, "/upload") for service in ("web", "old")] == ["x", "xx"]
     assert (get(host, "old", "/variables"), get(host, "old", "/user")) == ("new,", "www-data /var/lib/flux-run/old")
     host.run("registryctl exec web -- touch tmp/pid /tmp/shared/file; rm /tmp/shared/file")
@@ -99,6 +109,59 @@ def paths_and_users(host: Host) -> None:
     failure(host, "registryctl install old --env KEY=lost -- false")
     assert (get(host, "old", "/variables"), get(host, "old", "/user")) == ("new,", "www-data /var/lib/flux-run/old")
     assert host.run("registryctl exec old -- sh -c 'cat ~/data'") == "kept"
+
+
+def later_releases(host: Host) -> None:
+    """A release that arrives after `install` gets its writable paths, and only the supervisor can ask for that."""
+    host.run("""for v in v3 v4; do install -D /srv/app/v1/server /srv/app/$v/server; done
+        install -D -m 644 /dev/null /srv/app/v3/tmp/cache; registryctl deploy web v3 --steps 100 --hold 1s""")
+    host.run("registryctl exec web -- touch tmp/cache tmp/pid")
+    assert "Permission denied" in failure(host, "registryctl exec web -- touch server")
+    assert host.run(f"registryctl exec web -- python3 -c '{PREPARE}'; ls /srv/app/v4").split() == ["0", "server"]
+    host.run("registryctl exec web --version v4 -- touch tmp/pid")
+    output = host.run("systemctl stop flux-prepare.socket; registryctl restart web 2>&1; systemctl start flux-prepare.socket")
+    assert "flux-prepare.socket failed" in output, output
+
+
+def stop_first(host: Host) -> None:
+    """The old copy keeps running if the release is missing."""
+    host.run("registryctl install single --stop-first --version v1 -- '/srv/app/{version}/server'")
+    process = get(host, "single", "/process")
+    assert "copy the release" in failure(host, "registryctl deploy single v9")
+    assert get(host, "single", "/process") == process
+    host.run("registryctl uninstall single")
+
+
+def interruptions(host: Host) -> None:
+    """The files and the running copy agree after a signal, whether the new copy would have failed or not."""
+    files = "cat /etc/flux/services/slow.* /etc/flux/variables/slow.env | md5sum"
+
+    def interrupt(signal: str, key: str, program: str) -> None:
+        script = f"touch ~/waits; until rm ~/go; do sleep 0.2; done; exec {program}"
+        host.run(f"registryctl install slow --env KEY={key} -- sh -c '{script}' >/dev/null 2>&1 &")
+        host.run(f"until rm /var/lib/flux-run/slow/waits 2>/dev/null; do sleep 0.1; done; kill -{signal} $!")
+        host.run("touch /var/lib/flux-run/slow/go; wait $! || true")
+
+    interrupt("TERM", "first", "sleep 600")
+    assert "slow" not in placed(host) and "slow" not in host.run("ls /etc/flux/services; rm -f /var/lib/flux-run/slow/go")
+    host.run("registryctl install slow --env KEY=old -- /srv/app/v1/server")
+    before = host.run(files)
+    for signal, program in [("INT", "false"), ("HUP", "false"), ("TERM", "/srv/app/v1/server")]:
+        interrupt(signal, "new", program)
+        assert (host.run(files), get(host, "slow", "/variables")) == (before, "old,"), signal
+    host.run("registryctl uninstall slow --delete-variables")
+
+
+def mistakes(host: Host) -> None:
+    command = "registryctl install same --version v1"
+    for script in (f"{command} -- /srv/app/v1/server", "registryctl deploy same v9 --steps 100 --hold 1s"):
+        assert "every version starts the same program" in host.run(f"{script} 2>&1")
+    output = failure(host, f"{command} --env KEY=hunter3 -- sh -c 'seq 50; echo key $KEY; exit 3'")
+    assert "key [masked]" in output and "hunter3" not in output and "restored the previous" in output, output
+    assert "cannot reload flux-run@same.service: the replacement failed" in output, output
+    output = failure(host, f"{command} --deadline 8s -- python3 -m http.server --bind 127.0.0.1 '$PORT'")
+    assert "only on loopback" in output and ": key " not in output, output
+    host.run("registryctl uninstall same")
 
 
 def limits(host: Host) -> None:
@@ -132,7 +195,7 @@ def main(base: str, work: str, packages: str) -> None:
             program.write_text(SERVER)
             program.chmod(0o755)
         host.run("apt-get install -y ./flux_*.deb; registryctl init")
-        for test in (upgrade, variables, commands, paths_and_users, limits, removal):
+        for test in (upgrade, variables, commands, paths_and_users, later_releases, stop_first, interruptions, mistakes, limits, removal):
             test(host)
             print(f"install: {test.__name__} passed")
 

@@ -2,12 +2,12 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `init`, `join`, `invite`, `service`, `list`, `remove`, `refresh`, `ports` | The commands |
+//! | `init`, `join`, `invite`, `service`, `list`, `remove`, `refresh`, `ports`, `internal` | The commands |
 //! | `layout`, `record`, `checks` | A host's paths, what it has become, and what it needs first |
 //! | `files`, `shared`, `service_files`, `run_flags`, `unit_syntax` | The contents of its files |
 //! | `differences` | How a host differs from a new one |
 //! | `service_routes` | The routes of an installed service |
-//! | `changes`, `units`, `start` | Changes that can be undone, and systemd |
+//! | `changes`, `units`, `journal`, `start` | Changes that can be undone, and systemd |
 //! | `invitation`, `pin`, `secret` | The invitation, the check of the cluster's CA, and random secrets |
 //!
 //! `init` and `join` first write their secrets to the record, and derive every other file from those. A repetition after
@@ -18,9 +18,11 @@ mod checks;
 mod differences;
 mod files;
 mod init;
+mod internal;
 mod invitation;
 mod invite;
 mod join;
+mod journal;
 mod layout;
 mod list;
 mod pin;
@@ -87,6 +89,11 @@ pub(crate) enum HostsCommand {
     Refresh,
     /// Move this host's balancer to other ports, and restart it. It stops listening on the old ones.
     Ports(ports::Ports),
+    /// Serve one connection of flux-prepare.socket on standard input.
+    #[command(hide = true)]
+    Prepare,
+    /// Give this host's balancer an internal listener for --uses, unless it has one.
+    Internal(internal::Internal),
 }
 
 impl Command {
@@ -121,6 +128,12 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         }
         Command::Hosts { command: Some(HostsCommand::Ports(flags)) } => {
             Box::pin(ports::run(session, layout, flags)).await
+        }
+        Command::Hosts { command: Some(HostsCommand::Prepare) } => {
+            Box::pin(service::prepare::run(layout)).await
+        }
+        Command::Hosts { command: Some(HostsCommand::Internal(flags)) } => {
+            Box::pin(internal::run(session, layout, flags)).await
         }
         Command::Install(flags) => Box::pin(service::install::run(session, layout, flags)).await,
         Command::Uninstall(flags) => Box::pin(service::uninstall::run(session, layout, flags)).await,

@@ -15,6 +15,7 @@ mod error;
 mod health_flags;
 mod install;
 mod instance_flags;
+mod internal_listener;
 mod mix_up;
 mod out_file;
 mod output;
@@ -364,7 +365,9 @@ async fn dispatch(
         }
         Command::Register(register) if register.keeps() => write::keep(session, register).await,
         Command::Run(flags) => Box::pin(supervisor::run(session, flags)).await,
-        Command::Host(command @ install::Command::Exec(_)) => Box::pin(install::run(session, command)).await,
+        Command::Host(command @ (install::Command::Exec(_) | install::Command::Install(_))) => {
+            Box::pin(install::run(session, command)).await
+        }
         command => stop
             .run_until_cancelled(Box::pin(run_command(session, command)))
             .await

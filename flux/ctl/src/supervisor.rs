@@ -5,6 +5,8 @@
 //! | `flags`, `launch` | What to start: the command line, and the directory, environment and instance of each copy |
 //! | `release`, `running` | What is read once for the copies of a version, and their processes or containers |
 //! | `variables`, `container`, `oom` | A release's variables, its image, and its rank when memory runs out |
+//! | `prepare` | What root does for each release of an installed service |
+//! | `calls` | `--internal` and `--uses` |
 //! | `exec` | One command in the place of a copy |
 //! | `startup`, `host` | The first version, and the loop that carries out the [plan](flux_records::plan) |
 //! | `replica`, `work`, `context` | The life of one copy, the work before it, and what they share with the loop |
@@ -16,6 +18,7 @@
 //! | `signals`, `terminal`, `control`, `reload` | Requests from outside: signals, the terminal and `registryctl reload` |
 
 mod address;
+mod calls;
 mod capture;
 mod checks;
 mod child;
@@ -32,6 +35,7 @@ mod launch;
 mod listener;
 mod memory;
 mod oom;
+pub(crate) mod prepare;
 mod processes;
 mod readiness;
 mod release;
@@ -54,7 +58,9 @@ use flux_runtime::systemd;
 use tokio::sync::mpsc;
 
 pub(crate) use self::address::host_name;
-pub(crate) use self::container::Words;
+pub(crate) use self::calls::make_internal;
+pub(crate) use self::capture::Secrets;
+pub(crate) use self::container::{Words, engine_of};
 pub(crate) use self::exec::exec;
 use self::family::Family;
 pub(crate) use self::family::take_over_process;
@@ -129,7 +135,9 @@ pub(crate) async fn preview(
     endpoints: &[String],
 ) -> Result<(), CliError> {
     warn_about_flags(session, flags);
+    flags.version_warning().iter().for_each(|text| session.log(&format!("warning: {text}")));
     variables.warnings(flags).for_each(|text| session.log(&text));
+    Box::pin(calls::warn_unless_internal(session, &flags.uses, None)).await;
     if flags.image.is_some() {
         container::preview(session, flags, variables, endpoints).await
     } else {

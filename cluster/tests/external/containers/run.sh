@@ -29,6 +29,8 @@ fi
 work=$FLUX_TEST_ISOLATED
 mount -t tmpfs tmpfs /run
 ip link set lo up
+# Otherwise Docker prints a warning for each container.
+echo 1 >/proc/sys/net/ipv4/ip_forward
 unset_proxies
 unset DOCKER_CONTEXT DOCKER_TLS_VERIFY
 export DOCKER_HOST=unix://$work/docker.sock DOCKER_CONFIG=$work/client PATH=/usr/bin:$PATH

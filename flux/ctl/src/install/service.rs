@@ -3,6 +3,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | `install`, `uninstall`, `exec` | The commands |
+//! | `prepare` | What its supervisor needs root for |
 //! | `unit`, `hints` | Applying its files, and explaining a failed start |
 //! | `tokens`, `variables` | Its secrets |
 //! | `sandbox`, `account`, `writable`, `acl` | Its user, and what that may use |
@@ -12,6 +13,7 @@ mod acl;
 pub(super) mod exec;
 mod hints;
 pub(super) mod install;
+pub(super) mod prepare;
 mod sandbox;
 mod tokens;
 pub(super) mod uninstall;
@@ -116,4 +118,12 @@ impl<'a> Service<'a> {
             vec![vec![self.name.to_owned(), self.unit.clone(), state.to_owned()]],
         ))
     }
+}
+
+/// Runs `step` until the user interrupts the command.
+async fn interruptible<T>(
+    session: &Session<'_>,
+    step: impl Future<Output = Result<T, CliError>>,
+) -> Result<T, CliError> {
+    session.stop.run_until_cancelled(step).await.unwrap_or(Err(CliError::Interrupted))
 }

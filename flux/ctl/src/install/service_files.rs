@@ -6,8 +6,7 @@
 use super::secret;
 
 const BEGIN: &str = "# `registryctl install` replaces the lines up to the next comment.\n";
-const END: &str = "# Give variables with `install --env-file`. Any that follow here have systemd's syntax, reach no container, and \
-                   apply only after `install` or `systemctl reload`.\n";
+const END: &str = "# Give variables with `install --env-file`. Any that follow here have systemd's syntax, and reach no container.\n";
 const END_OF_0_1_2: &str = "# Variables for the program may follow. `systemctl reload` applies them.\n";
 
 /// The drop-in of a service with `--image`. The words after `--` are the engine's, and the engine needs root.

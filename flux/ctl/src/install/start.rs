@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::changes::Changes;
 use super::layout::{self, Layout};
-use super::record::{BALANCER, NODE, Origin, Record};
+use super::record::{NODE, Origin, Record};
 use super::units;
 use crate::{CliError, Session};
 
@@ -41,7 +41,7 @@ pub(super) async fn start(
     if record.has(NODE) && !is_joining {
         Box::pin(start_node(session, changes, record)).await?;
     }
-    if record.has(BALANCER) {
+    if record.has_balancer() {
         Box::pin(start_balancer(session, changes, record)).await?;
     }
     enable(session, changes, TIMER_UNIT).await?;
@@ -169,7 +169,7 @@ async fn wait(
             Err(error) => format!(": {error}"),
         };
         if Instant::now() >= deadline {
-            units::show_log(session, unit).await;
+            super::journal::show(session, unit, std::time::UNIX_EPOCH).await;
             let what = format!(
                 "{unit} has not appeared in the cluster within {} s{cause}",
                 APPEAR_TIMEOUT.as_secs()
@@ -202,10 +202,11 @@ async fn await_promotion(session: &Session<'_>, id: u64) {
 
 /// Says how to run a system below `--root`.
 pub(super) fn describe(session: &Session<'_>, layout: &Layout, record: &Record) {
-    for (role, program, config) in
-        [(NODE, "registry-node", layout::NODE_CONFIG), (BALANCER, "balancer", layout::BALANCER_CONFIG)]
-    {
-        if !layout.is_system && record.has(role) {
+    for (is_run, program, config) in [
+        (record.has(NODE), "registry-node", layout::NODE_CONFIG),
+        (record.has_balancer(), "balancer", layout::BALANCER_CONFIG),
+    ] {
+        if !layout.is_system && is_run {
             session.log(&format!(
                 "with --root, nothing is started; run: {program} --config {}",
                 layout.shown(config)

@@ -1,11 +1,12 @@
-//! Runs `systemctl` and `journalctl`.
+//! Runs `systemctl` and other programs. Each has its own process group, so that the terminal's signals do not end it.
 
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::journal;
 use crate::{CliError, Session};
 
 /// The limit for a query. systemd itself limits how long a unit takes to start, reload and stop.
@@ -14,8 +15,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 const RELOAD_TIMEOUT: Duration = Duration::from_mins(10);
 /// The interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
-/// The number of log lines that a failure shows. Node.js and Ruby print the cause above the stack.
-const LOG_LINES: &str = "40";
+/// The complaint if `systemctl` prints none.
+const NO_REASON: &str = "it failed";
 
 /// Runs `systemctl`, and returns its complaint if it fails.
 pub(super) async fn systemctl(args: &[impl AsRef<std::ffi::OsStr>]) -> Result<(), String> {
@@ -24,12 +25,13 @@ pub(super) async fn systemctl(args: &[impl AsRef<std::ffi::OsStr>]) -> Result<()
         .args(["--quiet", "--no-ask-password"])
         .args(args)
         .stdin(Stdio::null())
+        .process_group(0)
         .kill_on_drop(true)
         .output();
     match output.await {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => {
-            Err(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or("it failed").to_owned())
+            Err(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or(NO_REASON).to_owned())
         }
         Err(error) => Err(format!("cannot run systemctl: {error}")),
     }
@@ -37,12 +39,13 @@ pub(super) async fn systemctl(args: &[impl AsRef<std::ffi::OsStr>]) -> Result<()
 
 /// Runs `systemctl VERB UNIT`, with the unit's status or last line as progress, and its log after a failure.
 pub(super) async fn control(session: &Session<'_>, verb: &str, unit: &str) -> Result<(), CliError> {
+    let since = SystemTime::now();
     let progress = async {
         loop {
             sleep(PROGRESS_INTERVAL).await;
-            let status = query("systemctl", &["show", "--value", "--property=StatusText", unit]).await;
+            let status = status_text(unit).await;
             let status = match status.is_empty() || verb == "reload" {
-                true => query("journalctl", &["--quiet", "--output=cat", "--lines=1", "--unit", unit]).await,
+                true => journal::last_lines(unit, since, 1).await.concat(),
                 false => status,
             };
             session
@@ -56,8 +59,14 @@ pub(super) async fn control(session: &Session<'_>, verb: &str, unit: &str) -> Re
         never = progress => never,
     };
     let Err(why) = result else { return Ok(()) };
-    show_log(session, unit).await;
+    journal::show(session, unit, since).await;
+    let status = status_text(unit).await;
+    let why = if why == NO_REASON && status.contains("failed") { status } else { why };
     Err(CliError::Other(format!("cannot {verb} {unit}: {why}; `journalctl -u {unit}` shows its whole log")))
+}
+
+async fn status_text(unit: &str) -> String {
+    query("systemctl", &["show", "--value", "--property=StatusText", unit]).await
 }
 
 /// Waits for the end of a reload, which another would only join, and returns the unit's `ActiveState`.
@@ -80,20 +89,15 @@ pub(super) async fn is_active(unit: &str) -> bool {
     systemctl(&["is-active", unit]).await.is_ok()
 }
 
-pub(super) async fn show_log(session: &Session<'_>, unit: &str) {
-    log(unit).await.lines().for_each(|line| session.log(&format!("{unit}: {line}")));
-}
-
-/// Returns the end of the unit's log.
-pub(super) async fn log(unit: &str) -> String {
-    query("journalctl", &["--sync"]).await;
-    query("journalctl", &["--quiet", "--output=cat", "--lines", LOG_LINES, "--unit", unit]).await
-}
-
 /// Returns a program's output, which is empty if it cannot be run.
 pub(super) async fn query(program: &str, args: &[&str]) -> String {
     let mut command = Command::new(program);
-    match timeout(QUERY_TIMEOUT, command.args(args).stdin(Stdio::null()).kill_on_drop(true).output()).await {
+    match timeout(
+        QUERY_TIMEOUT,
+        command.args(args).stdin(Stdio::null()).process_group(0).kill_on_drop(true).output(),
+    )
+    .await
+    {
         Ok(Ok(output)) => String::from_utf8_lossy(&output.stdout).trim().to_owned(),
         _ => String::new(),
     }

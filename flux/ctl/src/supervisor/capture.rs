@@ -20,7 +20,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use self::pump::Pump;
-pub(super) use self::secrets::Secrets;
+pub(crate) use self::secrets::Secrets;
 pub(super) use self::store::Origin;
 use self::store::{Store, Stream};
 use crate::Session;

@@ -22,7 +22,7 @@ use super::capture::{Origin, Output};
 use super::family::{Family, MARK, Member};
 use super::processes::{self, Process};
 use super::stop::Stop;
-use super::{sys, terminal};
+use super::{prepare, sys, terminal};
 use crate::credential_flags::IDENTITY_VARIABLES;
 
 /// What systemd passes to the main process of a unit, which is `registryctl`.
@@ -37,7 +37,7 @@ const SYSTEMD_VARIABLES: [&str; 7] = [
 ];
 
 /// What the packaged unit tells the supervisor.
-const UNIT_VARIABLES: [&str; 2] = ["FLUX_RESTART", "FLUX_INSTALLED"];
+const UNIT_VARIABLES: [&str; 3] = ["FLUX_RESTART", "FLUX_INSTALLED", prepare::SOCKET_VARIABLE];
 
 /// The pause between two looks at the remaining processes during a stop. It grows to ten times this.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

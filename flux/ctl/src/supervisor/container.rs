@@ -70,7 +70,7 @@ impl Container {
     ) -> Result<Container, CliError> {
         let engine = &image.engine;
         for name in engine.containers().await?.split_whitespace().filter(|name| claim(name).is_ok()) {
-            session.log(&match engine.call(["rm", "--force", name], CALL_TIMEOUT).await {
+            session.log(&match engine.call(["rm", "--force", "--volumes", name], CALL_TIMEOUT).await {
                 Ok(_) => format!("removed the container {name}, which an earlier run left behind"),
                 Err(error) => format!("warning: cannot remove the leftover container {name}: {error}"),
             });
@@ -118,7 +118,9 @@ impl Container {
             own.push("--interactive".to_owned());
             own.extend((io::stdin().is_terminal() && io::stdout().is_terminal()).then(|| "--tty".to_owned()));
         }
-        let mut command = self.line(&["run", "--rm", "--name", &self.name, "--label", &engine.label]);
+        let mut command = self.line(&["run", "--name", &self.name, "--label", &engine.label]);
+        // Before version 25, a restart of Docker kills a container with --rm, even with live-restore.
+        command.extend(matches!(job, Job::Interactive(_)).then(|| "--rm".into()));
         command.extend(self.handover.flags().chain(own.into_iter().map(OsString::from)));
         let arguments = match job {
             Job::Service(_) => {
@@ -143,7 +145,7 @@ impl Container {
 
     /// Returns the command that kills and removes the container.
     pub fn removal(&self) -> Vec<OsString> {
-        self.line(&["rm", "--force", &self.name])
+        self.line(&["rm", "--force", "--volumes", &self.name])
     }
 
     /// Returns the command that passes on the output and the exit code of the running container.
@@ -155,10 +157,14 @@ impl Container {
         [self.image.engine.program.clone()].into_iter().chain(arguments.iter().map(OsString::from)).collect()
     }
 
+    pub fn has_id(&self) -> bool {
+        self.id.get().is_some()
+    }
+
     /// Asks for the container's id until the engine has created it. It is cancel-safe.
     pub async fn learn_id(&self) {
         let mut pause = ID_PAUSE;
-        while self.id.get().is_none() {
+        while !self.has_id() {
             sleep(pause).await;
             pause = CALL_TIMEOUT.min(pause * 2);
             self.is_known().await;
@@ -177,14 +183,14 @@ impl Container {
     }
 
     /// Returns the container's first process, which its control group reveals even while the engine is down.
-    pub fn process(&self) -> Option<Process> {
-        let id = self.id.get().filter(|id| id.len() == 64)?;
-        let is_inside = |process: &Process| {
+    pub async fn process(&self) -> Option<Process> {
+        let id = self.id.get().filter(|id| id.len() == 64)?.clone();
+        let is_inside = move |process: &Process| {
             let groups = std::fs::read_to_string(format!("/proc/{}/cgroup", process.pid)).unwrap_or_default();
             // Podman's monitor has a group with the same id.
-            groups.contains(id) && !groups.contains("libpod-conmon-")
+            groups.contains(&id) && !groups.contains("libpod-conmon-")
         };
-        processes::all().into_iter().filter(is_inside).min_by_key(|process| (process.started, process.pid))
+        processes::find(|all| all.into_iter().filter(is_inside).min_by_key(|it| (it.started, it.pid))).await
     }
 
     /// Has the engine send the stop signal, and SIGKILL after `grace`. Fails if the container does not exist yet.
@@ -193,10 +199,15 @@ impl Container {
         self.image.engine.call(["stop", "-t", &seconds, &self.name], grace + CALL_TIMEOUT).await.map(drop)
     }
 
-    /// Removes the container, in case it has outlived its command. Usually it is gone, and the call fails.
+    /// Removes the container and its anonymous volumes. If that fails, the next start does it.
     pub async fn remove(&self) {
         let _ = self.image.engine.call(&self.removal()[1..], CALL_TIMEOUT).await;
     }
+}
+
+/// Returns the engine's command.
+pub(crate) fn engine_of(flags: &Run) -> OsString {
+    engine::program(&Launch::first(flags.clone()))
 }
 
 fn claim(name: &str) -> io::Result<Claim> {

@@ -80,6 +80,7 @@ impl Order {
                 started_in: self.directory.map(Into::into),
                 environment: self.environment,
                 follower: None,
+                edits: Default::default(),
             }),
             Ok(_) => unreachable!("the command is run"),
             Err(error) => {

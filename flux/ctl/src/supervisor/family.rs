@@ -107,8 +107,9 @@ impl Family {
 
     /// Returns the processes of the copy that `main` leads.
     pub fn processes(&self, main: Pid) -> Vec<Process> {
+        let adopts_orphans = prctl::get_child_subreaper().unwrap_or(false);
         let scan = |_| -> Vec<Process> {
-            let all = processes::all();
+            let all = adopts_orphans.then(processes::descendants).flatten().unwrap_or_else(processes::all);
             let own = all.iter().filter(|process| self.owner(process) == Some(main));
             processes::descend(&all, own, |_| false).into_iter().cloned().collect()
         };

@@ -69,6 +69,14 @@ pub(crate) struct Run {
     /// A file of variables for the program, in dotenv's syntax without `$` expansion. May be repeated.
     #[arg(long, value_name = "FILE")]
     pub(super) env_file: Vec<PathBuf>,
+    /// Make the service internal: other services can call it, and the public only by a route that names it. It stays
+    /// so until `service set --internal=false`.
+    #[arg(long)]
+    pub(crate) internal: bool,
+    /// An internal service that the program calls. For `pay`, it gets the variable PAY_URL, and for gRPC, PAY_ADDR and
+    /// PAY_AUTHORITY. May be repeated.
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',', value_parser = used_service)]
+    pub(crate) uses: Vec<String>,
     #[command(flatten)]
     pub(crate) routes: crate::commands::routes::RouteFlags,
     /// Run the version that the registry records for the service, and take part in its deploys. The version replaces
@@ -131,6 +139,16 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// Returns a warning if nothing on the command line depends on the version of a deploy.
+    pub(super) fn version_warning(&self) -> Option<&'static str> {
+        let paths = self.directory.iter().chain(&self.env_file).map(|path| path.to_string_lossy());
+        let texts = self.image.iter().chain(&self.before_deploy).map(|text| text.as_str().into());
+        let mut words = self.command.iter().map(|word| word.to_string_lossy()).chain(paths).chain(texts);
+        (self.follow && !words.any(|word| word.contains("{version}") || word.contains("FLUX_VERSION"))).then_some(
+            "every version starts the same program, because `{version}` is not in the command, --directory or --image",
+        )
+    }
+
     /// Returns `None` for the port of `--url`.
     pub(super) fn port(&self) -> Option<Port> {
         let is_auto = (self.follow || self.image.is_some()) && self.instance.url.is_none();
@@ -231,6 +249,19 @@ impl Run {
         if self.before_deploy.as_ref().is_some_and(|line| line.contains("{version}")) && !has_version {
             return usage("--before-deploy needs a version", "give --follow, --version or --version-file");
         }
+        for service in &self.uses {
+            let prefix = variable_prefix(service);
+            if let Some(other) = self.uses.iter().find(|it| *it != service && variable_prefix(it) == prefix) {
+                let what = format!("--uses {service} and --uses {other} would both set {prefix}_URL");
+                return usage(&what, "give the URL of one with --env instead");
+            }
+        }
+        if self.internal && self.is_worker() {
+            return usage(
+                "--port none cannot be used with --internal",
+                "a worker gets no requests; remove --internal",
+            );
+        }
         let has_address =
             id.is_some() || url.is_some() || self.container_port.is_some() || !self.routes.is_empty();
         match self.port() {
@@ -281,6 +312,20 @@ fn port(text: &str) -> Result<Port, &'static str> {
         _ if text.eq_ignore_ascii_case("none") => Ok(Port::None),
         _ => Err("expected a number from 1 to 65535, auto or none"),
     }
+}
+
+fn used_service(text: &str) -> Result<String, &'static str> {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+    match is_plain && text.starts_with(|first: char| first.is_ascii_alphanumeric()) {
+        true => Ok(text.to_owned()),
+        false => Err("expected the name of a service, with only letters, digits, '.', '_' and '-'"),
+    }
+}
+
+/// Returns the start of the variables of `--uses`. A shell would drop a name that starts with a digit.
+pub(super) fn variable_prefix(service: &str) -> String {
+    let start = if service.starts_with(|first: char| first.is_ascii_digit()) { "_" } else { "" };
+    format!("{start}{}", service.to_ascii_uppercase().replace(['.', '-'], "_"))
 }
 
 fn restart(text: &str) -> Result<bool, &'static str> {

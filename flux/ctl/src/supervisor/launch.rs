@@ -13,6 +13,7 @@ use nix::unistd::Pid;
 use super::address::{self, Claim};
 use super::flags::{Port, Run};
 use super::health;
+use super::prepare::Edits;
 use super::processes::Process;
 use crate::{CliError, Session};
 
@@ -28,6 +29,8 @@ pub(super) struct Launch {
     pub environment: Vec<(OsString, OsString)>,
     /// The id of the follower that starts this copy.
     pub follower: Option<String>,
+    /// How the unit's variables have changed since systemd set `environment`.
+    pub edits: Edits,
 }
 
 /// The process that has asked for a replacement.
@@ -56,7 +59,13 @@ impl Launch {
     /// Combines `flags` with the directory and the environment of this process.
     pub fn first(flags: Run) -> Launch {
         let environment = std::env::vars_os().collect();
-        Launch { flags, started_in: working_directory(), environment, follower: None }
+        Launch {
+            flags,
+            started_in: working_directory(),
+            environment,
+            follower: None,
+            edits: Edits::default(),
+        }
     }
 
     /// Returns the launch of one of the copies of `follower`. The label becomes a part of paths and commands, so it is
@@ -114,11 +123,12 @@ impl Launch {
     /// Fails if the command names a file that does not exist. It also looks into the `sh -c "exec PROGRAM"` of a unit.
     pub fn require_program(&self) -> Result<(), CliError> {
         let words: Vec<_> = self.flags.command.iter().map(|word| word.to_str().unwrap_or_default()).collect();
-        let is_literal = |word: &&str| word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
+        let is_literal = |word: &&str| word.chars().all(|c| c.is_alphanumeric() || "/._-+@".contains(c));
         let program = match words[..] {
             ["/bin/sh", "-c", line] => {
                 let word = line.strip_prefix("exec ").and_then(|rest| rest.split(' ').next());
-                word.map(|it| it.strip_prefix('\'').and_then(|it| it.strip_suffix('\'')).unwrap_or(it))
+                let quotes = ['\'', '"'];
+                word.map(|it| it.strip_prefix(quotes).and_then(|it| it.strip_suffix(quotes)).unwrap_or(it))
                     .filter(is_literal)
             }
             _ => words.first().copied(),

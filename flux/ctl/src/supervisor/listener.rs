@@ -24,8 +24,19 @@ pub(super) fn is_open(instance: &Instance) -> bool {
     !sockets(instance).is_empty()
 }
 
+/// Returns whether the instance's port has a listener on loopback, but none on the instance's address.
+pub(super) fn is_only_on_loopback(instance: &Instance) -> bool {
+    let is_open_at = |host: &str| {
+        let mut local = instance.clone();
+        host.clone_into(&mut local.host);
+        is_open(&local)
+    };
+    // In this order, a listener that opens meanwhile on all addresses does not count.
+    (is_open_at("127.0.0.1") || is_open_at("::1")) && !is_open(instance)
+}
+
 /// Describes the process that listens on the instance's address, if it is certain that it is not one of the `own`.
-pub(super) fn stranger(instance: &Instance, own: impl FnOnce() -> Vec<Process>) -> Option<String> {
+pub(super) async fn stranger(instance: &Instance, own: impl FnOnce() -> Vec<Process>) -> Option<String> {
     // A port that the packet filter forwards to a container has no listener.
     let mut foreign = Some(sockets(instance)).filter(|sockets| !sockets.is_empty())?;
     let own = Some(own()).filter(|own| !own.is_empty())?;
@@ -34,7 +45,7 @@ pub(super) fn stranger(instance: &Instance, own: impl FnOnce() -> Vec<Process>) 
         let held = process.sockets().filter(|_| !is_among(process, &ENGINES))?;
         foreign.retain(|socket| !held.contains(socket));
     }
-    match holder(*foreign.first()?) {
+    match holder(*foreign.first()?).await {
         Some(process) if is_among(&process, &PROXIES) => None,
         Some(process) => Some(format!("process {} ({})", process.pid, process.name)),
         None => Some("a process of another user or container".to_owned()),
@@ -42,13 +53,15 @@ pub(super) fn stranger(instance: &Instance, own: impl FnOnce() -> Vec<Process>) 
 }
 
 /// Returns whether the instance's address has a listener that may be that of a container.
-pub(super) fn may_be_container(instance: &Instance) -> bool {
-    sockets(instance).first().is_some_and(|socket| holder(*socket).is_none_or(|it| is_among(&it, &PROXIES)))
+pub(super) async fn may_be_container(instance: &Instance) -> bool {
+    let Some(socket) = sockets(instance).first().copied() else { return false };
+    holder(socket).await.is_none_or(|it| is_among(&it, &PROXIES))
 }
 
 /// Returns a process that has `socket`, unless all of them are hidden.
-fn holder(socket: u64) -> Option<Process> {
-    processes::all().into_iter().find(|process| process.sockets().is_some_and(|held| held.contains(&socket)))
+async fn holder(socket: u64) -> Option<Process> {
+    let holds = move |process: &Process| process.sockets().is_some_and(|held| held.contains(&socket));
+    processes::find(move |all| all.into_iter().find(holds)).await
 }
 
 /// Returns whether the first word of the process's name, as in `docker-proxy`, is one of `names`.

@@ -1,5 +1,6 @@
 //! Reads the machine's processes from `/proc`; see proc(5).
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 
@@ -140,6 +141,36 @@ pub(super) fn all() -> Vec<Process> {
     entries
         .filter_map(|entry| Process::read(Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)))
         .collect()
+}
+
+/// Runs `search` on [`all`] processes, on another thread. Reading a process blocks while that executes a program.
+pub(super) async fn find(
+    search: impl FnOnce(Vec<Process>) -> Option<Process> + Send + 'static,
+) -> Option<Process> {
+    tokio::task::spawn_blocking(|| search(all())).await.ok().flatten()
+}
+
+/// Returns the descendants of this process without reading any other, or `None` if the kernel does not list children.
+pub(super) fn descendants() -> Option<Vec<Process>> {
+    if !is_available() || fs::metadata("/proc/thread-self/children").is_err() {
+        return None;
+    }
+    // This process is also visited last, because it adopts the children of one that exits meanwhile.
+    let (mut found, mut parents) = (BTreeMap::new(), vec![getpid(); 2]);
+    while let Some(parent) = parents.pop() {
+        for child in children(parent).into_iter().filter_map(Process::read) {
+            let pid = child.pid;
+            parents.extend(found.insert(pid, child).is_none().then_some(pid));
+        }
+    }
+    Some(found.into_values().collect())
+}
+
+fn children(parent: Pid) -> Vec<Pid> {
+    let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
+    // Each id is followed by a space.
+    let ids: String = threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
+    ids.split_whitespace().filter_map(|id| id.parse().ok()).map(Pid::from_raw).collect()
 }
 
 /// Returns the processes whose parent is not among `processes`.

@@ -105,7 +105,7 @@ impl<'a, 's> Replica<'a, 's> {
             let serve = async {
                 match server.as_mut() {
                     Some(server) => server.serve(self, running).await,
-                    None => Ok(self.work(name).await),
+                    None => Ok(self.work(name, running).await),
                 }
             };
             let end = tokio::select! {
@@ -140,9 +140,10 @@ impl<'a, 's> Replica<'a, 's> {
     }
 
     /// Brings up a worker.
-    async fn work(&self, name: &str) -> Infallible {
+    async fn work(&self, name: &str, running: &Running) -> Infallible {
         let wait = self.release.launch.flags.ready_after();
         sleep(wait).await;
+        running.identify().await;
         if self.start.comparison.as_ref().is_some_and(|it| !it.checks.clone().into_fields().0.is_empty()) {
             self.context.send(Event::Note("not checked: a worker has no port for --check".to_owned()));
         }
@@ -162,7 +163,10 @@ impl<'a, 's> Replica<'a, 's> {
             Some(server) if server.was_healthy() => {
                 has_left_processes && listener::is_open(&server.entry.instance)
             }
-            Some(server) => has_left_processes || listener::may_be_container(&server.entry.instance),
+            Some(server) => {
+                has_left_processes
+                    || status.success() && listener::may_be_container(&server.entry.instance).await
+            }
             None => has_left_processes,
         };
         let (code, how, detail) = match status.success() && is_in_background {

@@ -135,11 +135,18 @@ impl Running {
                 () = Box::pin(container.learn_id()) => child.wait().await,
             };
             // With live-restore, a restart of Docker ends the command but not the container.
-            let Some(process) = container.process() else { return status };
+            let Some(process) = container.process().await else { return status };
             tokio::select! {
                 () = exit_of(&process) => return if status.success() { ExitStatus::from_raw(ENGINE_FAILED << 8) } else { status },
                 () = Box::pin(self.attach(container)) => {}
             }
+        }
+    }
+
+    /// Asks for a container's id now if it is still unknown. Without it, a restart of the engine would end the copy.
+    pub async fn identify(&self) {
+        if let Some(container) = self.container.as_ref().filter(|it| !it.has_id()) {
+            Box::pin(container.is_known()).await;
         }
     }
 
@@ -181,7 +188,7 @@ impl Running {
         let started = Instant::now();
         if container.stop(grace).await.is_ok() {
             let _ = timeout(ENGINE_EXIT_WAIT, child.wait()).await;
-        } else if let Some(process) = container.process() {
+        } else if let Some(process) = container.process().await {
             // The engine is down. If this user may not send the signal, the next start removes the container.
             if kill(process.pid, signal).is_ok() && timeout(grace, exit_of(&process)).await.is_err() {
                 let _ = kill(process.pid, Signal::SIGKILL);

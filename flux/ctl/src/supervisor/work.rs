@@ -11,6 +11,7 @@ use super::checks::Old;
 use super::child::exit_code;
 use super::context::{Context, Event, describe};
 use super::launch::Launch;
+use super::prepare;
 use super::release::Release;
 use super::running::{Purpose, Running};
 use crate::CliError;
@@ -21,8 +22,10 @@ const BEFORE_DEPLOY_MAX: Duration = Duration::from_hours(24);
 
 pub(super) async fn load(context: Context<'_, '_>, launch: Result<Launch, CliError>, cause: Cause) {
     let load = async {
-        let launch = launch?;
-        if matches!(cause, Cause::Reload | Cause::Restart) && !launch.flags.is_replaceable() {
+        let mut launch = launch?;
+        if matches!(cause, Cause::Reload | Cause::Restart | Cause::Refresh(_) | Cause::Revert(_))
+            && !launch.flags.is_replaceable()
+        {
             let request = if cause == Cause::Reload { "SIGHUP or reload" } else { "the restart" };
             let reason = "replacing the program needs --port auto or --stop-first";
             return Err(CliError::Other(format!("ignoring {request}: {reason}")));
@@ -31,7 +34,10 @@ pub(super) async fn load(context: Context<'_, '_>, launch: Result<Launch, CliErr
         if launch.flags.stop_first {
             launch.require_program()?;
         }
-        Box::pin(Release::load(context.session, &context.family, launch, cause)).await
+        let notes = Box::pin(prepare::request(&mut launch)).await;
+        let mut release = Box::pin(Release::load(context.session, &context.family, launch, cause)).await?;
+        release.notes.extend(notes);
+        Ok(release)
     };
     match Box::pin(load).await {
         Ok(release) => context.send(Event::Loaded(Rc::new(release))),

@@ -35,7 +35,7 @@ async fn image_is_pulled_before_the_start_timeout_and_the_container_is_removed()
         flux::Client::connect([rig.node.url()]).expect("a client").list(None).await.expect("a list").value[0]
             .port;
     rig.stop().await;
-    let started = rig.noted("run --rm --name").await;
+    let started = rig.noted("run --name").await;
     let [name, "--label", label, ..] = started.split(' ').collect::<Vec<_>>()[..] else {
         panic!("{started}")
     };
@@ -47,11 +47,11 @@ image inspect shop:v2
 pull shop:v2
 image inspect shop:v2
 ps --all --filter label=LABEL --format {{{{.Names}}}}
-rm --force flux-web-left
-run --rm --name NAME --label LABEL --publish 127.0.0.1:{port}:3000 --env PORT=3000 --env FLUX_VERSION=v2 \
+rm --force --volumes flux-web-left
+run --name NAME --label LABEL --publish 127.0.0.1:{port}:3000 --env PORT=3000 --env FLUX_VERSION=v2 \
 --env A=b shop:v2 server --fast
 stop -t 10 NAME
-rm --force NAME
+rm --force --volumes NAME
 "
     );
     assert_eq!(calls, expected);
@@ -62,9 +62,9 @@ async fn container_is_removed_when_run_is_killed() {
     let mut rig = rig().await;
     rig.start("exec $RUN --engine ./engine --image shop");
     rig.ready().await;
-    let started = rig.noted("run --rm --name").await;
+    let started = rig.noted("run --name").await;
     rig.signal(Signal::SIGKILL);
-    rig.noted(&format!("rm --force {}", started.split(' ').next().expect("a name"))).await;
+    rig.noted(&format!("rm --force --volumes {}", started.split(' ').next().expect("a name"))).await;
 }
 
 #[tokio::test]
@@ -84,7 +84,7 @@ async fn mistakes_start_no_container() {
         let (code, _, err) = run(rig.shell(&format!("$RUN --engine ./engine {flags}"))).await;
         assert!(code == expected && err.contains(message), "{flags}: {code} {err}");
     }
-    assert!(!rig.read("events").contains("run --rm"));
+    assert!(!rig.read("events").contains("run --name"));
     let (code, _, err) = run(rig.shell("$RUN --engine ./absent --image shop")).await;
     assert!(code == 127 && err.contains("install Docker or Podman"), "{code} {err}");
 }
@@ -96,7 +96,7 @@ async fn port_is_published_only_on_the_instances_addresses() {
         rig.write("app.py", "");
         let line = format!("$CTL run web --engine ./engine --image shop --stop-signal TERM {flags}");
         let (_, _, err) = run(rig.shell(&line)).await;
-        let started = rig.noted("run --rm --name").await;
+        let started = rig.noted("run --name").await;
         assert!(started.contains(&format!("--publish 127.0.0.1:{port}")), "{started}");
         let mut sides = started.split("--publish ").skip(1);
         assert!(sides.all(|side| side.starts_with("127.0.0.1:") || side.starts_with("[::1]:")), "{started}");

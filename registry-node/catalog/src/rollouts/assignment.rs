@@ -5,10 +5,15 @@ use std::time::Instant;
 use failpoints::Bug;
 use flux_records::{
     check_version,
-    follow::{Assignment, Orders},
+    follow::{Assignment, CopyState, Orders},
 };
 
-use super::{fleet::Fleet, followers::Follower, machine::ServiceDeploys, record::Phase};
+use super::{
+    fleet::Fleet,
+    followers::Follower,
+    machine::ServiceDeploys,
+    record::{DeployKind, DeployOutcome, Phase},
+};
 
 /// Returns the assignment of `follower`.
 pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Assignment {
@@ -42,7 +47,9 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
     let mut orders = Orders {
         task: duty.map(|duty| duty.task.clone()),
         delays_start: fleet.unprepared(&versions, follower).is_some(),
-        stops_old: follows && control.stops_old,
+        stops_old: follows
+            && (control.stops_old
+                || assignment.deploy_id == 0 && has_missed_stop(fleet, follower, &assignment.version)),
         may_stop: follower.report.state.wants_pause && (!fleet.needs_pause() || is_held()),
         standby: control.standby().filter(is_label).map(str::to_owned),
         ..Orders::default()
@@ -54,8 +61,27 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
         && let Some(deploy) = ServiceDeploys::read(fleet.catalog, fleet.service, 1).deploys.pop()
     {
         orders.is_rollback = deploy.undoes > 0;
+        if orders.is_rollback && control.restarting {
+            orders.reverts =
+                ServiceDeploys::read(fleet.catalog, fleet.service, usize::MAX).first_reverted(deploy.undoes);
+        }
         (orders.checks, orders.allow_status_change) = (deploy.plan.checks, deploy.plan.allow_status_change);
     }
     assignment.orders = Some(orders);
     assignment
+}
+
+/// Returns whether `follower` was away during the `deploy --stop-first` of `version`, and still runs another. One with that
+/// flag stops it without an order.
+fn has_missed_stop(fleet: Fleet<'_>, follower: &Follower, version: &str) -> bool {
+    let copies = &follower.report.copies;
+    let runs_other = copies.iter().any(|it| it.version != version && it.state != CopyState::Failed);
+    if !runs_other || follower.ready_copies(version) > 0 || follower.has(|profile| profile.stop_first) {
+        return false;
+    }
+    let deploys = ServiceDeploys::read(fleet.catalog, fleet.service, usize::MAX).deploys;
+    let last = deploys
+        .iter()
+        .find(|it| it.kind == DeployKind::Version && it.outcome == Some(DeployOutcome::Promoted));
+    last.is_some_and(|it| it.plan.stop_first && it.to == version)
 }

@@ -77,3 +77,18 @@ fn host_without_a_version_waits_for_the_first_deploy_and_exits_with_its_program(
         assert_eq!(site.versions().await, ["good1"]);
     });
 }
+
+#[test]
+fn host_that_missed_a_deploy_with_stop_first_stops_first_too() {
+    with_cluster(one_node("follow_missed"), async |cluster| {
+        let site = Site::start(cluster, 2, "--ttl 10s --restart always --version good1").await;
+        site.signal(1, Signal::SIGSTOP);
+        site.settle("good1", 1).await;
+        site.expect(0, "deploy web good2 --stop-first --hold 1s").await;
+        site.signal(1, Signal::SIGCONT);
+        site.settle("good2", 2).await;
+        site.logged(1, ": stopped").await;
+        let log = site.log(1);
+        assert!(log.rfind(": stopped") < log.rfind("started process"), "{log}");
+    });
+}

@@ -17,7 +17,7 @@ Exit codes: 0 promoted, 7 rolled back, 8 waiting for `promote` or `rollback`, 6 
 
 Example: registryctl deploy web v2 --steps 5,25,100 --hold 1m";
 
-pub(crate) const RESTART_HELP: &str = "On each host, the new copies start and are checked before the old ones stop. The restart ends at the first host that fails, which keeps its old copies, and the command then exits with 7.";
+pub(crate) const RESTART_HELP: &str = "On each host, the new copies start and are checked before the old ones stop. The restart ends at the first host that fails, which keeps its old copies, and the command then exits with 7. An installed service has a copy of its --env-file: to apply an edit of the original, repeat `install` instead.";
 
 pub(crate) const ROLLBACK_HELP: &str = "It exits with 0 once the rollback is complete, and with 7 if the earlier version starts on too few hosts. Repeating it, or running it after an automatic rollback, changes nothing.";
 

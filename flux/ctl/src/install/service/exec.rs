@@ -69,6 +69,10 @@ pub(in crate::install) async fn run(
         hint: format!("run `systemctl start {}` first", service.unit),
     };
     if layout.is_system {
+        if let Some(version) = &flags.version {
+            let warnings = Box::pin(service.open_release(version)).await?;
+            warnings.iter().for_each(|text| session.log(&format!("warning: {text}")));
+        }
         Box::pin(service.enter(&service.user_name().await?)).await.map_err(failed)?;
     }
     // `!` marks a directory that may be missing.
@@ -82,7 +86,7 @@ pub(in crate::install) async fn run(
 
 impl Service<'_> {
     /// Returns the variables with which systemd would start the unit now.
-    async fn environment(&self) -> Result<BTreeMap<String, String>, CliError> {
+    pub(super) async fn environment(&self) -> Result<BTreeMap<String, String>, CliError> {
         let own = |name: &&str| Some(format!("{name}={}", std::env::var(name).ok()?));
         let mut lines: Vec<String> = TERMINAL_VARIABLES.iter().filter_map(own).collect();
         let mut files = vec![CLIENT_ENV.to_owned(), self.env.clone()];

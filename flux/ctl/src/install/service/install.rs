@@ -2,17 +2,19 @@
 
 use clap::Args;
 use flux_routes::StoredRoute;
+use tokio::signal::unix::{SignalKind, signal};
 
-use super::Service;
 use super::sandbox::{Sandbox, SandboxFlags};
 use super::unit::Files;
-use crate::commands::pause;
+use super::{Service, interruptible};
+use crate::commands::{pause, service::warn_if_public};
 use crate::install::changes::Changes;
-use crate::install::layout::Layout;
+use crate::install::layout::{Layout, failed};
+use crate::install::record::is_name;
 use crate::install::run_flags::RunFlags;
-use crate::install::secret;
 use crate::install::service_files::{env_file, follows};
 use crate::install::service_routes::{self, Routes};
+use crate::install::{internal, secret};
 use crate::supervisor::{self, NOT_READY, Variables, Words};
 use crate::{CliError, Session, dotenv};
 
@@ -39,8 +41,23 @@ pub(crate) struct Install {
     /// Delete a variable that an earlier `install` has stored. May be repeated.
     #[arg(long, value_name = "NAME")]
     unset_env: Vec<String>,
+    /// A further grant of the service's token, for a program that finds other services with the SDK: read:SERVICE, or
+    /// balance:SERVICE. It implies --pass-credentials. May be repeated.
+    #[arg(long, value_name = "GRANT", value_delimiter = ',', value_parser = grant, conflicts_with = "image")]
+    grant: Vec<String>,
     #[command(flatten)]
     sandbox: SandboxFlags,
+}
+
+/// The registry checks it too, but only after the first node has started.
+fn grant(text: &str) -> Result<String, &'static str> {
+    match text.split_once(':').unwrap_or((text, "*")) {
+        ("read", scope) if scope == "*" || is_name(scope.strip_suffix('*').unwrap_or(scope)) => {
+            Ok(text.to_owned())
+        }
+        ("balance", service) if is_name(service) => Ok(text.to_owned()),
+        _ => Err("a host can give only read, or balance for one service, as in read:pay"),
+    }
 }
 
 pub(in crate::install) async fn run(
@@ -51,7 +68,10 @@ pub(in crate::install) async fn run(
     let service = Service::new(layout, &given.run.service)?;
     service.connect(session)?;
     let has_followed = layout.read(&service.env)?.is_some_and(|text| follows(&text));
-    let flags = given.run.completed(has_followed)?;
+    let mut flags = given.run.completed(has_followed)?;
+    if !given.grant.is_empty() {
+        flags.set("pass-credentials");
+    }
     if has_followed && !flags.has("follow") {
         session.log("warning: the service will no longer follow deploys or get FLUX_VERSION; to keep that, add --follow");
     }
@@ -72,8 +92,10 @@ pub(in crate::install) async fn run(
         return Err(CliError::Usage { what: "--unset-env has an invalid name".to_owned(), hint });
     }
     let (wanted, mut changes) = (flags.check()?.routes.parse(service.name)?, Changes::new(layout));
-    changes.lock(session).await?;
-    let files = Box::pin(service.files(session, given, flags)).await?;
+    interruptible(session, changes.lock(session)).await?;
+    let files = interruptible(session, Box::pin(service.files(session, given, flags))).await?;
+    // A closed terminal must not leave files that were never tried.
+    let _hangups = layout.is_system.then(|| signal(SignalKind::hangup()));
     let mut kept_token = None;
     let result = Box::pin(service.install(session, &mut changes, &files, &wanted, &mut kept_token)).await;
     if result.is_err()
@@ -85,11 +107,23 @@ pub(in crate::install) async fn run(
             service.name
         ));
     }
-    let state = changes.end(session, result).await?;
+    let was_reloading = layout.read(&service.marker).is_ok_and(|verb| verb.as_deref() == Some("reload"));
+    let is_undone = result.is_err() && !changes.are_kept && layout.has(&service.marker);
+    let result = changes.end(session, result).await;
+    if is_undone && layout.has(&service.token) {
+        session.log(&format!("restored the previous command, flags and variables of {}", service.name));
+        if was_reloading && matches!(result, Err(CliError::Interrupted)) {
+            Box::pin(service.undo_reload(session)).await?;
+        }
+    }
+    let state = result?;
+    if state == READY && given.run.has("env-file") {
+        session.log("the service has a copy of --env-file; after you edit the original, repeat this command");
+    }
     if state == READY && !wanted.is_empty() {
         session.client = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
         let routes = Routes { client: session.client.clone(), service: service.name, wanted: &wanted };
-        if let Err(error) = Box::pin(routes.await_certificates(session)).await {
+        if let Err(error) = interruptible(session, Box::pin(routes.await_certificates(session))).await {
             let (_, what, _) = error.explain(&[]);
             session.log(&format!("warning: {what}; `registryctl certs` on a node shows the attempts"));
         }
@@ -119,6 +153,7 @@ impl Service<'_> {
         flags.take_variables_from(variables.as_ref().map(|_| layout.shown(&self.variables)));
         let copy = variables.as_deref().unwrap_or_default();
         Ok(Files {
+            grants: &given.grant,
             env: env_file(&flags.command, !has_image, &flags.options(), &own_lines, copy),
             host: supervisor::host_name(&run.instance, &layout.endpoints()?).await,
             flags,
@@ -137,12 +172,18 @@ impl Service<'_> {
         kept_token: &mut Option<String>,
     ) -> Result<&'static str, CliError> {
         let (flags, hosts) = (&files.flags, service_routes::hosts(wanted));
+        if flags.has("uses") {
+            let run = Box::new(flags.check()?);
+            Box::pin(internal::provide(session, self.layout, changes, &run, flags.has("image"))).await?;
+        }
         let old_token = self.layout.read(&self.token)?.map(|text| text.trim().to_owned());
         let token = match &old_token {
-            Some(old) if self.add_token(session, changes, old, &hosts).await?.is_ok() => old.clone(),
+            Some(old) if self.add_token(session, changes, old, &hosts, files.grants).await?.is_ok() => {
+                old.clone()
+            }
             _ => {
                 let new = secret::token()?;
-                self.add_token(session, changes, &new, &hosts).await??;
+                self.add_token(session, changes, &new, &hosts, files.grants).await??;
                 *kept_token = Some(old_token.as_deref().map(secret::hash).unwrap_or_default());
                 new
             }
@@ -150,6 +191,13 @@ impl Service<'_> {
         let routes = Routes { client: self.layout.client(session, &token)?, service: self.name, wanted };
         if self.seed()?.is_none() {
             routes.check(session, flags.has("policy") || flags.has("strip-prefix")).await?;
+            if flags.has("internal") {
+                let stored = Box::pin(supervisor::make_internal(&routes.client, self.name)).await;
+                stored.map_err(|error| failed("cannot use --internal", &error))?;
+                if wanted.is_empty() {
+                    Box::pin(warn_if_public(session, self.name)).await;
+                }
+            }
         }
 
         let old_host = self.host().await.filter(|old| files.host.as_ref().is_some_and(|new| new != old));

@@ -20,7 +20,8 @@ const MEMORY_BYTES_MIN: u64 = 16 << 20;
 const VOLUME_GROUP: &str = "flux-volumes";
 
 /// The drop-ins that `install` writes. Only the limit of memory changes without a restart.
-pub(super) const DROP_INS: [&str; 3] = ["10-image.conf", "10-sandbox.conf", MEMORY_DROP_IN];
+pub(super) const DROP_INS: [&str; 3] = ["10-image.conf", SANDBOX_DROP_IN, MEMORY_DROP_IN];
+pub(super) const SANDBOX_DROP_IN: &str = "10-sandbox.conf";
 pub(super) const MEMORY_DROP_IN: &str = "10-memory.conf";
 
 /// The sandbox that `DynamicUser=` implies, without `RemoveIPC=`, which would harm the user's other programs.
@@ -157,7 +158,12 @@ impl<'a> Sandbox<'a> {
             });
         }
         let subject = self.volume_group.map_or(Subject::user(owner.uid.as_raw()), Subject::group);
-        self.writable.iter().try_for_each(|path| path.grant(session, owner, subject))
+        for path in &self.writable {
+            path.grant(owner, subject, None)?
+                .iter()
+                .for_each(|text| session.log(&format!("warning: {text}")));
+        }
+        Ok(())
     }
 }
 

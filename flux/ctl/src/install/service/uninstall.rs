@@ -98,10 +98,7 @@ impl Service<'_> {
         if !is_installed && revoked == 0 {
             return Ok("not installed");
         }
-        session.log(&format!(
-            "the routes of {} stay, and so do its user and its directory /{}",
-            self.name, self.state
-        ));
+        session.log(&format!("{} keeps its user, its directory /{} and any routes", self.name, self.state));
         Ok("removed")
     }
 

@@ -1,18 +1,22 @@
 //! Writes a service's files, and starts, reloads or restarts its unit.
 
+use std::time::SystemTime;
+
 use super::account::{Supervisor, find_user};
-use super::sandbox::{DROP_INS, MEMORY_DROP_IN, Sandbox};
-use super::{Service, hints};
+use super::sandbox::{DROP_INS, MEMORY_DROP_IN, SANDBOX_DROP_IN, Sandbox};
+use super::{Service, hints, interruptible};
 use crate::install::changes::Changes;
 use crate::install::run_flags::RunFlags;
 use crate::install::service_files::{follows, normalised};
-use crate::install::{layout, start, units};
+use crate::install::{journal, layout, start, units};
 use crate::supervisor::FAILED;
 use crate::{CliError, Session};
 
 /// What a service is to run from.
 pub(super) struct Files<'a> {
     pub flags: RunFlags,
+    /// The token's grants from `--grant`.
+    pub grants: &'a [String],
     /// The text of `NAME.env`.
     pub env: String,
     /// The text of the copy of the variables.
@@ -40,7 +44,7 @@ impl Service<'_> {
         has_new_host: bool,
     ) -> Result<bool, CliError> {
         let state = match self.layout.is_system {
-            true => units::settled_state(session, &self.unit).await?,
+            true => interruptible(session, units::settled_state(session, &self.unit)).await?,
             false => String::new(),
         };
         let is_running = state == "active";
@@ -79,16 +83,24 @@ impl Service<'_> {
         if !has_dynamic_user || restarts {
             self.give_access(session, changes, files).await?;
         }
-        let result =
-            Box::pin(self.start(session, changes, verb.filter(|_| is_running), restarts || !is_running))
-                .await;
+        let (since, starts_anew) = (SystemTime::now(), restarts || !is_running);
+        let start = Box::pin(self.start(session, changes, verb.filter(|_| is_running), starts_anew));
+        let result = interruptible(session, start).await;
         let Err(error) = result else { return Ok(verb.is_some() || !is_running) };
+        let is_interrupted = matches!(error, CliError::Interrupted);
+        if is_interrupted && starts_anew {
+            units::control(session, "stop", &self.unit).await?;
+        }
         if let Some(host) = files.host.as_ref().filter(|_| has_new_host || !was_installed) {
             self.end_placement(session, host).await?;
         }
+        if is_interrupted {
+            return Err(error);
+        }
         // The hints come last, where the long log does not hide them.
         let (code, _) = session.log_error(error);
-        let (state, log) = (self.layout.shown(&self.state), units::log(&self.unit).await);
+        let (state, log) =
+            (self.layout.shown(&self.state), journal::read(&self.unit, since).await.join("\n"));
         for hint in hints::after_failure(&files.flags, &state, &log) {
             session.log(&format!("hint: {hint}"));
         }
@@ -177,7 +189,45 @@ impl Service<'_> {
         if files.variables.is_some() {
             changes.restrict(&self.variables, Some(&user))?;
         }
+        Box::pin(self.warn_of_sharing(session, files, &name)).await;
         files.sandbox.grant(session, &user)
+    }
+
+    /// Warns of each service that has one of the writable paths, and another user than `user`.
+    async fn warn_of_sharing(&self, session: &Session<'_>, files: &Files<'_>, user: &str) {
+        for entry in std::fs::read_dir(self.layout.path(layout::SERVICES)).into_iter().flatten().flatten() {
+            let file = entry.file_name().to_string_lossy().into_owned();
+            let Some(Ok(other)) = file.strip_suffix(".token").map(|name| Service::new(self.layout, name))
+            else {
+                continue;
+            };
+            let Ok(Some(text)) = self.layout.read(&format!("{}/{SANDBOX_DROP_IN}", other.drop_ins)) else {
+                continue;
+            };
+            if let Some(path) = files.sandbox.writable.iter().find(|path| text.contains(&path.setting()))
+                && let Ok(theirs) = other.user_name().await
+                && theirs != user
+            {
+                session.log(&format!(
+                    "warning: {} also writes in {}, as another user; if both must change the same files, such as an \
+                     SQLite database, add `--user {theirs}`",
+                    other.name,
+                    path.base.display()
+                ));
+            }
+        }
+    }
+
+    /// Returns the unit to its restored files. systemd continues a reload whose caller was interrupted.
+    pub(super) async fn undo_reload(&self, session: &Session<'_>) -> Result<(), CliError> {
+        let mut changes = Changes::new(self.layout);
+        changes.lock(session).await?;
+        changes.write(&self.marker, "reload", 0o600, None)?;
+        let state = units::settled_state(session, &self.unit).await?;
+        if state == "active" && self.property("ReloadResult").await == "success" {
+            units::control(session, "reload", &self.unit).await?;
+        }
+        changes.remove(&self.marker).map(drop)
     }
 
     /// Runs `verb`, and enables and starts the unit. If it `starts_anew` and its program fails, it is stopped.
@@ -188,6 +238,7 @@ impl Service<'_> {
         verb: Option<&str>,
         starts_anew: bool,
     ) -> Result<(), CliError> {
+        let since = SystemTime::now();
         if let Some(verb) = verb {
             units::control(session, verb, &self.unit).await?;
         }
@@ -195,7 +246,7 @@ impl Service<'_> {
         let status = self.property("StatusText").await;
         let Some(reason) = status.strip_prefix(FAILED).filter(|_| starts_anew) else { return Ok(()) };
         units::control(session, "stop", &self.unit).await?;
-        units::show_log(session, &self.unit).await;
+        journal::show(session, &self.unit, since).await;
         let (unit, reason) = (&self.unit, reason.trim_end_matches("; trying again"));
         Err(CliError::Other(format!(
             "cannot start {unit}: {reason}; `journalctl -u {unit}` shows its whole log"

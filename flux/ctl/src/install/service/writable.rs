@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 use nix::unistd::User;
 
 use super::acl::{self, Subject, pin, pinned_name};
-use crate::{CliError, Session};
+use crate::CliError;
 
 /// Access to these, or to anything in them, would give a service the host or another service's data.
 const CLOSED: &str = "/bin /boot /dev /etc/flux /etc/systemd /lib /proc /run/credentials /run/systemd /sbin /sys /usr/bin /usr/lib \
@@ -16,6 +16,9 @@ const CLOSED: &str = "/bin /boot /dev /etc/flux /etc/systemd /lib /proc /run/cre
 
 /// These hold the files of many users and programs. A directory in them is allowed.
 const SHARED: &str = "/home /root /tmp /usr/share /var/cache /var/log /var/spool /var/tmp";
+
+/// Starts a line of the drop-in that keeps a path with `{version}` for later releases. systemd ignores it.
+const VERSIONED_KEY: &str = "X-WritableInRelease=";
 
 /// An absolute path.
 pub(super) struct Writable {
@@ -68,45 +71,51 @@ impl Writable {
         !self.versioned.as_os_str().is_empty()
     }
 
-    /// Returns the unit's line that opens the path. A missing one does not keep the unit from starting.
+    /// Returns the unit's lines that open the path. A missing one does not keep the unit from starting.
     pub fn setting(&self) -> String {
         // The unit has its own /tmp and /var/tmp.
         let is_hidden = self.real.starts_with("/tmp") || self.real.starts_with("/var/tmp");
         let key = if is_hidden { "BindPaths" } else { "ReadWritePaths" };
-        format!("{key}=\"-{}\"\n", self.real.to_string_lossy().replace('%', "%%"))
+        let line = format!("{key}=\"-{}\"\n", self.real.to_string_lossy().replace('%', "%%"));
+        match self.has_version() {
+            true => format!("{line}{VERSIONED_KEY}{}\n", self.real.join(&self.versioned).display()),
+            false => line,
+        }
     }
 
-    /// Creates the missing directories for `owner`, and gives `subject` access. It blocks for as long as the tree takes.
-    pub fn grant(&self, session: &Session<'_>, owner: &User, subject: Subject) -> Result<(), CliError> {
-        for path in self.paths() {
+    /// Returns the paths with `{version}` in the text of a drop-in.
+    pub fn versioned_in(drop_in: &str) -> Vec<&Path> {
+        drop_in.lines().filter_map(|line| line.strip_prefix(VERSIONED_KEY)).map(Path::new).collect()
+    }
+
+    /// Creates the missing directories for `owner`, and gives `subject` access, in all releases or `only` in one. Returns
+    /// warnings. It blocks for as long as the tree takes.
+    pub fn grant(&self, owner: &User, subject: Subject, only: Option<&str>) -> Result<Vec<String>, CliError> {
+        let mut warnings = Vec::new();
+        for path in self.paths(only) {
             let (shown, name) = (path.display(), &owner.name);
             let file = open(&path, owner)
                 .map_err(|error| CliError::Other(format!("cannot create {shown}: {error}")))?;
             if let Err(error) = acl::grant(&file, subject, 0) {
-                session.log(&format!("warning: cannot set an ACL in {shown}: {error}; check that the service's user may write there"));
+                warnings.push(format!(
+                    "cannot set an ACL in {shown}: {error}; check that the service's user may write there"
+                ));
             }
             let is_shut = |it: fs::Metadata| {
                 it.mode() & 0o011 == 0 && it.uid() != owner.uid.as_raw() && !owner.uid.is_root()
             };
             if let Some(shut) = path.ancestors().skip(1).find(|it| it.metadata().is_ok_and(is_shut)) {
-                session.log(&format!(
-                    "warning: {name} cannot reach {shown}, because it may not enter {}",
+                warnings.push(format!(
+                    "{name} cannot reach {shown}, because it may not enter {}",
                     shut.display()
                 ));
             }
         }
-        if self.has_version() {
-            let (path, name) = (self.base.join(&self.versioned), &owner.name);
-            session.log(&format!(
-                "in each later release, give {} to the user {name}, or repeat this command",
-                path.display()
-            ));
-        }
-        Ok(())
+        Ok(warnings)
     }
 
-    /// Returns the path in each release that is on this host.
-    fn paths(&self) -> Vec<PathBuf> {
+    /// Returns the path in each release that is on this host, or `only` in one of them.
+    fn paths(&self, only: Option<&str>) -> Vec<PathBuf> {
         let pattern = self.versioned.to_string_lossy();
         let Some((before, after)) = pattern.split('/').next().and_then(|first| first.split_once("{version}"))
         else {
@@ -118,9 +127,11 @@ impl Writable {
                 .into_string()
                 .ok()
                 .filter(|_| entry.file_type().is_ok_and(|it| it.is_dir()))?;
-            Some(
-                self.real.join(pattern.replace("{version}", name.strip_prefix(before)?.strip_suffix(after)?)),
-            )
+            let version = name.strip_prefix(before)?.strip_suffix(after)?;
+            // A part of a name may be `..`.
+            let is_wanted =
+                flux_client::check_version(version).is_ok() && only.is_none_or(|it| it == version);
+            is_wanted.then(|| self.real.join(pattern.replace("{version}", version)))
         };
         fs::read_dir(&self.real).into_iter().flatten().flatten().filter_map(of_release).collect()
     }

@@ -72,8 +72,11 @@ impl<'a> Host<'a, '_> {
         let context = Context { id, ..self.context.clone() };
         let task = match what {
             Work::Load(cause) => {
-                if cause == Cause::Restart {
+                if matches!(cause, Cause::Restart | Cause::Refresh(_) | Cause::Revert(_)) {
                     context.session.log("the registry has asked for new copies");
+                }
+                if let Some(text) = self.launch.flags.version_warning().filter(|_| cause == Cause::Deploy) {
+                    self.plan.note(text.to_owned());
                 }
                 let launch = self.launch_for(id);
                 let launch = if launch.flags.follow {

@@ -91,7 +91,7 @@ impl<'a, 's> Server<'a, 's> {
         let check = Rc::get_mut(&mut self.check).expect("only a healthy copy shares its check");
         loop {
             let reason = match check.run(started + limit).await {
-                Ok(healthy) => match listener::stranger(&entry.instance, || running.processes()) {
+                Ok(healthy) => match listener::stranger(&entry.instance, || running.processes()).await {
                     Some(who) if !flags.any_listener && flags.image.is_none() => format!(
                         "port {} belongs to {who}, not to the program; if that is intended, give --any-listener",
                         entry.instance.port
@@ -100,10 +100,14 @@ impl<'a, 's> Server<'a, 's> {
                         if let Some(note) = healthy.record_in(&mut entry.instance) {
                             entry.log(&note);
                         }
+                        running.identify().await;
                         check.finish();
                         return Ok(());
                     }
                 },
+                Err(reason) if listener::is_only_on_loopback(&entry.instance) => {
+                    format!("{reason}; the program listens only on loopback, so give it the address 0.0.0.0")
+                }
                 Err(reason) => reason,
             };
             if started.elapsed() >= limit {
