@@ -12,6 +12,10 @@ use balancer_http1::{Fields, Name};
 
 use crate::message::Trailers;
 
+mod code;
+
+pub use code::{CallStatus, Code};
+
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
@@ -105,59 +109,31 @@ impl CallEnd {
     }
 }
 
-/// Returns how the `trailers` of a response end its call.
-pub fn end_in_trailers(trailers: &Trailers<'_>) -> CallEnd {
-    let status = match trailers {
+/// Returns the value of `grpc-status` in the `trailers` of a response.
+pub fn status_in_trailers<'a>(trailers: &'a Trailers<'_>) -> Option<&'a [u8]> {
+    match trailers {
         Trailers::Map(map) => map.get(STATUS).map(HeaderValue::as_bytes),
         Trailers::Lines(lines) => lines.split(|&b| b == b'\n').find_map(|line| {
             let (name, value) = line.split_at_checked("grpc-status:".len())?;
             name.eq_ignore_ascii_case(b"grpc-status:").then(|| value.trim_ascii())
         }),
-    };
-    CallEnd::of(status)
+    }
 }
 
-/// Whether a status is UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE or DATA_LOSS, which are those
-/// that map to a 5xx.
 fn is_server_error(status: &[u8]) -> bool {
-    matches!(status, b"2" | b"4" | b"12" | b"13" | b"14" | b"15")
+    Code::parse(status).is_some_and(Code::is_server_error)
 }
 
 /// Converts the head of a local reply to a `Trailers-Only` response, with the body `text` as its message.
 pub fn trailers_only(mut response: Response<()>, text: &[u8]) -> Response<()> {
-    let status = status(response.status());
+    let status = Code::of_local_reply(response.status()).number();
     *response.status_mut() = StatusCode::OK;
     let headers = response.headers_mut();
     headers.remove(header::CONTENT_LENGTH);
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    headers.insert(STATUS, HeaderValue::from(status));
+    headers.insert(STATUS, HeaderValue::from(u16::from(status)));
     headers.insert(MESSAGE, message(text));
     response
-}
-
-/// Maps the status of a local reply as gRPC's "HTTP to gRPC Status Code Mapping" does. The balancer knows more in two cases:
-/// timeouts get DEADLINE_EXCEEDED, and oversized requests RESOURCE_EXHAUSTED.
-fn status(status: StatusCode) -> u16 {
-    const DEADLINE_EXCEEDED: u16 = 4;
-    const PERMISSION_DENIED: u16 = 7;
-    const RESOURCE_EXHAUSTED: u16 = 8;
-    const UNIMPLEMENTED: u16 = 12;
-    const INTERNAL: u16 = 13;
-    const UNAVAILABLE: u16 = 14;
-    const UNAUTHENTICATED: u16 = 16;
-    const UNKNOWN: u16 = 2;
-    match status {
-        StatusCode::GATEWAY_TIMEOUT | StatusCode::REQUEST_TIMEOUT => DEADLINE_EXCEEDED,
-        StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
-            UNAVAILABLE
-        }
-        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE | StatusCode::PAYLOAD_TOO_LARGE => RESOURCE_EXHAUSTED,
-        StatusCode::UNAUTHORIZED => UNAUTHENTICATED,
-        StatusCode::FORBIDDEN => PERMISSION_DENIED,
-        StatusCode::NOT_FOUND => UNIMPLEMENTED,
-        StatusCode::BAD_REQUEST => INTERNAL,
-        _ => UNKNOWN,
-    }
 }
 
 /// Encodes a `grpc-message`. The percent sign and all bytes outside printable ASCII are percent-encoded.

@@ -45,9 +45,9 @@ pub fn check(config: &Config) -> Report {
             }
             None => {}
         }
-        report.address(listener.address, "requests");
+        report.address(listener.address, "requests", listener.internal.is_some());
     }
-    report.address(config.admin, "admin");
+    report.address(config.admin, "admin", false);
     let tokens = config.admin_token_file.as_deref().and_then(|path| AdminTokens::load(path).err());
     report.errors.extend(tokens);
     report.errors.extend(config.acme.as_ref().and_then(|settings| acme::check(settings).err()));
@@ -56,6 +56,8 @@ pub fn check(config: &Config) -> Report {
     report
         .errors
         .extend(UpstreamTls::load(&config.upstream_tls).err().map(|error| format!("upstreamTls: {error}")));
+    let tracing = config.tracing.as_ref().and_then(|tracing| tracing.load_tls().err());
+    report.errors.extend(tracing.map(|error| format!("cannot set up TLS for tracing: {error}")));
     if let Some(directory) = &config.state_dir {
         report.state_dir(directory);
     }
@@ -87,7 +89,7 @@ impl Report {
         }
     }
 
-    fn address(&mut self, address: SocketAddr, purpose: &str) {
+    fn address(&mut self, address: SocketAddr, purpose: &str, may_be_absent: bool) {
         // The socket never listens, so it takes no connections from a running balancer.
         let bound = Socket::new(Domain::for_address(address), Type::STREAM, None).and_then(|socket| {
             socket.set_reuse_address(true)?;
@@ -96,6 +98,11 @@ impl Report {
         let Err(error) = bound else { return };
         let remedy = match error.kind() {
             ErrorKind::AddrInUse => return self.in_use.push(address),
+            ErrorKind::AddrNotAvailable if may_be_absent && address.is_ipv4() => {
+                return self
+                    .warnings
+                    .push(format!("listeners: {address} gets no calls until this machine has that address"));
+            }
             // With socket activation, systemd has bound the port, and the balancer needs no privilege.
             ErrorKind::PermissionDenied if has_listener(address.port()) => return self.in_use.push(address),
             ErrorKind::PermissionDenied => {

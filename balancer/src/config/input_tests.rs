@@ -101,7 +101,7 @@ fn suspicious_values_cause_warnings() {
             ok: c.yaml has no settings, so requests go to all instances of all services
             ok: c.yaml:1:1: backendHealthPath has no value, so its default applies | c.yaml:2:1: tracing has no value, so its default applies
             ok: routes is empty, so every request gets 404
-            ok: c.yaml:1:7: zone: ${...} is used as written; environment variables are expanded only in stickySecret and registryToken
+            ok: c.yaml:1:7: zone: ${...} is used as written; environment variables are expanded only in stickySecret, registryToken and tracing.headers
             ok: stickySecret looks like a placeholder, but is used as written; write ${NAME} for a variable
             ok: listeners: 127.0.0.1:1: proxyProtocolFrom is empty, so every connection is closed
             ok: c.yaml:1:38: path "/api/*" is matched literally; write path: /api, a prefix that matches everything below it
@@ -193,7 +193,7 @@ fn common_mistakes_are_explained() {
             c.yaml:1:8: invalid YAML in "name: a: b": put each key on its own line, and put a value that contains ": " in quotes
             c.yaml:1:12: the tag "!env" is not supported; put a value that starts with ! in quotes
             name: the client name must be 1 to 200 bytes long
-            c.yaml:1:7: port: expected an integer from 0 to 65535, not "${PORT}"; environment variables are expanded only in stickySecret and registryToken
+            c.yaml:1:7: port: expected an integer from 0 to 65535, not "${PORT}"; environment variables are expanded only in stickySecret, registryToken and tracing.headers
             c.yaml:1:7: port: "010" has a leading zero; write 10
             c.yaml:1:10: ioUring: expected true or false, not "maybe"
             c.yaml:2:3: hashOn must be clientIp, header:NAME or cookie:NAME, with no space after the colon

@@ -89,7 +89,10 @@ pub fn credentials(flags: &Flags, file: &File) -> Result<Credentials, Error> {
 }
 
 /// Pairs a certificate with its private key. Each comes with the name of its setting.
-fn identity(cert: (&str, Option<PathBuf>), key: (&str, Option<PathBuf>)) -> Result<Option<KeyFiles>, Error> {
+pub fn identity(
+    cert: (&str, Option<PathBuf>),
+    key: (&str, Option<PathBuf>),
+) -> Result<Option<KeyFiles>, Error> {
     match (cert, key) {
         ((_, Some(cert)), (_, Some(key))) => Ok(Some(KeyFiles { cert, key })),
         ((_, None), (_, None)) => Ok(None),

@@ -292,6 +292,8 @@ pub struct Download {
     pub filter: Option<Box<Filter>>,
     /// How the endpoint's trailers have ended a gRPC call.
     pub call_end: grpc::CallEnd,
+    /// The status in the trailers that the client is sent.
+    pub grpc_status: Option<grpc::Code>,
 }
 
 impl Download {
@@ -307,6 +309,7 @@ impl Download {
             takes_frames: false,
             filter: None,
             call_end: grpc::CallEnd::Ok,
+            grpc_status: None,
         }
     }
 
@@ -413,8 +416,10 @@ impl Download {
         if has_trailers && ranges.is_empty() && frame.as_ref().is_none_or(|frame| frame.is_empty()) {
             let map = upstream.http2().filter(|_| lines.is_empty()).and_then(|stream| stream.take_trailers());
             let trailers = map.map_or(Trailers::of_lines(lines), |map| Trailers::Map(Cow::Owned(map)));
+            let status = grpc::status_in_trailers(&trailers);
+            self.grpc_status = status.and_then(grpc::Code::parse);
             if !self.is_cut() {
-                self.call_end = grpc::end_in_trailers(&trailers);
+                self.call_end = grpc::CallEnd::of(status);
             }
             send(cx, BodyPart::Trailers(trailers))?;
         } else {

@@ -34,11 +34,13 @@ impl Exporters {
             access_log = Some((log, reopen));
         }
         let stop_tracing = CancellationToken::new();
-        let tracing = config.tracing.as_ref().map(|settings| {
+        let mut tracing = None;
+        if let Some(settings) = &config.tracing {
             let (tracer, spans) = trace::channel(settings, metrics.spans_dropped.clone());
             let exporter = Exporter::new(settings, &config.name, spans, metrics.spans_dropped.clone());
-            (tracer, tasks.spawn(exporter.run(stop_tracing.clone())))
-        });
+            let exporter = exporter.context("cannot set up TLS for tracing")?;
+            tracing = Some((tracer, tasks.spawn(exporter.run(stop_tracing.clone()))));
+        }
         Ok(Exporters { access_log, tracing, stop_tracing })
     }
 

@@ -1,5 +1,8 @@
-//! Facts about a request that both the access log and traces record.
+//! Facts about a request that the access log, traces and metrics record.
 
+use std::sync::Arc;
+
+use crate::grpc::Code;
 use crate::pool::Endpoint;
 
 /// Longer paths are truncated, so that a log line or span cannot grow as large as a request head.
@@ -24,10 +27,19 @@ pub struct ClientInfo<'a> {
 pub struct RequestEnd<'a> {
     /// The status sent to the client, or 499 if the client closed first.
     pub status: u16,
+    /// Present for a gRPC call.
+    pub grpc_status: Option<Code>,
+    /// The service of `endpoint`, or else the one that the route names.
+    pub service: Option<&'a str>,
     /// The name of the matched route.
     pub route: &'a str,
     /// The endpoint of the last attempt.
     pub endpoint: Option<&'a Endpoint>,
     /// The catalog revision of the table that routed the request.
     pub revision: u64,
+}
+
+/// Returns the version of `endpoint`, if it has one.
+pub fn version(endpoint: &Endpoint) -> Option<Arc<str>> {
+    Some(endpoint.version()).filter(|version| !version.is_empty())
 }

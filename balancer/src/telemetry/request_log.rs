@@ -3,9 +3,10 @@
 use std::cell::RefCell;
 use std::time::{Duration, Instant, SystemTime};
 
-use super::request_info::{ClientInfo, PATH_BYTES_MAX, RequestEnd, TEXT_BYTES_MAX};
+use super::request_info::{ClientInfo, PATH_BYTES_MAX, RequestEnd, TEXT_BYTES_MAX, version};
 use super::span::{self, RequestSpan};
 use crate::free_list::FreeList;
+use crate::grpc::Code;
 use crate::pool::Endpoint;
 use crate::telemetry::access::line::{JsonObject, TimestampCache};
 use crate::telemetry::access::reason::Reason;
@@ -154,7 +155,7 @@ impl RequestRecord {
         JsonObject::begin(&mut self.line)
             .json("time", time)
             .text("client", client.as_bytes(), TEXT_BYTES_MAX)
-            .json("status", &status.map_or("null".to_owned(), |status| status.to_string()))
+            .optional_number("status", status)
             .text("reason", reason.name().as_bytes(), TEXT_BYTES_MAX)
             .text("why", why.as_bytes(), TEXT_BYTES_MAX)
             .end();
@@ -168,7 +169,7 @@ impl RequestRecord {
         if let Some(endpoint) = end.endpoint.filter(|_| !self.attempt_failed) {
             let after = self.attempt_began.duration_since(self.began);
             let outcome = match self.first_byte {
-                Some(_) => Ok(end.status),
+                Some(_) => Ok(end),
                 None => Err(self.reason.map_or("unanswered", Reason::name)),
             };
             span.end_attempt(endpoint, after, self.attempt_began.elapsed(), outcome);
@@ -189,6 +190,13 @@ impl RequestRecord {
             .array("failed_attempts", &self.failed)
             .optional_text("reason", self.reason.map(|reason| reason.name().as_bytes()), TEXT_BYTES_MAX)
             .number("revision", end.revision)
+            .optional_text("service", end.service.map(str::as_bytes), TEXT_BYTES_MAX)
+            .optional_text(
+                "version",
+                end.endpoint.and_then(version).as_deref().map(str::as_bytes),
+                TEXT_BYTES_MAX,
+            )
+            .optional_number("grpc_status", end.grpc_status.map(Code::number))
             .end();
         self.line.push(b'\n');
     }
@@ -226,6 +234,7 @@ impl RequestRecord {
             .text("endpoint", endpoint.id.as_bytes(), TEXT_BYTES_MAX)
             .text("why", what.as_bytes(), TEXT_BYTES_MAX)
             .millis("duration_ms", Some(took))
+            .optional_text("version", version(endpoint).as_deref().map(str::as_bytes), TEXT_BYTES_MAX)
             .end();
     }
 

@@ -171,6 +171,13 @@ impl RequestMetrics {
         Some(event(attempt.adaptive.as_ref()?, &attempt.in_flight.endpoint().vitals, clock_micros(now())))
     }
 
+    /// Tells the strategy `adaptive` that data or the end of the response has followed its head.
+    pub fn confirm_response(&self) {
+        if let Some(Attempt { adaptive: Some(observation), in_flight, .. }) = &self.attempt {
+            observation.confirm(&in_flight.endpoint().vitals);
+        }
+    }
+
     fn end_observation(&self) {
         if let Some(Attempt { adaptive: Some(observation), in_flight, .. }) = &self.attempt {
             observation.end(&in_flight.endpoint().vitals);
@@ -309,11 +316,14 @@ impl RequestMetrics {
             status => status,
         };
         self.update_vitals(clock::now, |observation, vitals, now| {
-            let is_refused_call = grpc::is_call(&response.fields)
-                && grpc::CallEnd::of(response.fields.get_all(b"grpc-status").next())
-                    == grpc::CallEnd::ClientError;
-            let status = if is_refused_call { 400 } else { status.as_u16() };
-            observation.respond(vitals, if is_error { 500 } else { status }, now);
+            let call = (status == StatusCode::OK && grpc::is_call(&response.fields))
+                .then(|| response.fields.get_all(b"grpc-status").next());
+            match call {
+                _ if is_error => observation.respond(vitals, 500, now),
+                Some(None) => observation.open_call(vitals, now),
+                Some(Some(code)) if code != b"0" => observation.respond(vitals, 400, now),
+                _ => observation.respond(vitals, status.as_u16(), now),
+            }
         });
         if self.worker.gateway_failures && matches!(status.as_u16(), 502..=504) {
             endpoint.record_connect();

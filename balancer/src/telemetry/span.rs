@@ -3,7 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::request_info::{ClientInfo, PATH_BYTES_MAX, RequestEnd, TEXT_BYTES_MAX};
+use super::request_info::{ClientInfo, PATH_BYTES_MAX, RequestEnd, TEXT_BYTES_MAX, version};
 use crate::message::FieldSink;
 use crate::pool::Endpoint;
 use crate::telemetry::access::line::truncate;
@@ -90,14 +90,14 @@ impl RequestSpan {
         }
     }
 
-    /// Ends the current attempt with a status or an error description. `after` is its start time relative to the
+    /// Ends the current attempt with a response or an error description. `after` is its start time relative to the
     /// request.
     pub fn end_attempt(
         &mut self,
         endpoint: &Endpoint,
         after: Duration,
         took: Duration,
-        end: Result<u16, &str>,
+        end: Result<&RequestEnd<'_>, &str>,
     ) {
         if !self.here.is_sampled {
             return;
@@ -112,11 +112,12 @@ impl RequestSpan {
         if self.attempts > 1 {
             attributes.push(("http.request.resend_count", Value::Number(i64::from(self.attempts) - 1)));
         }
-        if let Ok(status) = end {
-            attributes.push(("http.response.status_code", Value::Number(i64::from(status))));
+        attributes.extend(version_attribute(endpoint));
+        if let Ok(end) = end {
+            add_status(end, &mut attributes);
         }
         let error = match end {
-            Ok(status) => (status >= 500).then(|| format!("status {status}")),
+            Ok(end) => server_error(end),
             Err(what) => Some(what.to_owned()),
         };
         let (parent, began) = (Some(self.here.span), self.began + after);
@@ -131,15 +132,16 @@ impl RequestSpan {
         }
         let mut attributes = std::mem::take(&mut self.request_attributes);
         attributes.push(("http.route", Value::Text(end.route.to_owned())));
-        attributes.push(("http.response.status_code", Value::Number(i64::from(end.status))));
+        add_status(end, &mut attributes);
+        attributes.extend(end.service.map(|service| ("balancer.service", Value::Text(service.to_owned()))));
+        attributes.extend(end.endpoint.and_then(version_attribute));
         attributes.push(("balancer.revision", Value::Number(end.revision as i64)));
         if let Some(reason) = reason {
             attributes.push(("balancer.reason", Value::Text(reason.to_owned())));
         }
         let error = match reason {
-            _ if end.status >= 500 => Some(reason.map_or(format!("status {}", end.status), str::to_owned)),
             Some(cut @ ("upstream_broke" | "upstream_silent")) => Some(cut.to_owned()),
-            _ => None,
+            _ => server_error(end).map(|status| reason.map_or(status, str::to_owned)),
         };
         let name = format!("{} {}", self.method, end.route);
         let step = self.step(self.here.span, Kind::Server);
@@ -161,6 +163,27 @@ impl RequestSpan {
             attributes: Vec::new(),
             error: None,
         }
+    }
+}
+
+fn version_attribute(endpoint: &Endpoint) -> Option<(&'static str, Value)> {
+    version(endpoint).map(|version| ("balancer.version", Value::Text(version.to_string())))
+}
+
+fn add_status(end: &RequestEnd<'_>, attributes: &mut Vec<(&'static str, Value)>) {
+    attributes.push(("http.response.status_code", Value::Number(i64::from(end.status))));
+    if let Some(code) = end.grpc_status {
+        attributes.push(("rpc.system", Value::Text("grpc".to_owned())));
+        attributes.push(("rpc.grpc.status_code", Value::Number(i64::from(code.number()))));
+    }
+}
+
+/// Describes the status, if it is an error of the server.
+fn server_error(end: &RequestEnd<'_>) -> Option<String> {
+    match end.grpc_status {
+        _ if end.status >= 500 => Some(format!("status {}", end.status)),
+        Some(code) if code.is_server_error() => Some(format!("gRPC status {}", code.number())),
+        _ => None,
     }
 }
 

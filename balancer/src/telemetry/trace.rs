@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 use prometheus::IntCounter;
 use tokio::sync::mpsc;
 
+mod connection;
 pub mod context;
 pub mod export;
 pub mod otlp;
@@ -29,6 +30,19 @@ pub struct Settings {
     pub endpoint: http::Uri,
     /// The fraction of new traces that are sampled, from 0 to 1. An incoming trace keeps its caller's decision.
     pub sample_ratio: f64,
+    /// The spans' `service.name`, if it is not the balancer's name.
+    pub service_name: Option<String>,
+    /// Headers for each export. Their values are marked as sensitive.
+    pub headers: http::HeaderMap,
+    /// Present if `endpoint` is an `https` URL.
+    pub tls: Option<flux_tls::ClientSettings>,
+}
+
+impl Settings {
+    /// Reads the files of `tls`.
+    pub fn load_tls(&self) -> Result<Option<flux_tls::Client>, flux_tls::Error> {
+        self.tls.clone().map(flux_tls::Client::load).transpose()
+    }
 }
 
 /// The value of an attribute.

@@ -1,14 +1,16 @@
 //! The destinations of one worker's request measurements, with a cache of the metric series in use.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use foldhash::fast::RandomState;
 
+use super::request_info::RequestEnd;
 use crate::attempts::LocalCounters;
-use crate::pool::Endpoint;
+use crate::grpc::Code;
+use crate::pool::{Endpoint, hash};
 use crate::report::Reporter;
 use crate::route::Route;
 use crate::telemetry::metrics::{LocalSeries, Metrics};
@@ -34,6 +36,10 @@ pub struct WorkerMetrics {
     request_series: SeriesCache<RequestSeriesKey>,
     /// Indexed by endpoint key.
     upstream_series: SeriesCache<u64>,
+    /// Indexed by a hash of the service and the version, and by the statuses.
+    version_series: SeriesCache<(u64, u16, Option<Code>)>,
+    /// The number of removals that `version_series` reflects.
+    version_removals: Cell<u64>,
 }
 
 impl WorkerMetrics {
@@ -46,6 +52,8 @@ impl WorkerMetrics {
             gateway_failures,
             request_series: RefCell::default(),
             upstream_series: RefCell::default(),
+            version_series: RefCell::default(),
+            version_removals: Cell::new(0),
         }
     }
 
@@ -61,7 +69,24 @@ impl WorkerMetrics {
         }
     }
 
-    /// Records a finished request.
+    /// Records a finished request under its service and version.
+    pub fn observe_version(&self, end: &RequestEnd<'_>, duration: Duration) {
+        let (versions, service) = (&self.metrics.versions, end.service.unwrap_or_default());
+        let (mut cache, removals) = (self.version_series.borrow_mut(), versions.removals());
+        if self.version_removals.replace(removals) != removals || cache.len() > CACHED_SERIES_MAX {
+            cache.clear();
+        }
+        let key = end.endpoint.map_or_else(|| hash(service.as_bytes()), Endpoint::version_key);
+        let series = cache.entry((key, end.status, end.grpc_status)).or_insert_with(|| {
+            let version = end.endpoint.map(Endpoint::version).unwrap_or_default();
+            versions.requests(service, &version, end.status, end.grpc_status)
+        });
+        if let Some(series) = series {
+            series.observe(duration);
+        }
+    }
+
+    /// Records a finished request under its route and backend.
     pub fn observe_request(
         &self,
         route: &Route,

@@ -23,7 +23,7 @@ fn lines(path: &Path) -> Vec<Value> {
 }
 
 /// Waits for the log entry of a request for `path`.
-async fn line(log: &Path, path: &str) -> Value {
+pub async fn line(log: &Path, path: &str) -> Value {
     let mut found = Value::Null;
     eventually(&format!("the access log has an entry for {path}"), async || {
         found = lines(log).into_iter().find(|l| l["path"] == path).unwrap_or_default();

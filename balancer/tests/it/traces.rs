@@ -11,6 +11,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use testkit::pki::Pki;
 
 use crate::backend::{Backend, ClosingBackend};
 use crate::balancer::{Balancer, eventually, system, system_with};
@@ -104,7 +105,7 @@ fn varint(bytes: &mut &[u8]) -> u64 {
 
 /// A span, decoded with the field numbers of `opentelemetry/proto/trace/v1/trace.proto`.
 #[derive(Clone, Debug)]
-struct Span {
+pub struct Span {
     trace: String,
     id: String,
     state: String,
@@ -112,9 +113,9 @@ struct Span {
     name: String,
     kind: u64,
     nanos: std::ops::Range<u64>,
-    attributes: BTreeMap<String, String>,
+    pub attributes: BTreeMap<String, String>,
     /// Code and message of its status, if it has one.
-    status: Option<(u64, String)>,
+    pub status: Option<(u64, String)>,
 }
 
 fn spans(body: &[u8]) -> Vec<Span> {
@@ -142,14 +143,20 @@ fn spans(body: &[u8]) -> Vec<Span> {
 }
 
 /// An OTLP collector. It accepts `POST /v1/traces` after rejecting a given number of requests with 503.
-struct Collector {
+pub struct Collector {
     address: SocketAddr,
     spans: Arc<Mutex<Vec<Span>>>,
     _server: tokio::task::JoinSet<()>,
 }
 
 impl Collector {
-    async fn start(refuses: usize) -> Collector {
+    pub async fn start(refuses: usize) -> Collector {
+        Collector::start_with(refuses, None).await
+    }
+
+    /// With `tls`, it also requires a token.
+    async fn start_with(refuses: usize, tls: Option<Arc<flux_tls::Server>>) -> Collector {
+        let token = tls.is_some().then_some("Bearer s3cret");
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let all: Arc<Mutex<Vec<Span>>> = Arc::default();
@@ -165,6 +172,10 @@ impl Collector {
                     async move {
                         assert_eq!((request.method(), request.uri().path()), (&Method::POST, "/v1/traces"));
                         assert_eq!(request.headers()["content-type"], "application/x-protobuf");
+                        assert_eq!(
+                            request.headers().get("authorization").map(|it| it.to_str().unwrap()),
+                            token
+                        );
                         let body = request.into_body().collect().await.unwrap().to_bytes();
                         let mut answer = Response::new(Full::<Bytes>::default());
                         match left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)) {
@@ -175,14 +186,20 @@ impl Collector {
                     }
                 });
                 let http = hyper::server::conn::http1::Builder::new();
-                connections
-                    .spawn(async move { drop(http.serve_connection(TokioIo::new(stream), service).await) });
+                let tls = tls.clone();
+                connections.spawn(async move {
+                    let Some(tls) = tls else {
+                        return http.serve_connection(TokioIo::new(stream), service).await.ok();
+                    };
+                    let stream = tls.accept(stream).await.ok()?;
+                    http.serve_connection(TokioIo::new(stream), service).await.ok()
+                });
             }
         });
         Collector { address, spans: all, _server: server }
     }
 
-    fn config(&self, ratio: f64) -> String {
+    pub fn config(&self, ratio: f64) -> String {
         format!("name: lb-traced\ntracing:\n  endpoint: http://{}\n  sampleRatio: {ratio}\n", self.address)
     }
 
@@ -191,7 +208,7 @@ impl Collector {
     }
 
     /// Waits for the span of a request for `path`, and returns it with its attempt spans.
-    async fn request(&self, path: &str) -> (Span, Vec<Span>) {
+    pub async fn request(&self, path: &str) -> (Span, Vec<Span>) {
         let mut found = None;
         eventually(&format!("there is a span for {path}"), async || {
             found =
@@ -307,6 +324,33 @@ async fn trace_headers_are_unchanged_when_tracing_is_off() {
     );
     let none = client::get(lb.http, "/").await.unwrap();
     assert_eq!(none.echoed("traceparent"), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spans_and_headers_go_over_tls_only_to_a_trusted_collector() {
+    let (pki, other) = (Pki::new(), Pki::new());
+    let collector = Collector::start_with(0, Some(Arc::new(pki.server("collector", Some(&pki))))).await;
+    let (registry, identity) = (Registry::start().await, pki.issue_for("lb", &[]));
+    let send = async |trusted: &Pki, path: &str| {
+        let tracing = serde_json::json!({
+            "endpoint": format!("https://{}", collector.address), "sampleRatio": 1, "serviceName": "lb-traced",
+            "headers": {"Authorization": "Bearer ${OTLP_TOKEN}"},
+            "caFile": trusted.ca(), "certFile": identity.cert, "keyFile": identity.key,
+        });
+        let config =
+            format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\ntracing: {tracing}\n", registry.url());
+        let dir = tempfile::tempdir().unwrap();
+        let mut command = crate::balancer::command(dir.path());
+        command.env("OTLP_TOKEN", "s3cret");
+        let lb = Balancer::spawn_as(command, dir, &[], &config).await;
+        client::get(lb.http, path).await.unwrap();
+        lb
+    };
+    let (_trusting, wary) = (send(&pki, "/trusted").await, send(&other, "/untrusted").await);
+    collector.request("/trusted").await;
+    eventually("the export fails", async || wary.log().contains("cannot export spans")).await;
+    assert!(wary.log().contains("certificate") && !wary.log().contains("s3cret"), "{}", wary.log());
+    assert_eq!(collector.spans().len(), 1);
 }
 
 /// Requests are served normally, and the dropped spans are counted.

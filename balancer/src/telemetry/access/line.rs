@@ -50,6 +50,14 @@ impl<'a> JsonObject<'a> {
         self.json(name, itoa::Buffer::new().format(number.into()))
     }
 
+    /// Adds an integer, or null.
+    pub fn optional_number(&mut self, name: &str, number: Option<impl Into<u64>>) -> &mut Self {
+        match number {
+            Some(number) => self.number(name, number),
+            None => self.null(name),
+        }
+    }
+
     /// Adds null.
     pub fn null(&mut self, name: &str) -> &mut Self {
         self.json(name, "null")

@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prometheus::TextEncoder;
 use prometheus::core::{Collector, Metric};
@@ -66,6 +66,7 @@ impl Metrics {
     /// examined.
     pub fn follow(&self, table: &Table) {
         let _scrape = self.scrape();
+        self.versions.expire(&table.services, Instant::now());
         let mut series = self.series();
         self.follow_routes(&mut series, table);
         let before = std::mem::replace(&mut series.services, table.services.clone());
@@ -169,6 +170,8 @@ impl Metrics {
         let mut scrape = self.scrape();
         self.count_healthy(&mut scrape, table);
         self.flush(&mut scrape);
+        self.versions.expire(&table.services, Instant::now());
+        self.versions.flush();
         drop(scrape);
         let mut out = String::new();
         let families = self.registry.gather();

@@ -105,3 +105,26 @@ fn scrape_counts_each_worker_sample_once() {
     metrics.follow(&state.take_table().expect("the table has changed"));
     assert_eq!(metrics.traffic().requests, 6, "requests of a removed route are kept");
 }
+
+#[test]
+fn version_is_removed_once_it_has_neither_instances_nor_requests() {
+    let (metrics, mut state) = (Metrics::new(), State::new(Policy::default()));
+    let table = registered_at(1, &mut state);
+    table.entries().for_each(|entry| entry.endpoint.set_version("v1"));
+    let versions = ["v1", "v2", "v3"];
+    let [_, _, busy] = versions.map(|version| metrics.versions.requests("web", version, 200, None).unwrap());
+    let start = Instant::now();
+    for (minutes, expected) in
+        [(0, [true; 3]), (4, [true; 3]), (5, [true, false, true]), (10, [true, false, true])]
+    {
+        busy.observe(Duration::ZERO);
+        metrics.versions.expire(&table.services, start + Duration::from_secs(60 * minutes));
+        let text = metrics.render(&table, None);
+        assert_eq!(
+            versions.map(|version| text.contains(&format!("version=\"{version}\""))),
+            expected,
+            "{text}"
+        );
+    }
+    assert_eq!(metrics.versions.removals(), 1);
+}

@@ -4,17 +4,15 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
-use http::{HeaderValue, Method, Request, StatusCode, Uri};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use http_body_util::{BodyExt, Limited};
 use prometheus::IntCounter;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::connection::Connection;
 use super::otlp::{self, PartialSuccess};
 use super::{Settings, Span};
 
@@ -49,9 +47,11 @@ const PARTIAL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The task that drains the span queue and sends it to the collector.
 pub struct Exporter {
+    service_name: String,
     name: String,
     collector: Uri,
-    client: Client<HttpConnector, Full<Bytes>>,
+    connection: Connection,
+    headers: HeaderMap,
     spans: mpsc::Receiver<Span>,
     dropped: IntCounter,
     is_failing: bool,
@@ -61,23 +61,29 @@ pub struct Exporter {
 }
 
 impl Exporter {
-    /// Creates an exporter for `spans` with the service name `name`. `dropped` counts the spans that are not delivered.
+    /// Creates an exporter for the `spans` of the balancer `name`. `dropped` counts the spans that are not delivered.
     pub fn new(
         settings: &Settings,
         name: &str,
         spans: mpsc::Receiver<Span>,
         dropped: IntCounter,
-    ) -> Exporter {
-        Exporter {
+    ) -> Result<Exporter, flux_tls::Error> {
+        let mut headers = settings.headers.clone();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
+        let agent = HeaderValue::from_static(concat!("balancer/", env!("CARGO_PKG_VERSION")));
+        headers.entry(USER_AGENT).or_insert(agent);
+        Ok(Exporter {
+            service_name: settings.service_name.as_deref().unwrap_or(name).to_owned(),
             name: name.to_owned(),
             collector: settings.endpoint.clone(),
-            client: Client::builder(TokioExecutor::new()).build(HttpConnector::new()),
+            connection: Connection::new(settings.endpoint.clone(), settings.load_tls()?),
+            headers,
             spans,
             dropped,
             is_failing: false,
             resume_at: Instant::now(),
             next_partial_warning: Instant::now(),
-        }
+        })
     }
 
     /// Runs until `stop` is cancelled, then sends the remaining spans. Each batch can take the full export timeout.
@@ -106,7 +112,7 @@ impl Exporter {
 
     async fn send(&mut self, batch: Vec<Span>, stop: &CancellationToken) {
         let spans = batch.len() as u64;
-        let body = Bytes::from(otlp::request(&self.name, batch));
+        let body = Bytes::from(otlp::request(&self.service_name, &self.name, batch));
         let mut why = "the collector asked for a pause".to_owned();
         for attempt in 0..ATTEMPTS_MAX {
             if Instant::now() < self.resume_at
@@ -146,18 +152,13 @@ impl Exporter {
         self.dropped.inc_by(rejected);
     }
 
-    async fn post(&self, body: Bytes) -> Result<PartialSuccess, ExportError> {
-        let mut request = Request::new(Full::new(body));
-        *request.method_mut() = Method::POST;
-        *request.uri_mut() = self.collector.clone();
-        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
-        let agent = HeaderValue::from_static(concat!("balancer/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().insert(USER_AGENT, agent);
+    async fn post(&mut self, body: Bytes) -> Result<PartialSuccess, ExportError> {
         let deadline = Instant::now() + EXPORT_TIMEOUT;
         let no_response = |why| ExportError { why, retry_after: Some(Duration::ZERO) };
-        let (head, body) = match timeout_at(deadline, self.client.request(request)).await {
+        let response = self.connection.post(self.headers.clone(), body);
+        let (head, body) = match timeout_at(deadline, response).await {
             Ok(Ok(response)) => response.into_parts(),
-            Ok(Err(error)) => return Err(no_response(reason(&error))),
+            Ok(Err(error)) => return Err(no_response(reason(&*error))),
             Err(_) => return Err(no_response(format!("no response within {EXPORT_TIMEOUT:?}"))),
         };
         let body = match timeout_at(deadline, Limited::new(body, RESPONSE_BYTES_MAX).collect()).await {

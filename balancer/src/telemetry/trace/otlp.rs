@@ -134,12 +134,17 @@ pub fn error_message(body: &[u8]) -> Option<String> {
     ErrorStatus::decode(body).ok().map(|status| status.message).filter(|message| !message.is_empty())
 }
 
-/// Encodes an `ExportTraceServiceRequest` with `spans` for the service `name`.
-pub fn request(name: &str, spans: Vec<Span>) -> Vec<u8> {
+/// Encodes an `ExportTraceServiceRequest` with the `spans` of one `instance` of the service `name`.
+pub fn request(name: &str, instance: &str, spans: Vec<Span>) -> Vec<u8> {
     let version = env!("CARGO_PKG_VERSION");
     let text = |key: &'static str, value: &str| attribute((key, Value::Text(value.to_owned())));
-    let resource =
-        Resource { attributes: vec![text("service.name", name), text("service.version", version)] };
+    let resource = Resource {
+        attributes: vec![
+            text("service.name", name),
+            text("service.instance.id", instance),
+            text("service.version", version),
+        ],
+    };
     let scope = Scope { name: "balancer".to_owned(), version: version.to_owned() };
     let spans = ScopeSpans { scope: Some(scope), spans: spans.into_iter().map(wire).collect() };
     let all = ResourceSpans { resource: Some(resource), scope_spans: vec![spans] };

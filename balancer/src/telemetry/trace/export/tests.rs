@@ -20,8 +20,10 @@ async fn exporter(replies: &'static [Reply]) -> (Exporter, Arc<Mutex<Vec<Instant
         std::future::ready((StatusCode::from_u16(status).unwrap(), [(RETRY_AFTER, retry_after)], body))
     });
     tokio::spawn(axum::serve(listener, router).into_future());
-    let (settings, dropped) = (Settings { endpoint, sample_ratio: 1.0 }, IntCounter::new("a", "a").unwrap());
-    (Exporter::new(&settings, "lb", mpsc::channel(1).1, dropped), requests)
+    let settings =
+        Settings { endpoint, sample_ratio: 1.0, service_name: None, headers: HeaderMap::new(), tls: None };
+    let dropped = IntCounter::new("a", "a").unwrap();
+    (Exporter::new(&settings, "lb", mpsc::channel(1).1, dropped).unwrap(), requests)
 }
 
 fn batch() -> Vec<Span> {

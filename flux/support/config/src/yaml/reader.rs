@@ -12,7 +12,8 @@ use super::problem::Problem;
 use super::tree::{Entry, Node, Value};
 use super::{Policy, scalar, syntax};
 
-const NO_VARIABLES: &str = "environment variables are expanded only in stickySecret and registryToken";
+const NO_VARIABLES: &str =
+    "environment variables are expanded only in stickySecret, registryToken and tracing.headers";
 
 /// Deserializes `root`. Returns the value and the warnings, in the order of the file.
 pub fn read<T: DeserializeOwned>(root: &Node, policy: Policy) -> Result<(T, Vec<Problem>), Problem> {
