@@ -55,9 +55,9 @@ def expressions(node):
             yield from expressions(value)
 
 
-def ask(expression):
+def ask(expression, service="hello"):
     """The values that a query has now."""
-    query = urllib.parse.urlencode({"query": expression.replace("$__rate_interval", WINDOW)})
+    query = urllib.parse.urlencode({"query": expression.replace("$__rate_interval", WINDOW).replace("$service", service)})
     status, body = get(PROMETHEUS, f"/api/v1/query?{query}")
     answer = json.loads(body)
     if status != 200:
@@ -123,6 +123,12 @@ def watch(system, deploy, work):
             return True if not missing else "\n  ".join(["no data for", *sorted(missing)])
 
         eventually("every query returns data", all_answered)
+        selective = [e for e in wanted if "$service" in e]
+        assert selective and not any(ask(e, "other") for e in selective), "a panel ignores the selected service"
+        for backend in backends:
+            run("degrade", backend, "errors")
+        [errors] = [e for e in selective if "5.." in e]
+        eventually("the service's errors show", lambda: any(0.8 < v <= 1 for v in ask(errors)) or ask(errors))
         print(f"dashboard: {len(wanted)} queries return data")
     finally:
         over.set()
