@@ -4,10 +4,12 @@
 //! backend.rs      arguments and startup
 //! routes.rs       request handlers
 //! release.rs      the same handlers as a program for `registryctl run`
+//! fault.rs        slowness, errors and hangs on demand
 //! metrics.rs      Prometheus metrics
 //! request_log.rs  the log of received requests
 //! ```
 
+pub(crate) mod fault;
 mod metrics;
 pub(crate) mod release;
 mod request_log;
@@ -106,6 +108,7 @@ async fn run(args: Args) -> Result<()> {
         metrics,
         received: received.map(Arc::new),
         stopping: stopping.clone(),
+        fault: fault::Switch::default(),
     };
     let scraping = tokio::spawn(flux::serve_router(
         scrape,

@@ -6,7 +6,7 @@ use anyhow::Result;
 use axum::{Router, http::StatusCode, routing::get};
 use tokio_util::sync::CancellationToken;
 
-use super::{bind, metrics::Metrics, routes};
+use super::{bind, fault, metrics::Metrics, routes};
 use crate::output::note;
 
 /// Arguments of a sample release.
@@ -47,6 +47,7 @@ async fn serve(args: Args) -> Result<()> {
             metrics: Arc::new(Metrics::new()?),
             received: None,
             stopping: CancellationToken::new(),
+            fault: fault::Switch::default(),
         }),
     };
     Ok(axum::serve(bind(&args.host, args.port).await?, router).await?)

@@ -12,14 +12,14 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     middleware::{self, Next},
     response::{IntoResponse, Response, Sse, sse},
-    routing::{any, get},
+    routing::{any, get, post},
 };
 use futures_util::{Stream, StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::{metrics::Metrics, request_log::RequestLog};
+use super::{fault, metrics::Metrics, request_log::RequestLog};
 
 /// Maximum delay of `/slow`, and maximum interval between `/sse` events.
 const DELAY_MS_MAX: u64 = 60_000;
@@ -40,6 +40,7 @@ pub(super) struct Shared {
     pub received: Option<Arc<RequestLog>>,
     /// Cancelled at shutdown, to end event streams and WebSockets.
     pub stopping: CancellationToken,
+    pub fault: fault::Switch,
 }
 
 /// Returns the router for the main port.
@@ -51,13 +52,17 @@ pub(super) fn service(shared: Shared) -> Router {
         .route("/echo", any(echo))
         .route("/sse", get(events))
         .route("/ws", any(websocket))
+        .layer(middleware::from_fn_with_state(shared.fault.clone(), fault::apply))
         .layer(middleware::from_fn_with_state(shared.clone(), count))
         .with_state(shared)
 }
 
-/// Returns the router for the metrics port.
+/// Returns the router for the metrics port, which no balancer forwards to.
 pub(super) fn scrape(shared: Shared) -> Router {
-    Router::new().route("/metrics", get(metrics)).with_state(shared)
+    Router::new()
+        .route("/metrics", get(metrics))
+        .route("/degrade/{fault}", post(fault::set).with_state(shared.fault.clone()))
+        .with_state(shared)
 }
 
 /// The response that identifies this instance.

@@ -181,3 +181,27 @@ fn shutdown_waits_for_in_flight_requests() {
         assert!(ended.expect("the child belongs to this test").success());
     });
 }
+
+#[test]
+fn degraded_backend_passes_its_health_check_and_recovers() {
+    run(async {
+        let Backend { process: _process, url, metrics } = Backend::start().await;
+        let status = async |method, url: String| request(method, &url, None).await.map(|(status, _)| status);
+        let degrade = async |fault: &str| {
+            assert_eq!(status(Method::POST, format!("{metrics}/degrade/{fault}")).await, Ok(200));
+            assert_eq!(status(Method::GET, format!("{url}/health")).await, Ok(200));
+        };
+        degrade("errors").await;
+        assert_eq!(status(Method::GET, url.clone()).await, Ok(500));
+        degrade("slow").await;
+        let started = std::time::Instant::now();
+        assert_eq!(status(Method::GET, url.clone()).await, Ok(200));
+        assert!(started.elapsed() >= Duration::from_millis(500));
+        degrade("hang").await;
+        let mut hanging = Box::pin(status(Method::GET, url.clone()));
+        assert!(tokio::time::timeout(Duration::from_secs(1), &mut hanging).await.is_err());
+        degrade("none").await;
+        assert_eq!(hanging.await, Ok(200));
+        assert_eq!(status(Method::POST, format!("{url}/degrade/errors")).await, Ok(404));
+    });
+}
