@@ -1,3 +1,4 @@
+import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
@@ -13,13 +14,17 @@ import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
-/** A service that registers, sends heartbeats, watches its peers, and drains on SIGTERM. */
+/** A service that registers, watches its peers, calls `pay`, and drains on SIGTERM. */
 public final class Service {
   private static final String[] ENDPOINTS = env("REGISTRY_ENDPOINTS", "http://127.0.0.1:8081").split(",");
   private static final String TOKEN = env("REGISTRY_TOKEN", "");
   private static final String ADDRESS = env("ADDRESS", "127.0.0.1");
+  private static final String PAY_URL = env("PAY_URL", "");
   private static final String SERVICE = "example";
   private static final HttpClient HTTP = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
+  // No call asks a node to wait for more than 1 s, so one that takes this long is frozen.
+  private static final Duration TIMEOUT = Duration.ofSeconds(3);
+  private static volatile int lastNode;
 
   private final HttpServer server;
   private final String path;
@@ -36,11 +41,16 @@ public final class Service {
   public static void main(String[] args) throws Exception {
     HttpServer server = HttpServer.create(new InetSocketAddress(ADDRESS, 0), 0);
     // The server responds to every path, including the balancers' check of /health.
-    server.createContext("/", exchange -> {
-      exchange.sendResponseHeaders(200, 0);
-      exchange.getResponseBody().write("hello from Java\n".getBytes(StandardCharsets.UTF_8));
-      exchange.close();
+    server.createContext("/", exchange -> respond(exchange, 200, "hello from Java\n"));
+    server.createContext("/pay", exchange -> {
+      try {
+        respond(exchange, 200, callPay());
+      } catch (IOException | InterruptedException error) {
+        respond(exchange, 502, "cannot call pay: " + error + "\n");
+      }
     });
+    // With the default single thread, a slow call would delay the health check.
+    server.setExecutor(Executors.newFixedThreadPool(32));
     Service service = new Service(server);
     service.register();
     server.start();
@@ -50,10 +60,29 @@ public final class Service {
     timer.scheduleWithFixedDelay(logged("watch", service::watch), 0, 1, TimeUnit.SECONDS);
   }
 
+  private static void respond(HttpExchange exchange, int status, String body) throws IOException {
+    exchange.sendResponseHeaders(status, 0);
+    exchange.getResponseBody().write(body.getBytes(StandardCharsets.UTF_8));
+    exchange.close();
+  }
+
+  /** Calls `pay` through this host's balancer, which picks an instance and retries. */
+  private static String callPay() throws IOException, InterruptedException {
+    if (PAY_URL.isEmpty()) {
+      throw new IOException("PAY_URL is not set");
+    }
+    var request = HttpRequest.newBuilder(URI.create(PAY_URL + "/")).timeout(Duration.ofSeconds(10));
+    var response = HTTP.send(request.build(), BodyHandlers.ofString());
+    if (response.statusCode() >= 300) {
+      throw new IOException("status " + response.statusCode());
+    }
+    return response.body();
+  }
+
   private void register() throws IOException, InterruptedException {
     String url = "http://" + ADDRESS + ":" + server.getAddress().getPort();
     String body = "{\"service\": \"%s\", \"url\": \"%s\", \"ttlMs\": 10000}".formatted(SERVICE, url);
-    regRev = field(call("PUT", path, body, 5), "regRev");
+    regRev = field(call("PUT", path, body), "regRev");
     System.out.println("registered " + url);
   }
 
@@ -62,7 +91,7 @@ public final class Service {
       return;
     }
     try {
-      call("POST", path + "/heartbeat?regRev=" + regRev, "", 2);
+      call("POST", path + "/heartbeat?regRev=" + regRev, "");
     } catch (IOException error) {
       if (draining || !error.getMessage().contains("LEASE_LOST")) {
         throw error;
@@ -74,7 +103,7 @@ public final class Service {
   /** Prints the service's instances and then each change, as JSON, with the versions to call. */
   private void watch() throws IOException, InterruptedException {
     while (true) {
-      String updates = call("GET", "/v1/watch?service=" + SERVICE + position, "", 40);
+      String updates = call("GET", "/v1/watch?wait=1s&service=" + SERVICE + position, "");
       String versions = callableVersions();
       String header = lastMatch(updates, "\"header\":\\{(\"clusterId\"[^{}]*)");
       position = "&clusterId=" + field(header, "clusterId") + "&since=" + field(header, "revision");
@@ -87,7 +116,7 @@ public final class Service {
 
   /** Leaves out a version that is on trial, on standby or rolled back. */
   private static String callableVersions() throws IOException, InterruptedException {
-    String settings = call("GET", "/v1/services/" + SERVICE + "/settings", "", 2);
+    String settings = call("GET", "/v1/services/" + SERVICE + "/settings", "");
     boolean deploying = settings.contains("\"deploy\":{") && !field(settings, "phase").equals("FINISHING");
     if (deploying && !settings.contains("\"stopFirst\":true")) {
       return field(settings, "oldVersion");
@@ -102,34 +131,38 @@ public final class Service {
   /** Waits until no balancer has a request, and then stops. Ignores minReady after 30 s. */
   private void shutDown() throws IOException, InterruptedException {
     draining = true;
-    String drain = path + "/drain?regRev=" + regRev;
-    String outcome = field(call("POST", drain, "", 70), "outcome");
-    if (outcome.equals("BUDGET_NOT_MET")) {
-      outcome = field(call("POST", drain + "&force=true", "", 70), "outcome");
+    String drain = path + "/drain?deadlineMs=1000&regRev=" + regRev;
+    String outcome = "";
+    for (int second = 0; second < 60 && !outcome.equals("CONFIRMED"); second++) {
+      outcome = field(call("POST", drain + "&force=" + (second >= 30), ""), "outcome");
     }
     System.out.println("drain: " + outcome);
     server.stop(0);
     synchronized (this) {
       deregistered = true; // no heartbeat may follow
-      call("DELETE", path + "?regRev=" + regRev, "", 2);
+      call("DELETE", path + "?regRev=" + regRev, "");
     }
   }
 
-  /** Sends a call to the first node that can serve it. */
-  private static String call(String method, String target, String body, int timeoutSeconds)
-      throws IOException, InterruptedException {
+  /** Sends a call to the node that answered last, or else to the others. */
+  private static String call(String method, String target, String body) throws IOException, InterruptedException {
     String failure = "";
-    for (String endpoint : ENDPOINTS) {
+    int first = lastNode;
+    // Three rounds, because the first TLS handshakes of a JVM on a busy host can time out.
+    for (int tried = 0; tried < 3 * ENDPOINTS.length; tried++) {
+      int node = (first + tried) % ENDPOINTS.length;
+      String endpoint = ENDPOINTS[node];
       var request = HttpRequest.newBuilder(URI.create(endpoint + target))
           .method(method, BodyPublishers.ofString(body))
           .header("Content-Type", "application/json")
-          .timeout(Duration.ofSeconds(timeoutSeconds));
+          .timeout(TIMEOUT);
       if (!TOKEN.isEmpty()) {
         request.header("Authorization", "Bearer " + TOKEN);
       }
       try {
         var response = HTTP.send(request.build(), BodyHandlers.ofString());
         if (response.statusCode() < 300) {
+          lastNode = node;
           return response.body();
         }
         failure = response.body();

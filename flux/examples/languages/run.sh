@@ -23,9 +23,9 @@ fail() {
   exit 1
 }
 
-# await DESCRIPTION COMMAND...: repeats the command until it succeeds, for at most 30 s.
+# await DESCRIPTION COMMAND...: repeats the command until it succeeds, for at most $patience seconds, or 30.
 await() {
-  local end=$((SECONDS + 30))
+  local end=$((SECONDS + ${patience:-30}))
   until "${@:2}"; do
     ((SECONDS < end)) || fail "timed out waiting until $1"
     sleep 0.1
@@ -55,7 +55,8 @@ cluster_up --secure --free-ports --host "$host" --balancers 1 --backends 0
 # shellcheck source=/dev/null
 source "$work/cluster/security/env"
 ca=$REGISTRY_CA_FILE
-echo "Authorization: Bearer $(cat "$REGISTRY_TOKEN_FILE")" >"$work/authorization"
+root_token=$(cat "$REGISTRY_TOKEN_FILE")
+echo "Authorization: Bearer $root_token" >"$work/authorization"
 unset REGISTRY_TOKEN_FILE
 keytool -importcert -noprompt -file "$ca" -keystore "$work/ca.p12" -storepass example 2>"$work/keytool.log"
 token=$(api POST /v1/tokens '{"name": "example", "grants": ["register:example"]}' | grep -oP '"token":"\K[^"]+')
@@ -64,6 +65,8 @@ token=$(api POST /v1/tokens '{"name": "example", "grants": ["register:example"]}
 cluster_do stop node-1 >"$work/cluster.log" 2>&1
 await "the other nodes are ready" responds '' GET /readyz
 
+internal=$(cluster_do status -o json | grep -oP '"internal": *"\K[^"]+')
+export PAY_URL=$internal/pay
 export ADDRESS=$host REGISTRY_TOKEN=$token SSL_CERT_FILE=$ca NODE_EXTRA_CA_CERTS=$ca
 start() {
   "${@:2}" >"$work/$1.log" 2>&1 &
@@ -81,9 +84,23 @@ for language in "${languages[@]}"; do
 done
 echo "ok: each example registers and passes the balancer's health check"
 
-api PUT /v1/instances/peer "{\"service\": \"example\", \"url\": \"${urls[go]}/peer\"}" >/dev/null
+pays() { [[ $(curl -s --max-time 15 "${urls[$1]}/pay") == "$2"* ]]; }
 for language in "${languages[@]}"; do
-  await "$language has seen the new instance" printed "$language" '^(up|changed): .*/peer'
+  pays "$language" "cannot call pay" || fail "$language hides that pay is missing"
+done
+REGISTRY_TOKEN=$root_token "$cluster" registryctl service set pay --internal >"$work/internal.log" 2>&1
+api PUT /v1/instances/pay "{\"service\": \"pay\", \"url\": \"${urls[node]}/as-pay\", \"ttlMs\": 300000}" >/dev/null
+for language in "${languages[@]}"; do
+  await "$language has called pay" pays "$language" "hello from Node.js"
+done
+api DELETE /v1/instances/pay >/dev/null
+echo "ok: each example calls an internal service"
+
+# The examples use node-2 now. It stays frozen until the end.
+{ cluster_do start node-1 && cluster_do pause node-2; } >>"$work/cluster.log" 2>&1
+await "the other nodes accept writes" responds regRev PUT /v1/instances/peer "{\"service\": \"example\", \"url\": \"${urls[go]}/peer\", \"ttlMs\": 300000}"
+for language in "${languages[@]}"; do
+  patience=10 await "$language has seen the new instance" printed "$language" '^(up|changed): .*/peer'
 done
 api DELETE /v1/instances/peer >/dev/null
 forgot_peer() { [[ $(grep '^up: ' "$work/$1.log" | tail -n 1) != */peer* ]]; }
@@ -91,7 +108,7 @@ for language in go python node; do
   await "$language has seen the instance leave" forgot_peer "$language"
 done
 await "java has seen the instance leave" printed java '^changed: .*"DELETE"'
-echo "ok: each example follows the watch"
+echo "ok: each example follows the watch past a frozen node"
 
 # A deploy refuses instances without a version, so the examples' own are taken out.
 for language in "${languages[@]}"; do

@@ -1,4 +1,4 @@
-// A service that registers, sends heartbeats, watches its peers, and drains on SIGTERM.
+// A service that registers, watches its peers, calls `pay`, and drains on SIGTERM.
 package main
 
 import (
@@ -23,6 +23,13 @@ import (
 
 const service = "example"
 
+var (
+	endpoints = strings.Split(env("REGISTRY_ENDPOINTS", "http://127.0.0.1:8081"), ",")
+	lastNode  atomic.Int32
+	// No call asks a node to wait for more than 1 s, so one that takes this long is frozen.
+	registry = http.Client{Timeout: 3 * time.Second}
+)
+
 type instance struct{ ID, URL, Status, Version, RegRev string }
 
 func env(name, fallback string) string {
@@ -32,10 +39,12 @@ func env(name, fallback string) string {
 	return fallback
 }
 
-// call sends a call to the first node that can serve it, and decodes the response into result.
-func call(method, path string, body []byte, timeout time.Duration, result any) (failure error) {
-	for _, endpoint := range strings.Split(env("REGISTRY_ENDPOINTS", "http://127.0.0.1:8081"), ",") {
-		request, err := http.NewRequest(method, endpoint+path, bytes.NewReader(body))
+// call sends a call to the node that answered last, or else to the others, and decodes the response into result.
+func call(method, path string, body []byte, result any) (failure error) {
+	first := int(lastNode.Load())
+	for tried := range endpoints {
+		node := (first + tried) % len(endpoints)
+		request, err := http.NewRequest(method, endpoints[node]+path, bytes.NewReader(body))
 		if err != nil {
 			return err
 		}
@@ -43,7 +52,7 @@ func call(method, path string, body []byte, timeout time.Duration, result any) (
 		if token := os.Getenv("REGISTRY_TOKEN"); token != "" {
 			request.Header.Set("Authorization", "Bearer "+token)
 		}
-		response, err := (&http.Client{Timeout: timeout}).Do(request)
+		response, err := registry.Do(request)
 		if err != nil {
 			failure = err
 			continue
@@ -54,6 +63,7 @@ func call(method, path string, body []byte, timeout time.Duration, result any) (
 		case err != nil:
 			failure = err
 		case response.StatusCode < 300:
+			lastNode.Store(int32(node))
 			return json.Unmarshal(text, &result)
 		case response.StatusCode < 500:
 			return errors.New(string(text))
@@ -74,7 +84,7 @@ type registration struct {
 func (r *registration) register() error {
 	body, _ := json.Marshal(map[string]any{"service": service, "url": r.url, "ttlMs": 10_000})
 	var response struct{ Instance instance }
-	if err := call("PUT", r.path, body, 2*time.Second, &response); err != nil {
+	if err := call("PUT", r.path, body, &response); err != nil {
 		return err
 	}
 	r.regRev.Store(response.Instance.RegRev)
@@ -90,7 +100,7 @@ func (r *registration) fenced(action string) string {
 func (r *registration) sendHeartbeats(running context.Context) {
 	for range time.Tick(3 * time.Second) {
 		r.renewing.Lock()
-		err := call("POST", r.fenced("/heartbeat"), nil, 2*time.Second, nil)
+		err := call("POST", r.fenced("/heartbeat"), nil, nil)
 		if err != nil && strings.Contains(err.Error(), "LEASE_LOST") && running.Err() == nil {
 			err = r.register()
 		}
@@ -104,9 +114,9 @@ func (r *registration) sendHeartbeats(running context.Context) {
 // drain waits until no balancer has a request. It ignores minReady after 30 s.
 func (r *registration) drain() (outcome string, err error) {
 	var response struct{ Outcome string }
-	err = call("POST", r.fenced("/drain"), nil, 70*time.Second, &response)
-	if response.Outcome == "BUDGET_NOT_MET" {
-		err = call("POST", r.fenced("/drain")+"&force=true", nil, 70*time.Second, &response)
+	for second := 0; second < 60 && err == nil && response.Outcome != "CONFIRMED"; second++ {
+		path := fmt.Sprintf("%s&deadlineMs=1000&force=%t", r.fenced("/drain"), second >= 30)
+		err = call("POST", path, nil, &response)
 	}
 	return response.Outcome, err
 }
@@ -147,9 +157,9 @@ func watch() {
 	for {
 		var response struct{ Updates []update }
 		var current struct{ Settings settings }
-		err := call("GET", "/v1/watch?service="+service+position, nil, 40*time.Second, &response)
+		err := call("GET", "/v1/watch?wait=1s&service="+service+position, nil, &response)
 		if err == nil {
-			err = call("GET", "/v1/services/"+service+"/settings", nil, 2*time.Second, &current)
+			err = call("GET", "/v1/services/"+service+"/settings", nil, &current)
 		}
 		if err != nil {
 			log.Println("watch failed:", err)
@@ -189,6 +199,23 @@ func callable(instances map[string]instance, s settings) string {
 	return strings.Join(up, " ")
 }
 
+// callPay calls `pay` through this host's balancer, which picks an instance and retries.
+func callPay() ([]byte, error) {
+	url := os.Getenv("PAY_URL")
+	if url == "" {
+		return nil, errors.New("PAY_URL is not set")
+	}
+	response, err := (&http.Client{Timeout: 10 * time.Second}).Get(url + "/")
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode >= 300 {
+		return nil, errors.New(response.Status)
+	}
+	return io.ReadAll(response.Body)
+}
+
 func check(err error) {
 	if err != nil {
 		log.Fatal(err)
@@ -202,6 +229,13 @@ func main() {
 	check(err)
 	// The server responds to every path, including the balancers' check of /health.
 	http.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "hello from Go") })
+	http.HandleFunc("/pay", func(w http.ResponseWriter, _ *http.Request) {
+		if body, err := callPay(); err != nil {
+			http.Error(w, "cannot call pay: "+err.Error(), http.StatusBadGateway)
+		} else {
+			w.Write(body)
+		}
+	})
 	go http.Serve(listener, nil)
 	address := listener.Addr().String()
 	r := &registration{path: "/v1/instances/go-" + strings.ReplaceAll(address, ":", "-"), url: "http://" + address}
@@ -215,5 +249,5 @@ func main() {
 	fmt.Println("drain:", outcome)
 	check(listener.Close())
 	r.renewing.Lock() // no heartbeat may follow the deregistration
-	check(call("DELETE", r.fenced(""), nil, 2*time.Second, nil))
+	check(call("DELETE", r.fenced(""), nil, nil))
 }

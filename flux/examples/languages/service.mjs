@@ -1,23 +1,26 @@
-// A service that registers, sends heartbeats, watches its peers, and drains on SIGTERM.
+// A service that registers, watches its peers, calls `pay`, and drains on SIGTERM.
 
 import { once } from "node:events";
 import { createServer } from "node:http";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const endpoints = (process.env.REGISTRY_ENDPOINTS ?? "http://127.0.0.1:8081").split(",");
+let endpoints = (process.env.REGISTRY_ENDPOINTS ?? "http://127.0.0.1:8081").split(",");
 const token = process.env.REGISTRY_TOKEN;
 const address = process.env.ADDRESS ?? "127.0.0.1";
+const payUrl = process.env.PAY_URL;
 const service = "example";
+// No call asks a node to wait for more than 1 s, so one that takes this long is frozen.
+const timeoutMs = 3000;
 
 /**
- * Sends a call to the first node that can serve it.
+ * Sends a call to the node that answered last, or else to the others.
  * @param {string} method
  * @param {string} path
- * @param {{body?: object, timeoutMs?: number}} options
+ * @param {object} [body]
  * @returns {Promise<any>}
  */
-async function call(method, path, { body, timeoutMs = 2000 } = {}) {
+async function call(method, path, body) {
   const headers = new Headers({ "Content-Type": "application/json" });
   if (token) headers.set("Authorization", `Bearer ${token}`);
   let failure = "";
@@ -25,7 +28,10 @@ async function call(method, path, { body, timeoutMs = 2000 } = {}) {
     try {
       const signal = AbortSignal.timeout(timeoutMs);
       const response = await fetch(endpoint + path, { method, headers, body: JSON.stringify(body), signal });
-      if (response.ok) return await response.json();
+      if (response.ok) {
+        endpoints = [endpoint, ...endpoints.filter((other) => other !== endpoint)];
+        return await response.json();
+      }
       failure = await response.text();
       if (response.status < 500) break;
     } catch (error) {
@@ -54,7 +60,7 @@ async function watch() {
   let printed = "";
   for (;;) {
     try {
-      const { updates } = await call("GET", `/v1/watch?service=${service}${position}`, { timeoutMs: 40_000 });
+      const { updates } = await call("GET", `/v1/watch?service=${service}&wait=1s${position}`);
       const { settings } = await call("GET", `/v1/services/${service}/settings`);
       for (const { header, reset, events } of updates) {
         if (reset?.first) instances.clear();
@@ -76,8 +82,23 @@ async function watch() {
   }
 }
 
+/** Calls `pay` through this host's balancer, which picks an instance and retries. */
+async function callPay() {
+  if (!payUrl) throw new Error("PAY_URL is not set");
+  const response = await fetch(`${payUrl}/`, { signal: AbortSignal.timeout(10_000) });
+  const text = await response.text();
+  if (!response.ok) throw new Error(`status ${response.status}`);
+  return text;
+}
+
 // The server responds to every path, including the balancers' check of /health.
-const server = createServer((_request, response) => response.end("hello from Node.js\n"));
+const server = createServer((request, response) => {
+  const body = request.url === "/pay" ? callPay() : Promise.resolve("hello from Node.js\n");
+  body.then(
+    (text) => response.end(text),
+    (error) => response.writeHead(502).end(`cannot call pay: ${String(error)}\n`),
+  );
+});
 await once(server.listen(0, address), "listening");
 const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
 const path = `/v1/instances/node-${address}-${port}`;
@@ -86,7 +107,7 @@ let draining = false;
 
 async function register() {
   const body = { service, url: `http://${address}:${port}`, ttlMs: 10_000 };
-  const { instance } = await call("PUT", path, { body });
+  const { instance } = await call("PUT", path, body);
   regRev = instance.regRev;
   console.log("registered", body.url);
 }
@@ -103,9 +124,10 @@ async function sendHeartbeats(signal) {
 /** Waits until no balancer has a request. Ignores minReady after 30 s. */
 async function drain() {
   draining = true;
-  const request = (force = false) => call("POST", `${path}/drain`, { body: { regRev, force }, timeoutMs: 70_000 });
-  const guarded = await request();
-  const { outcome } = guarded.outcome === "BUDGET_NOT_MET" ? await request(true) : guarded;
+  let outcome = "";
+  for (let second = 0; second < 60 && outcome !== "CONFIRMED"; second++) {
+    ({ outcome } = await call("POST", `${path}/drain`, { regRev, deadlineMs: 1000, force: second >= 30 }));
+  }
   console.log("drain:", outcome);
 }
 

@@ -1,4 +1,4 @@
-"""A service that registers, sends heartbeats, watches its peers, and drains on SIGTERM."""
+"""A service that registers, watches its peers, calls `pay`, and drains on SIGTERM."""
 
 import http.client
 import json
@@ -15,7 +15,10 @@ from typing import Any
 ENDPOINTS = os.environ.get("REGISTRY_ENDPOINTS", "http://127.0.0.1:8081").split(",")
 TOKEN = os.environ.get("REGISTRY_TOKEN", "")
 ADDRESS = os.environ.get("ADDRESS", "127.0.0.1")
+PAY_URL = os.environ.get("PAY_URL", "")
 SERVICE = "example"
+# No call asks a node to wait for more than 1 s, so one that takes this long is frozen.
+TIMEOUT_SECONDS = 3
 
 
 class RegistryError(Exception):
@@ -27,16 +30,18 @@ def log(*words: str) -> None:
     print(" ".join(words) + "\n", end="", flush=True)
 
 
-def call(method: str, path: str, body: object = None, timeout: float = 2) -> Any:
-    """Sends a call to the first node that can serve it."""
+def call(method: str, path: str, body: object = None) -> Any:
+    """Sends a call to the node that answered last, or else to the others."""
     headers = {"Authorization": f"Bearer {TOKEN}"} if TOKEN else {}
     headers["Content-Type"] = "application/json"
     data = None if body is None else json.dumps(body).encode()
     failure = ""
-    for endpoint in ENDPOINTS:
+    endpoints = ENDPOINTS.copy()
+    for index, endpoint in enumerate(endpoints):
         request = urllib.request.Request(endpoint + path, data, headers, method=method)
         try:
-            with urllib.request.urlopen(request, timeout=timeout) as response:
+            with urllib.request.urlopen(request, timeout=TIMEOUT_SECONDS) as response:
+                ENDPOINTS[:] = endpoints[index:] + endpoints[:index]
                 return json.load(response)
         except urllib.error.HTTPError as error:
             failure = error.read().decode()
@@ -82,10 +87,12 @@ class Registration:
     def drain(self) -> None:
         """Waits until no balancer has a request. Ignores minReady after 30 s."""
         self.draining = True
-        path = f"{self.path}/drain?regRev={self.reg_rev}"
-        outcome = call("POST", path, timeout=70)["outcome"]
-        if outcome == "BUDGET_NOT_MET":
-            outcome = call("POST", f"{path}&force=true", timeout=70)["outcome"]
+        body = {"regRev": self.reg_rev, "deadlineMs": 1000}
+        for second in range(60):
+            body["force"] = second >= 30
+            outcome = call("POST", f"{self.path}/drain", body)["outcome"]
+            if outcome == "CONFIRMED":
+                break
         log("drain:", outcome)
 
     def deregister(self) -> None:
@@ -109,7 +116,7 @@ def watch() -> None:
     position, printed = "", None
     while True:
         try:
-            response = call("GET", f"/v1/watch?service={SERVICE}{position}", timeout=40)
+            response = call("GET", f"/v1/watch?service={SERVICE}&wait=1s{position}")
             settings = call("GET", f"/v1/services/{SERVICE}/settings")["settings"]
         except RegistryError as error:
             print("watch failed:", error, file=sys.stderr)
@@ -132,13 +139,26 @@ def watch() -> None:
             printed = up
 
 
+def call_pay() -> tuple[int, bytes]:
+    """Calls `pay` through this host's balancer, which picks an instance and retries."""
+    if not PAY_URL:
+        return 502, b"PAY_URL is not set\n"
+    try:
+        with urllib.request.urlopen(f"{PAY_URL}/", timeout=10) as response:
+            return 200, response.read()
+    except (OSError, http.client.HTTPException) as error:
+        return 502, f"cannot call pay: {error}\n".encode()
+
+
 class Handler(BaseHTTPRequestHandler):
     """Responds to every path, including the balancers' check of /health."""
 
     def do_GET(self) -> None:
-        self.send_response(200)
+        hello = 200, b"hello from Python\n"
+        status, body = call_pay() if self.path == "/pay" else hello
+        self.send_response(status)
         self.end_headers()
-        self.wfile.write(b"hello from Python\n")
+        self.wfile.write(body)
 
 
 def main() -> None:
