@@ -31,8 +31,9 @@ pub(super) fn is_only_on_loopback(instance: &Instance) -> bool {
         host.clone_into(&mut local.host);
         is_open(&local)
     };
-    // In this order, a listener that opens meanwhile on all addresses does not count.
-    (is_open_at("127.0.0.1") || is_open_at("::1")) && !is_open(instance)
+    let is_local = || is_open_at("127.0.0.1") || is_open_at("::1");
+    // A listener on all addresses may open or close between two of these.
+    is_local() && !is_open(instance) && is_local()
 }
 
 /// Describes the process that listens on the instance's address, if it is certain that it is not one of the `own`.
