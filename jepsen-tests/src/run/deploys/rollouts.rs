@@ -13,6 +13,9 @@ use super::{Log, RETRY};
 use crate::deploy_log::{Ended, Event, FAILS, Replacement};
 
 const HOLD: Duration = Duration::from_millis(500);
+/// The version of the first deploy, and its hold. A drain that violates P3 must be seen before the last hold ends.
+const OPENING_VERSION: &str = "v1";
+const OPENING_HOLD: Duration = Duration::from_secs(3);
 /// A fault can keep the counts from the leader for a whole hold, so each deploy waits for this many requests.
 const MIN_REQUESTS: u32 = 20;
 /// How long the hosts may take to run the recorded version. A killed supervisor's records last 10 s.
@@ -23,7 +26,7 @@ pub(super) async fn open(client: &Client, hosts: &mut [Host], log: &Log) {
     while Box::pin(check_placements(client, hosts)).await.is_err() {
         sleep(RETRY).await;
     }
-    deploy_version(client, hosts, log, "v1").await;
+    deploy_version(client, hosts, log, OPENING_VERSION).await;
 }
 
 /// Deploys versions until `stop`, and at least one. Every second one is broken.
@@ -97,7 +100,11 @@ async fn deploy_version(client: &Client, hosts: &mut [Host], log: &Log, version:
 
 /// Returns `None` if an earlier attempt, whose outcome was unknown, has deployed the version.
 async fn deploy_once(client: &Client, version: &str) -> Result<Option<flux::Deploy>, flux::Error> {
-    let options = DeployOptions::default().steps([50, 100]).hold(HOLD).min_requests(MIN_REQUESTS);
+    let options = DeployOptions::default().min_requests(MIN_REQUESTS);
+    let options = match version {
+        OPENING_VERSION => options.steps([100]).hold(OPENING_HOLD),
+        _ => options.steps([50, 100]).hold(HOLD),
+    };
     // The default check would roll it back before the judge sees it.
     let options = if version.ends_with(FAILS) { options.checks([]) } else { options };
     let Some(deploy) = client.deploy(SERVICE, version, options).await?.value.deploy else { return Ok(None) };
