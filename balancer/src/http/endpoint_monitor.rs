@@ -36,7 +36,7 @@ struct State {
     endpoint: Arc<Endpoint>,
     give_up_at: Option<Instant>,
     draining_since: Option<Instant>,
-    /// Whether the table has this endpoint. If not, the state lasts only while it has requests.
+    /// Whether the table is known to have this endpoint. If not, the state lasts only while it has requests.
     is_listed: bool,
     /// The service in which its instance was last found.
     service: Arc<str>,
@@ -71,9 +71,17 @@ impl EndpointMonitor {
         self.states.borrow().get(&key)?.give_up_at
     }
 
-    /// Returns since when the endpoint `key` has been draining, or otherwise out of service.
-    pub fn draining_since(&self, key: u64) -> Option<Instant> {
-        self.states.borrow().get(&key)?.draining_since
+    /// Returns since when `endpoint` has been draining, or otherwise out of service. The next update examines it, because
+    /// an endpoint that comes and goes between two updates is in neither table.
+    pub fn draining_since(&self, endpoint: &Arc<Endpoint>) -> Option<Instant> {
+        let unknown = || State {
+            endpoint: endpoint.clone(),
+            give_up_at: None,
+            draining_since: None,
+            is_listed: false,
+            service: endpoint.service.clone(),
+        };
+        self.states.borrow_mut().entry(endpoint.key).or_insert_with(unknown).draining_since
     }
 
     /// Applies `table`. Returns whether an endpoint with requests in flight has gone down or started to drain.

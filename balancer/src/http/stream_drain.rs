@@ -44,7 +44,7 @@ impl StreamDrain {
     pub fn phase(&mut self, cx: &mut Context<'_>, context: &RequestContext) -> Phase {
         if self.closing_since.is_none() {
             let since =
-                context.metrics.endpoint().and_then(|e| context.worker.endpoints.draining_since(e.key));
+                context.metrics.shared_endpoint().and_then(|e| context.worker.endpoints.draining_since(e));
             // A sticky session can open a stream at an endpoint that is already draining. It gets the full time.
             let close_at = since.map(|since| since.max(context.metrics.started()) + self.timeout);
             if self.timer.poll(cx, close_at.unwrap_or_else(|| clock::now() + IN_SERVICE_RECHECK)).is_pending()

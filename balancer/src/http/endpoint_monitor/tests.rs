@@ -13,7 +13,7 @@ fn times(steps: &[Option<HealthStatus>]) -> (Option<u64>, Option<u64>) {
         monitor.update(&Arc::new(table), start + Duration::from_secs(10 * n));
     }
     let seconds = |at: Instant| (at - start).as_secs();
-    (monitor.give_up_at(1).map(seconds), monitor.draining_since(1).map(seconds))
+    (monitor.give_up_at(1).map(seconds), monitor.draining_since(&endpoint).map(seconds))
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn replaced_endpoint_shares_the_state_of_its_instance() {
         let (mut table, entry) = (Table::default(), Entry::new(current.clone(), 1, health, String::new()));
         table.services.insert_mut("s".into(), Arc::new(Pool::new(1, vec![entry])));
         monitor.update(&Arc::new(table), now);
-        assert_eq!((monitor.give_up_at(1), monitor.draining_since(1)), (None, since));
+        assert_eq!((monitor.give_up_at(1), monitor.draining_since(&old)), (None, since));
     }
 }
 
@@ -68,4 +68,14 @@ fn only_changed_services_are_examined_and_the_others_keep_their_states() {
     monitor.update(&Arc::new(second), later);
     let want = [None, Some(now + DOWN_GRACE), Some(later + DOWN_GRACE)];
     assert_eq!([1, 2, 6].map(|key| monitor.give_up_at(key)), want);
+}
+
+#[test]
+fn stream_learns_of_an_endpoint_that_came_and_went_between_two_updates() {
+    let endpoint = Arc::new(Endpoint::new(1, "e", "s", Address::parse("http://a:1").unwrap()));
+    let (_stream, monitor, now) = (endpoint.begin(), EndpointMonitor::default(), Instant::now());
+    for since in [None, Some(now)] {
+        monitor.update(&Arc::default(), now);
+        assert_eq!(monitor.draining_since(&endpoint), since);
+    }
 }

@@ -85,7 +85,8 @@ async fn a_call_that_a_drain_ends_is_reported() {
     let call = client.send_request(request.body(Full::default()).unwrap());
     eventually("the call is in flight", async || system.lb.endpoint("v2", "in_flight").await == 1).await;
     system.registry.deregister("v2");
-    assert_eq!(call.await.unwrap().headers()["grpc-status"], "14");
+    let response = tokio::time::timeout(Duration::from_secs(30), call).await.expect("the call ends");
+    assert_eq!(response.unwrap().headers()["grpc-status"], "14");
     system.expect_observations(&[("v2 cut", 1)]).await;
 }
 
