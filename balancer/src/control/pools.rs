@@ -87,6 +87,9 @@ impl Pools {
         removed: Vec<Arc<str>>,
     ) {
         self.reselected.extend(services.iter().cloned());
+        let is_moved =
+            |service: &&Arc<str>| routes.is_internal(service) != self.table.routes.is_internal(service);
+        self.touched.extend(services.iter().filter(is_moved).cloned());
         self.table.routes = routes;
         self.table.removed_routes.extend(removed);
         self.is_current = false;
@@ -190,9 +193,8 @@ impl Pools {
         self.note_health_paths(endpoints, policy);
         let (touched, all_routes) = (std::mem::take(&mut self.touched), self.table.routes.clone());
         let plain = |selector: &Selector, before: Option<&Pool>| {
-            // A request for any service must not reach a database.
             let is_wanted = |member: &&EndpointState| {
-                selector.service.is_some() || !all_routes.is_tcp_service(&member.record.service)
+                selector.service.is_some() || !all_routes.is_only_named(&member.record.service)
             };
             let entries = endpoints.matching(selector).filter(is_wanted).map(EndpointState::entry).collect();
             Pool::with_rules(&policy.rules, revision, entries, before)
@@ -223,14 +225,25 @@ impl Pools {
         }
         let splits = &self.splits;
         let build = |selector: &Selector, before: Option<&Arc<Pool>>| {
-            let splits = match selector {
-                Selector { version: Some(_), .. } | Selector { tag: Some(_), .. } => Splits::new(),
-                Selector { service: None, .. } => splits.clone(),
+            let mut splits = match selector {
+                Selector { version: Some(_), .. } => Splits::new(),
+                Selector { service: None, .. } => {
+                    let public = splits.iter().filter(|(service, _)| !all_routes.is_only_named(service));
+                    public.map(|(service, split)| (service.clone(), split.clone())).collect()
+                }
                 Selector { service: Some(service), .. } => {
                     splits.get(service).map(|split| (service.clone(), split.clone())).into_iter().collect()
                 }
             };
-            Arc::new(plain(selector, before.map(|pool| &**pool)).with_splits(splits))
+            let pool = plain(selector, before.map(|pool| &**pool));
+            for split in splits.values_mut().filter(|_| selector.tag.is_some()) {
+                *split = Arc::new(split.narrowed(|version| {
+                    let tagged =
+                        version.entries().iter().filter(|it| pool.index_of(it.endpoint.id_hash).is_some());
+                    Pool::with_rules(&policy.rules, revision, tagged.cloned().collect(), None)
+                }));
+            }
+            Arc::new(pool.with_splits(splits))
         };
         let Table { routes, pools, former, services, .. } = &mut self.table;
         for service in &touched {

@@ -80,7 +80,8 @@ impl System {
         let mut backends = Vec::new();
         for version in ["v1", "v2"] {
             let backend = ScriptedBackend::start(move |connection| serve(version, connection)).await;
-            registry.register_as(version, &backend.url, &json!({"version": version, "metadata": metadata}));
+            let fields = json!({"version": version, "metadata": metadata, "tags": ["main"]});
+            registry.register_as(version, &backend.url, &fields);
             backends.push(backend);
         }
         lb.wait_for_rotation(&["v1", "v2"]).await;
@@ -390,4 +391,17 @@ async fn a_release_that_hangs_fails_long_before_the_response_timeout() {
     system
         .expect_observations(&[("v1 safe succeeded", 1), ("v2 safe timed_out", 1), ("v2 other timed_out", 1)])
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tcp_listener_with_a_tag_follows_the_shares() {
+    let system =
+        System::start("listeners: [{ address: '127.0.0.1:0', tcp: { service: web, tag: main } }]").await;
+    let untagged = ScriptedBackend::start(|connection| serve("v2", connection)).await;
+    system.registry.register_as("untagged", &untagged.url, &json!({"version": "v1"}));
+    eventually("it is probed", async || system.lb.endpoint("untagged", "state").await == "up").await;
+    for (phase, share, expected) in [("STARTING", 0, 0), ("TRIAL", 50, 0), ("STEPS", 100, 20)] {
+        system.enter(phase, share, false).await;
+        assert_eq!(system.at_new(Method::GET, "/", &[], "").await, expected, "{phase}");
+    }
 }

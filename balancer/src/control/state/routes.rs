@@ -16,6 +16,7 @@ impl State {
     pub fn change_routes(&mut self, routes: Arc<Routes>, changes: RouteChanges, now: Instant) {
         let services: BTreeSet<Arc<str>> = changes.services.into_iter().collect();
         self.pools.change_routes(routes, &services, changes.removed);
+        self.forms.clear();
         for id in services.iter().flat_map(|service| self.ids_of(service)).collect::<Vec<_>>() {
             self.review(&id, now);
         }

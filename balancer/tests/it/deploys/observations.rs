@@ -45,6 +45,17 @@ async fn refusals_and_redirects_are_compared_with_the_old_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_responses_of_an_authentication_service_are_observed() {
+    let settings = "
+policies: { sso: { forwardAuth: { service: web, path: /200/401 } } }
+routes: [{ service: web, policy: sso }]";
+    let system = System::start_with(settings, &json!({}), serve).await;
+    system.enter("STEPS", 100, true).await;
+    assert_eq!(system.get("/").await.0, 401);
+    system.expect_observations(&[("v2 safe refused", 1)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_sample_is_bounded() {
     let system = System::start_with("", &json!({}), serve).await;
     system.enter("STEPS", 100, true).await;

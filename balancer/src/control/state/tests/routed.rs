@@ -29,3 +29,14 @@ fn endpoint_is_probed_while_it_is_routed_and_the_table_waits_for_its_first_probe
     assert_eq!(why(&mut state), "not routed");
     assert!(state.due(now + Duration::from_secs(60), usize::MAX).is_empty());
 }
+
+#[test]
+fn probes_share_their_forms_until_the_routes_change() {
+    let (mut state, now) = (State::new(Policy::default()), Instant::now());
+    let records = ["a", "b", "c"].map(|id| record(id, None)).into();
+    state.apply(Change::Reset { revision: 1, records }, now);
+    let [first, second] = [(); 2].map(|()| state.due(now, 1).remove(0).forms);
+    assert!(Arc::ptr_eq(&first, &second));
+    state.set_routes(Arc::new(Routes::over(vec![Selector::of("web")])), now);
+    assert!(!Arc::ptr_eq(&first, &state.due(now, 1)[0].forms));
+}
