@@ -8,6 +8,7 @@ use flux_client::tables::{Table, TableOutcome};
 use flux_client::{Code, Error};
 use proto::registry::v1 as wire;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use crate::commands::barriers;
 use crate::console::printable;
@@ -18,6 +19,9 @@ use crate::{CliError, Session};
 
 /// The registry's limit for `--max-hold`.
 const MAX_HOLD_MAX: Duration = Duration::from_secs(3_600);
+
+/// How often `resume --wait` looks whether a deploy still holds the requests.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub(crate) struct Target {
@@ -101,8 +105,23 @@ async fn change(
     let failed = |error| CliError::call(format!("cannot {verb} {service:?}"), error);
     require_known(session, service).await?;
     (request.service, request.state) = (service.clone(), state.to_owned());
-    let revision = reason.apply(&session.client).set_pause(request).await.map_err(failed)?;
+    let mut revision = reason.apply(&session.client).set_pause(request).await.map_err(failed)?;
     let (mut value, name) = (json!({"service": service, "state": state}), printable(service));
+    if state == "running" {
+        let patience = if *wait { *deadline } else { Duration::ZERO };
+        let what = format!("{name} stays paused until a deploy or restart has replaced its copies");
+        match await_deploy(session, service, patience).await.map_err(failed)? {
+            Some(resumed) => revision = revision.max(resumed),
+            None if *wait => {
+                let hint = format!("it then resumes by itself; see `registryctl deploys {name}`");
+                return Err(CliError::TimedOut { what, hint });
+            }
+            None => {
+                value["state"] = json!("paused");
+                return session.print(&if session.output.json { line(&value) } else { what + "\n" });
+            }
+        }
+    }
     if !wait {
         let text = format!("{name} is {state}; add --wait to have the balancers confirm it\n");
         return session.print(&if session.output.json { line(&value) } else { text });
@@ -130,6 +149,30 @@ async fn change(
     let hint = "that balancer may still send requests: upgrade it, reconnect it, or stop it and remove it with \
                 `registryctl balancers remove`; `registryctl service resume` undoes the change";
     Err(CliError::Refused { what: format!("{failure}: {outcome}"), hint: hint.to_owned() })
+}
+
+/// Waits until no deploy pauses `service`, and returns the table's revision. Returns `None` after `patience`.
+async fn await_deploy(
+    session: &Session<'_>,
+    service: &str,
+    patience: Duration,
+) -> Result<Option<u64>, Error> {
+    let began = Instant::now();
+    loop {
+        let mut table = session.client.read_table(Table::Pauses, service).await?;
+        if table
+            .rows
+            .remove(service)
+            .flatten()
+            .is_none_or(|row| *row.value != *flux_records::Pause::OF_DEPLOY)
+        {
+            return Ok(Some(table.position.revision));
+        }
+        if began.elapsed() >= patience {
+            return Ok(None);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Refuses a name that has neither instances, routes nor a pause. A misspelt name would be confirmed at once, while the

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{Site, Traffic, one_node};
+use super::{Site, Traffic, one_node, result};
 use crate::support::with_cluster;
 
 #[test]
@@ -36,6 +36,20 @@ fn program_with_a_lock_is_replaced_in_every_way_without_a_failed_request() {
         site.expect(0, "rollback web").await;
         traffic.finish_without_failures(&["lock1", "lock2"]).await;
         assert!(!site.log(0).contains("minReady"), "{}", site.log(0));
+    });
+}
+
+#[test]
+fn resume_says_that_a_deploy_still_holds_the_requests() {
+    with_cluster(one_node("follow_resume"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1").await;
+        site.expect(0, "deploy web unready --stop-first --detach").await;
+        site.logged(0, ": stopped").await;
+        assert!(site.expect(0, "service resume web").await.contains("stays paused"));
+        site.expect(4, "service resume web --wait --deadline 100ms").await;
+        let waiting = site.command("service resume web --wait --deadline 2m");
+        site.expect(0, "rollback web").await;
+        assert!(result(waiting, 0).await.contains("web is running"));
     });
 }
 
