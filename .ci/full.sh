@@ -84,6 +84,7 @@ benchmark_smoke_tests() {
     for peer in nginx=1.31.1 traefik=3.7.1 caddy=2.11.2; do path=$(.ci/need --conda "$peer"):$path; done
     PATH=$path "$bin/cluster" bench balancer --rounds 1 --window-ms 100 --resting 1000 --require-peers
     "$bin/cluster" bench routes --changes 10 --rounds 1
+    "$bin/cluster" bench sick --only errors,hang --seconds 2 --warm-up-seconds 1 --recovery-seconds 1
 }
 
 step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests
@@ -110,7 +111,7 @@ for script in isolated-leader lost-responses; do
     step "scripted fault $script" "$bin/jepsen" run --script "$script" --tries 3
 done
 step "deploy barriers under faults" "$bin/jepsen" deploys --seed 2 --time-limit-s 60 --tries 3
-step "deploys of good and broken releases, with kills in every phase" ignored_tests --test-threads 2 deploys::follow
+step "deploys of good and broken releases, with kills in every phase" ignored_tests --test-threads 2 deploys::follow --skip mixed_versions
 step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
 step "securing a running cluster and rotating its CA" "$bin/jepsen" secure
 step "120 power cuts" "$bin/jepsen" power-cuts --cycles 120 --seed 1
@@ -123,6 +124,7 @@ wait_for_background
 for release in "${releases[@]}"; do
     step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"
 done
+RELEASED_CLUSTER=$cache/flux-063d211/cluster step "deploys during an upgrade from 063d211" ignored_tests mixed_versions
 # These check figures, so they have the machine to themselves.
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
 step "2,000 certificates" "$bin/cluster" bench certificates --check

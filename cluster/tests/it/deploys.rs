@@ -3,6 +3,7 @@
 mod availability;
 mod barriers;
 mod follow;
+mod internal;
 mod logs;
 mod rotation;
 mod run;
@@ -28,7 +29,11 @@ fn client(cluster: &Cluster) -> Client {
 
 /// Prepares a `registryctl` process for the cluster.
 fn registryctl(cluster: &Cluster, args: &[&str]) -> Command {
-    let mut command = Command::new(EXE);
+    registryctl_of(EXE.as_ref(), cluster, args)
+}
+
+fn registryctl_of(exe: &std::path::Path, cluster: &Cluster, args: &[&str]) -> Command {
+    let mut command = Command::new(exe);
     command.env("REGISTRY_ENDPOINTS", rest_urls(cluster).into_values().collect::<Vec<_>>().join(","));
     command.arg("registryctl").args(args).stdin(Stdio::null()).kill_on_drop(true);
     command

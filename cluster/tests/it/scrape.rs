@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::{
     promql,
-    support::{TIMEOUT, balancers, eventually, get_json, options, request, with_cluster},
+    support::{TIMEOUT, balancers, eventually, get_json, options, request, rest_urls, with_cluster},
 };
 
 const PROMETHEUS: &str = include_str!("../../deploy/prometheus/prometheus.yml");
@@ -143,6 +143,11 @@ fn dashboard_metrics_and_targets_exist_in_a_live_cluster() {
         let backends = discovered(cluster).await;
         assert_eq!(backends.len(), 3, "{backends:?}");
         targets.extend(backends);
+        // Placements and routes have series only while there are some.
+        let client = flux::Client::builder(rest_urls(cluster).into_values()).build().expect("a client");
+        let _follower = client.follow_deploys("web", "host");
+        let route = async || client.set_routes("web", flux::RoutesChange::replace(["web.test"])).await;
+        eventually("the route is stored", TIMEOUT, route).await;
         let mut seen: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         // Some series appear only after their first event, so send requests between scrapes.
         let missing = async |seen: &mut BTreeMap<String, BTreeSet<String>>| {

@@ -2,6 +2,8 @@ mod level_1;
 mod level_2;
 mod level_3;
 mod level_4;
+mod level_5;
+mod level_6;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,6 +3,7 @@
 mod checks;
 mod hosts;
 mod kills;
+mod mixed_versions;
 mod operators;
 mod programs;
 mod releases;
@@ -27,8 +28,8 @@ use testkit::http::request;
 use tokio::{process::Child, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{client, registryctl};
-use crate::support::{TIMEOUT, balancers, eventually, options, rest_urls};
+use super::{client, registryctl_of};
+use crate::support::{EXE, TIMEOUT, balancers, eventually, options, rest_urls};
 
 const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/follow/release.py");
 
@@ -51,6 +52,8 @@ fn one_node(name: &str) -> Options {
 struct Site<'a> {
     cluster: &'a Cluster,
     registry: flux::Client,
+    /// The `cluster` executable that further hosts and commands use.
+    exe: PathBuf,
     /// The flags of each host.
     flags: Vec<String>,
     hosts: Vec<Child>,
@@ -60,7 +63,7 @@ impl<'a> Site<'a> {
     /// Starts `count` hosts with `flags`, and waits until they serve.
     async fn start(cluster: &'a Cluster, count: usize, flags: &str) -> Site<'a> {
         let flags = flags.split(' ').map(str::to_owned).collect();
-        let mut site = Site { cluster, registry: client(cluster), flags, hosts: Vec::new() };
+        let mut site = Site { cluster, registry: client(cluster), exe: EXE.into(), flags, hosts: Vec::new() };
         site.hosts = (0..count).map(|nth| site.spawn(nth)).collect();
         for nth in 0..count {
             site.logged(nth, "ready: confirmed").await;
@@ -76,7 +79,8 @@ impl<'a> Site<'a> {
     fn spawn(&self, nth: usize) -> Child {
         let rest = &rest_urls(self.cluster)["node-1"];
         let (host, _) = rest.trim_start_matches("http://").split_once(':').expect("the URL has a port");
-        let mut command = registryctl(self.cluster, &["run", "web", "--follow", "--host", host]);
+        let mut command =
+            registryctl_of(&self.exe, self.cluster, &["run", "web", "--follow", "--host", host]);
         command.args(&self.flags).args(["--", "python3", RELEASE, "{version}"]);
         command.env("HOST", host).env("MARKS", self.cluster.dir());
         command.env("STATE_DIRECTORY", self.path(&format!("host-{nth}")));
@@ -112,7 +116,7 @@ impl<'a> Site<'a> {
 
     /// Starts `registryctl` with the words of `line`.
     fn command(&self, line: &str) -> Child {
-        let mut command = registryctl(self.cluster, &line.split(' ').collect::<Vec<_>>());
+        let mut command = registryctl_of(&self.exe, self.cluster, &line.split(' ').collect::<Vec<_>>());
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs")
     }
 

@@ -157,6 +157,7 @@ impl Machine {
             .args(["-c", RUN, EXE])
             .arg(self.path("etc/flux"))
             .arg("web")
+            .env("FLUX_INSTALLED", "1")
             .env("HOST", self.address.to_string());
         self.spawn("web", command);
     }

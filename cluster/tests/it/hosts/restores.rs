@@ -53,3 +53,29 @@ fn running_service_stays_registered() {
         assert_eq!(instance().await, before);
     });
 }
+
+#[test]
+fn placement_ends_with_its_host_and_is_not_restored_without_it() {
+    run(async {
+        let (old, _) = Machine::first("placed_old", "").await;
+        let (mut second, backup) = (Machine::new("placed_old", "second"), old.home.join("backup"));
+        second.join(&old.invite("--role services").await).await.ok();
+        second.install().await;
+        second.start_service();
+        let is_saved = async |machine: &Machine, file: &std::path::Path| {
+            Outcome::of(machine.command("snapshot save --force").arg(file)).await.ok();
+            Outcome::of(machine.command("snapshot inspect").arg(file)).await.ok().out.contains("\nplacement ")
+        };
+        eventually("the host is placed", TIMEOUT, async || is_saved(&old, &backup).await).await;
+        second.kill().await;
+        old.ctl("hosts remove second").await.ok();
+
+        let (new, _) = Machine::first("placed_new", "").await;
+        for (machine, flags, expected) in
+            [(&old, "", false), (&new, "", false), (&new, " --revert hosts", true)]
+        {
+            Outcome::of(machine.command(&format!("snapshot restore --keep{flags}")).arg(&backup)).await.ok();
+            assert_eq!(is_saved(machine, &machine.home.join("now")).await, expected, "{flags}");
+        }
+    });
+}

@@ -26,6 +26,20 @@ fn release_that_cannot_start_or_fails_everything_fails_no_request() {
 }
 
 #[test]
+fn release_of_404s_is_rolled_back_when_the_reports_pass_through_another_node() {
+    with_cluster(cluster::Options { balancers: 1, ..full_size("follow_404") }, async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1").await;
+        let _traffic = Traffic::at_rate(cluster, 50);
+        // The balancer's node is not the leader in at least one round.
+        for _ in 0..2 {
+            site.registry.transfer_leadership(None).await.expect("another node leads");
+            let output = site.expect(7, "deploy web shop --check none --steps 50,100").await;
+            assert!(output.contains("sampled requests that good1 serves"), "{output}");
+        }
+    });
+}
+
+#[test]
 fn release_that_fails_some_posts_is_rolled_back_early() {
     with_cluster(full_size("follow_posts"), async |cluster| {
         let site = Site::start(cluster, 3, "--version good1").await;

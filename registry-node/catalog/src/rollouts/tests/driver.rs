@@ -214,6 +214,7 @@ fn a_waiting_deploy_is_still_judged_and_can_be_promoted() {
         world.reach(Phase::Done, 100);
 
         // A long good start does not hide later failures.
+        let plan = Plan { min_requests: plan.min_requests * 10_000, ..plan };
         assert_eq!(world.deploy("v3", plan), Ok((2, true)));
         world.pass(10 * SECOND);
         ["a-v2", "a-v3"].into_iter().for_each(|instance| world.count(instance, tally(0, 1_000_000)));

@@ -1,0 +1,125 @@
+//! Deploys in a cluster that is being upgraded from the release at commit 063d211.
+
+use std::path::PathBuf;
+
+use cluster::Options;
+use flux::{DeployPhase, tables::Table};
+
+use super::{Site, Traffic, full_size, one_node};
+use crate::support::{EXE, TIMEOUT, eventually, rest_urls, with_cluster};
+
+fn released() -> PathBuf {
+    std::env::var_os("RELEASED_CLUSTER").expect("RELEASED_CLUSTER names that release's `cluster`").into()
+}
+
+impl Site<'_> {
+    async fn upgrade(&self, name: &str) {
+        let mut spec = self.cluster.spec(name).expect("the process exists");
+        spec.argv[0] = EXE.to_owned();
+        self.cluster.stop(name).await.expect("it stops");
+        self.cluster.respecify(spec).expect("the state is writable");
+        self.cluster.start(name).await.expect("it starts");
+        self.cluster.wait_ready().await.expect("it becomes ready");
+    }
+
+    async fn elect(&self, id: u64) {
+        eventually("the leader changes", TIMEOUT, async || {
+            let _ = self.registry.transfer_leadership(Some(id)).await;
+            self.cluster.leader().await.is_ok_and(|leader| leader == Some(format!("node-{id}")))
+        })
+        .await;
+    }
+
+    /// Waits for a host's first report at feature level 5.
+    async fn await_placement(&self) {
+        eventually("a host is placed", TIMEOUT, async || {
+            self.registry.read_table(Table::Placements, "").await.is_ok_and(|table| !table.rows.is_empty())
+        })
+        .await;
+    }
+
+    async fn refuses(&self, line: &str, reason: &str) {
+        let output = self.command(line).wait_with_output().await.expect("it is our child");
+        let error = String::from_utf8_lossy(&output.stderr);
+        println!("{line}: {error}");
+        assert!(!output.status.success() && error.contains(reason), "{line}: {output:?}");
+    }
+
+    async fn refuses_level_5(&self, flags: &str) {
+        let deploys = ["--stop-first", "--standby 1m", "--check /", "--queue", "--allow-status-change"];
+        let deploys = deploys.map(|flag| format!("deploy web good9 {flag}"));
+        for line in deploys.iter().map(String::as_str).chain(["restart web", "logs web"]) {
+            self.refuses(&format!("{line}{flags}"), "upgrade").await;
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs the build of an earlier release"]
+fn deploys_work_at_each_step_of_an_upgrade() {
+    // The earlier build may be unoptimised.
+    let node_args = ["--election-min-ms=1500", "--election-max-ms=3000"].map(String::from).to_vec();
+    with_cluster(Options { exe: Some(released()), node_args, ..full_size("mixed") }, async |cluster| {
+        // Of the two hosts and the two balancers, one each stays old.
+        let mut site = Site::start(cluster, 1, "--version good1").await;
+        site.upgrade("lb-1").await;
+        site.exe = released();
+        site.hosts.push(site.spawn(1));
+        site.logged(1, "ready: confirmed").await;
+        site.exe = EXE.into();
+        let traffic = Traffic::at_rate(cluster, 40);
+        site.refuses_level_5("").await;
+        site.deploy(0, "good2").await;
+
+        site.upgrade("node-1").await;
+        for (leader, entry, version) in [(1, "node-2", "good3"), (2, "node-1", "good4")] {
+            site.elect(leader).await;
+            let through = format!(" --endpoints {}", rest_urls(cluster)[entry]);
+            site.refuses_level_5(&through).await;
+            site.deploy(7, &format!("crash{through}")).await;
+            site.deploy(0, &format!("{version}{through}")).await;
+        }
+
+        // The feature level rises in the middle of a deploy.
+        site.expect(8, "deploy web good5 --manual --steps 50,100 --hold 1s").await;
+        site.upgrade("node-2").await;
+        site.upgrade("node-3").await;
+        site.await_placement().await;
+        site.reach("good5", DeployPhase::Steps).await;
+        site.expect(0, "promote web").await;
+        for line in ["restart web", "deploy web good9 --stop-first", "deploy web good9 --standby 1m"] {
+            site.refuses(line, "too old").await;
+        }
+        site.expect(7, "deploy web errors --check none").await;
+
+        site.exe = released();
+        site.deploy(0, "good6").await;
+        site.expect(0, "rollback web").await;
+        site.expect(0, "deploys web").await;
+        site.settle("good5", 2).await;
+        traffic.finish_without_failures(&["good1", "good2", "good3", "good4", "good5", "good6"]).await;
+    });
+}
+
+#[test]
+#[ignore = "needs the build of an earlier release"]
+fn old_balancer_holds_requests_for_a_deploy_and_old_nodes_refuse_its_backup() {
+    let old = |name| Options { exe: Some(released()), ..one_node(name) };
+    with_cluster(old("mixed_pause"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version lock1 --stop-first").await;
+        assert!(site.deploy(7, "lock2").await.contains("upgrade"));
+        site.upgrade("node-1").await;
+        site.await_placement().await;
+        let traffic = Traffic::at_rate(cluster, 10);
+        site.deploy(0, "lock2").await;
+        site.expect(0, "restart web").await;
+        traffic.finish_without_failures(&["lock2"]).await;
+        let backup = site.path("backup").display().to_string();
+        site.expect(0, &format!("snapshot save {backup}")).await;
+
+        let target = cluster::Cluster::launch(old("mixed_restore")).await.expect("it starts");
+        let target = Site::start(&target, 0, "").await;
+        target.refuses(&format!("snapshot restore {backup}"), "need feature level 5").await;
+        assert!(target.versions().await.is_empty());
+    });
+}
