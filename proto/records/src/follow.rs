@@ -43,6 +43,8 @@ pub struct Orders {
     pub may_stop: bool,
     /// The candidate is an earlier version. Its remaining copies serve again, and it is neither pulled nor checked.
     pub is_rollback: bool,
+    /// If not 0, a refresh pulls nothing. It returns to the image that this deploy or a later one has replaced.
+    pub reverts: u64,
     /// A version whose ready copies keep running. None is started.
     pub standby: Option<String>,
     /// What to request from a new copy before it registers.

@@ -79,6 +79,7 @@ async fn commands_report_each_result_with_its_exit_code() {
     run(url, "rollback web", 3, "web has had no deploy").await;
     run(url, "deploy idle v1", 0, "idle: recorded v1").await;
     run(url, "deploy idle v1", 0, "idle: v1 is already recorded, but no instance of it is up").await;
+    run(url, "deploy idle v1", 0, "no host runs a service named").await;
     run(url, "deploy web ../v2", 2, "a version has").await;
 
     let promoted = run(url, "deploy web v2 --hold 0s", 0, "web: promoted v2: not judged").await;
@@ -90,6 +91,7 @@ async fn commands_report_each_result_with_its_exit_code() {
     run(url, "deploy web v2", 0, "web: already runs v2").await;
     run(url, "deploy web broken", 7, "web: rolled back broken: 10.0.0.7: exited with 3").await;
     run(url, "rollback web", 0, "nothing changed").await;
+    run(url, "rollback web", 0, "stays on v2; `registryctl rollback web --to v1`").await;
     run(url, "promote web", 6, "was rolled back").await;
 
     run(
@@ -240,6 +242,7 @@ async fn orders_output_and_placements_pass_through_another_node_and_a_backup() {
         async || client.placements(None).await.is_ok_and(|all| all.value.iter().any(|it| it.ready == 2));
     until("both copies", is_ready).await;
 
+    run(url, "deploy jbos v2", 0, r#"did you mean "jobs"?"#).await;
     run(url, "restart jbos", 6, "no `registryctl run` or `install` of jbos").await;
     run(url, "restart jobs --check login", 2, "--check takes paths").await;
     run(url, "restart jobs --check /login", 0, "jobs: restarted v1\nnote: a: /login").await;

@@ -81,7 +81,7 @@ export function verdict(deploy) {
   if (reason) return text(reason);
   if (isRunning(deploy) && waitingFor) return ["Waiting for ", text(waitingFor)];
   if (deploy.unchanged) return "The hosts already run this version";
-  if (deploy.restart) return outcome && "The copies were replaced host by host";
+  if (deploy.restart && !undoes) return outcome && "The copies were replaced host by host";
   if (undoes) return `Undoes deploy ${undoes}`;
   if (stages.length === 1) return outcome && "Only the version was recorded";
   return [counts(deploy), holdLeftMs ? `; ${duration(holdLeftMs)} left in this hold` : ""];

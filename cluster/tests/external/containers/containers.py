@@ -257,6 +257,14 @@ def pulls() -> None:
         first = container()
         deploy("a")
         assert container() == first
+        push("a", "good8")
+        with load(url):
+            deploy("a")
+            serves(url, "good8")
+            for result in ("rolled back to the earlier image", "nothing changed"):
+                assert result in run(REGISTRYCTL, "rollback", "web")
+            run(REGISTRYCTL, "reload", str(host.process.pid))
+        assert request("GET", f"{url}/").text == "good1"
         for tag, behaviour, served in [("a", "good2", 2), ("b", "crash", 2), ("b", "good3", 3), ("b", "crash", 3)]:
             push(tag, behaviour)
             deploy(tag, 7 if behaviour == "crash" else 0)
@@ -267,7 +275,7 @@ def pulls() -> None:
         run("docker", "kill", container())
         serves(url, "good3")
         run(REGISTRYCTL, "reload", str(host.process.pid))
-        run(REGISTRYCTL, "rollback", "web")
+        run(REGISTRYCTL, "rollback", "web", "--to", "a")
         serves(url, "good2")
         run("docker", "rmi", f"{SHOP}:a")
 

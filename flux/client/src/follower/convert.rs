@@ -59,12 +59,29 @@ pub(super) fn assignment(from: wire::FollowResponse) -> Result<Assignment, Error
 }
 
 fn orders(from: wire::FollowerOrders) -> Result<Orders, Error> {
-    let wire::FollowerOrders { delays_start, stops_old, may_stop, is_rollback, allow_status_change, .. } =
-        from;
+    let wire::FollowerOrders {
+        delays_start,
+        stops_old,
+        may_stop,
+        is_rollback,
+        reverts,
+        allow_status_change,
+        ..
+    } = from;
     let checks = Checks::from_fields(from.checks, from.no_checks)
         .map_err(|why| Error::invalid(format!("cannot follow the deploy: --check {why}")))?;
     let (task, standby) = (from.task.map(task).transpose()?, label(from.standby)?);
-    Ok(Orders { task, delays_start, stops_old, may_stop, is_rollback, standby, checks, allow_status_change })
+    Ok(Orders {
+        task,
+        delays_start,
+        stops_old,
+        may_stop,
+        is_rollback,
+        reverts,
+        standby,
+        checks,
+        allow_status_change,
+    })
 }
 
 fn task(from: wire::FollowerTask) -> Result<Task, Error> {

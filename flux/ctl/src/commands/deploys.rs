@@ -29,6 +29,9 @@ pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
     }
     let result = replace.reason.apply(&session.client).deploy(service, version, options).await;
     let change = accepted(result, format!("cannot deploy {version} to {service}"))?;
+    if change.deploy.as_ref().is_none_or(|it| it.phase == DeployPhase::Done && it.stages.len() == 1) {
+        Box::pin(warn_if_unknown(session, service)).await;
+    }
     let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
     if !change.changed && deploy.phase != DeployPhase::Done {
         session.log(&format!(
@@ -37,6 +40,23 @@ pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
         ));
     }
     complete(session, deploy, replace.detach).await
+}
+
+/// A version may be recorded before its service exists, so a misspelt name is no error.
+async fn warn_if_unknown(session: &Session<'_>, service: &str) {
+    let Ok(registered) = session.client.services().await else { return };
+    let placed = session.client.placements(None).await.map(|answer| answer.value).unwrap_or_default();
+    let names = registered.value.iter().map(|it| it.name.as_str());
+    let names: Vec<&str> = names.chain(placed.iter().map(|it| it.service.as_str())).collect();
+    if !names.contains(&service) {
+        let hint = match flux_config::suggest::closest(service, &names) {
+            Some(name) => format!("did you mean {name:?}?"),
+            None => "`registryctl services` lists the services".to_owned(),
+        };
+        session.log(&format!(
+            "warning: no host runs a service named {service:?}, so nothing was started; {hint}"
+        ));
+    }
 }
 
 pub(crate) async fn restart(session: &mut Session<'_>, what: &Restart) -> Result<(), CliError> {
@@ -100,9 +120,19 @@ pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
     };
     let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
     if !change.changed && deploy.phase == DeployPhase::Done {
-        session.log(&format!(
-            "nothing changed: the last deploy of {service} has been undone already; --to VERSION goes further back"
-        ));
+        // After a return, the previous version is the one that was left.
+        let known = read(session, Some(service)).await?.pop().map(|it| it.previous_version);
+        let earlier = known.filter(|it| !it.is_empty() && deploy.undoes == 0);
+        let text = format!(
+            "{service}: nothing changed: its last deploy has been undone already, and it stays on {}; `registryctl \
+             rollback {service} --to {}` goes further back",
+            change.current_version,
+            earlier.as_deref().unwrap_or("VERSION")
+        );
+        if !session.output.json {
+            return session.print(&format!("{}\n", printable(&text)));
+        }
+        session.log(&text);
     }
     if what.detach && deploy.phase != DeployPhase::Done {
         return detach(session, &deploy);

@@ -64,6 +64,10 @@ pub enum Cause {
     Restart,
     /// SIGHUP or `registryctl reload` has.
     Reload,
+    /// This deploy is one of the running version, whose tag may have moved.
+    Refresh(u64),
+    /// A rollback asks for the image that this deploy or a later one has replaced under the same tag.
+    Revert(u64),
 }
 
 /// A copy to start.

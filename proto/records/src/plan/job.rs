@@ -140,7 +140,12 @@ impl Plan {
         });
         let release = if is_replacement {
             steps.extend(self.replacement_steps(&self.settings));
-            self.add_release(&version, Cause::Restart)
+            let cause = match (kind, self.orders.reverts) {
+                (TaskKind::Restart, _) => Cause::Restart,
+                (_, 0) => Cause::Refresh(self.assignment.deploy_id),
+                (_, deploy) => Cause::Revert(deploy),
+            };
+            self.add_release(&version, cause)
         } else if origin == Origin::FirstStart {
             self.add_release(&version, Cause::Start)
         } else {

@@ -166,7 +166,10 @@ impl ServiceDeploys {
         let Request::Deploy { version, queued_ms, .. } = request else { return earlier };
         // A tag may have moved since the running deploy pulled it.
         let needs_own = queued_ms.is_some() && fleet.profiles().iter().any(|profile| profile.image);
-        let is_same = |it: &&Deploy| it.to == *version && it.outcome != Some(DeployOutcome::RolledBack);
+        let is_revert = |it: &Deploy| it.kind == DeployKind::Refresh && it.undoes > 0;
+        let is_same = |it: &&Deploy| {
+            it.to == *version && !is_revert(it) && it.outcome != Some(DeployOutcome::RolledBack)
+        };
         earlier.or(self.running().filter(|it| is_same(it) && it.kind != DeployKind::Restart && !needs_own))
     }
 

@@ -70,7 +70,7 @@ fn counts(deploy: &Deploy, stages: &[DeployStage]) -> String {
 /// Returns the evidence for the state of a deploy.
 fn detail(deploy: &Deploy) -> String {
     match deploy.outcome {
-        Some(DeployOutcome::Promoted) if deploy.restart => String::new(),
+        Some(DeployOutcome::Promoted) if deploy.restart && deploy.undoes == 0 => String::new(),
         Some(DeployOutcome::Promoted) if deploy.undoes > 0 => format!("undoes deploy {}", deploy.undoes),
         Some(DeployOutcome::Promoted) if deploy.stages.len() == 1 => {
             "the version was only recorded".to_owned()
@@ -94,6 +94,12 @@ pub(super) fn result(deploy: &Deploy) -> Vec<String> {
         (deploy, detail(deploy));
     let mut lines = vec![match deploy.outcome {
         Some(DeployOutcome::Promoted) if deploy.unchanged => format!("{service}: already runs {to}"),
+        Some(DeployOutcome::Promoted) if deploy.restart && deploy.undoes > 0 => {
+            format!("{service}: rolled back to the earlier image of {to}")
+        }
+        Some(_) if deploy.restart && deploy.undoes > 0 => {
+            format!("{service}: not every host returned to the earlier image of {to}: {detail}")
+        }
         Some(DeployOutcome::Promoted) if deploy.restart => {
             format!("{service}: restarted {to}").trim_end().to_owned()
         }

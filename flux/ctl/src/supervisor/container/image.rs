@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::engine::{CALL_TIMEOUT, Engine};
 use super::ledger::{Entry, Ledger};
 use super::words::Words;
+use crate::internal_listener::Bridge;
 use crate::supervisor::family::Family;
 use crate::supervisor::flags::Pull;
 use crate::supervisor::launch::Launch;
@@ -52,6 +53,8 @@ pub(in crate::supervisor) struct Image {
     pub(super) has_warned: Cell<bool>,
     /// What was pulled before. A later pull belongs to a release that may be about to start.
     earlier: Vec<Entry>,
+    /// See [`Ledger::add_served`].
+    refresh: Option<u64>,
 }
 
 /// What `image inspect` prints.
@@ -83,7 +86,16 @@ impl Image {
             has_unlimited_log: false,
             has_warned: Cell::new(false),
             earlier: Vec::new(),
+            refresh: None,
         })
+    }
+
+    /// Returns the bridge of the containers' network.
+    pub async fn bridge(&self) -> Result<Bridge, String> {
+        let inspect = async |name: &str| {
+            self.engine.call(["network", "inspect", name], CALL_TIMEOUT).await.unwrap_or_default()
+        };
+        Bridge::find(self.words.network(), inspect).await
     }
 
     pub fn id(&self) -> &str {
@@ -101,6 +113,9 @@ impl Image {
         let (ledger, note) = (Ledger::read(&self.engine.launch).await, &mut None);
         self.entry.id = Box::pin(self.choose(session, cause, &ledger, note)).await?;
         self.earlier = ledger.pulled;
+        if let Cause::Refresh(deploy) = cause {
+            self.refresh = Some(deploy);
+        }
         Ok(note.take())
     }
 
@@ -112,14 +127,23 @@ impl Image {
         note: &mut Option<String>,
     ) -> Result<String, CliError> {
         let (Entry { version, name, .. }, launch) = (&self.entry, &self.engine.launch);
+        if let Cause::Revert(since) = cause {
+            let replaced =
+                ledger.replaced.as_ref().filter(|(deploy, it)| *deploy >= since && it.name == *name);
+            if let Some((_, Entry { id, .. })) = replaced {
+                let removed = || CliError::Other(format!("the earlier image of {name} was removed"));
+                return self.inspect(id).await.map(|_| id.clone()).ok_or_else(removed);
+            }
+            *note = Some("kept its image, which the deploy had not replaced".to_owned());
+        }
         let present = self.inspect(name).await;
         let recorded = ledger.served.iter().find(|it| (&it.version, &it.name) == (version, name));
-        // After a failed restart, the name stands for the image that was pulled for it.
+        // After a failed restart, the name stands for the image that was pulled for it. After a rollback, it may be gone.
         let was_pulled =
-            present.as_ref().is_some_and(|found| ledger.pulled.iter().any(|it| it.id == found.id));
+            present.as_ref().is_none_or(|found| ledger.pulled.iter().any(|it| it.id == found.id));
         let recorded = recorded.filter(|_| match cause {
-            Cause::Deploy | Cause::Restart => false,
-            Cause::Rollback => true,
+            Cause::Deploy | Cause::Restart | Cause::Refresh(_) => false,
+            Cause::Rollback | Cause::Revert(_) => true,
             Cause::Start if launch.flags.follow => true,
             Cause::Start | Cause::Reload => was_pulled && self.words.pull != Some(Pull::Always),
         });
@@ -136,7 +160,9 @@ impl Image {
             }
             (Some(Pull::Always), _) | (_, None) => true,
             (Some(Pull::Never | Pull::Missing), _) => false,
-            (None, Some(found)) => matches!(cause, Cause::Deploy | Cause::Restart) && found.can_change(name),
+            (None, Some(found)) => {
+                matches!(cause, Cause::Deploy | Cause::Restart | Cause::Refresh(_)) && found.can_change(name)
+            }
         };
         let mut id = present.as_ref().map(|it| it.id.clone()).unwrap_or_default();
         if is_due {
@@ -203,10 +229,11 @@ impl Image {
         if self.entry.id.is_empty() {
             return;
         }
-        let (entry, launch) = (self.entry.clone(), &self.engine.launch);
-        let ledger = Ledger::update(session, launch, |ledger| ledger.add_served(entry)).await;
+        let (entry, refresh, launch) = (self.entry.clone(), self.refresh, &self.engine.launch);
+        let ledger = Ledger::update(session, launch, move |ledger| ledger.add_served(entry, refresh)).await;
+        let kept: Vec<_> = ledger.served.into_iter().chain(ledger.replaced.map(|it| it.1)).collect();
         for old in ledger.pulled.into_iter().filter(|it| self.earlier.contains(it)) {
-            if Box::pin(self.remove(session, &old, &ledger.served)).await {
+            if Box::pin(self.remove(session, &old, &kept)).await {
                 Ledger::update(session, launch, move |ledger| ledger.pulled.retain(|it| *it != old)).await;
             }
         }

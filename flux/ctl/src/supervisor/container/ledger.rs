@@ -30,6 +30,8 @@ pub(super) struct Entry {
 pub(super) struct Ledger {
     pub served: Vec<Entry>,
     pub pulled: Vec<Entry>,
+    /// The last deploy that has replaced an image under the same tag, and that image.
+    pub replaced: Option<(u64, Entry)>,
 }
 
 impl Ledger {
@@ -53,7 +55,11 @@ impl Ledger {
         tokio::task::spawn_blocking(move || read(&path)).await.unwrap_or_default()
     }
 
-    pub fn add_served(&mut self, entry: Entry) {
+    /// `refresh` is the deploy of the running version that has brought the image, if one has.
+    pub fn add_served(&mut self, entry: Entry, refresh: Option<u64>) {
+        let before = self.served.first().filter(|it| it.version == entry.version && it.id != entry.id);
+        let kept = self.replaced.take().filter(|(_, it)| it.version == entry.version);
+        self.replaced = refresh.zip(before.cloned()).or(kept);
         self.served.retain(|it| (&it.version, &it.name) != (&entry.version, &entry.name));
         self.served.insert(0, entry);
         self.served.truncate(VERSIONS_KEPT);

@@ -66,7 +66,7 @@ impl ServiceDeploys {
         }
     }
 
-    fn require_idle(&self, fleet: Fleet<'_>) -> Result<(), String> {
+    pub(super) fn require_idle(&self, fleet: Fleet<'_>) -> Result<(), String> {
         let (service, Some(obstacle)) = (&self.service, self.obstacle(fleet)) else { return Ok(()) };
         Err(match self.running() {
             Some(_) => format!(
@@ -164,7 +164,7 @@ impl ServiceDeploys {
         Ok(self.add(deploy))
     }
 
-    fn add(&mut self, deploy: Deploy) -> u64 {
+    pub(super) fn add(&mut self, deploy: Deploy) -> u64 {
         let id = deploy.id;
         self.versions.latest = id;
         self.deploys.insert(0, deploy);

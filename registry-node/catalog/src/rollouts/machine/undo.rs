@@ -38,12 +38,10 @@ impl ServiceDeploys {
         if let Some(later) = self.deploys.iter().find(|later| later.undoes == deploy.id) {
             return Ok(later.id);
         }
+        let is_refresh = deploy.kind == DeployKind::Refresh;
         match (deploy.undoes > 0, deploy.outcome) {
-            (_, Some(_)) if deploy.kind == DeployKind::Refresh && deploy.replaced > 0 => Err(format!(
-                "deploy {} of {} replaced the image of {} under the same tag: move the tag back and deploy it again, or \
-                 name another version with --to",
-                deploy.id, self.service, deploy.to
-            )),
+            (false, Some(_)) if is_refresh && deploy.replaced > 0 => self.revert(fleet, &deploy, cause),
+            (true, Some(DeployOutcome::RolledBack)) if is_refresh => self.revert(fleet, &deploy, cause),
             // The return to the earlier version has failed, so try it again.
             (true, Some(DeployOutcome::RolledBack)) => self.start_return(fleet, &deploy, &deploy.to, cause),
             (true, _) | (false, Some(DeployOutcome::RolledBack)) => Ok(deploy.id),
@@ -57,6 +55,36 @@ impl ServiceDeploys {
             )),
             (false, Some(DeployOutcome::Promoted)) => self.start_return(fleet, &deploy, &deploy.from, cause),
         }
+    }
+
+    /// Starts a return to the images that `undone` has replaced under the same tag.
+    fn revert(&mut self, fleet: Fleet<'_>, undone: &Deploy, cause: &Provenance) -> Result<u64, String> {
+        if self.subject(0)?.id != undone.id {
+            return Err(self.superseded(undone));
+        }
+        self.require_idle(fleet)?;
+        let plan = Plan { start_timeout_ms: undone.plan.start_timeout_ms, ..Plan::default() };
+        let mut deploy =
+            Deploy { kind: DeployKind::Refresh, undoes: undone.id, ..self.draft(&undone.to, plan, cause) };
+        deploy
+            .note("the next restart or deploy pulls the tag again, so move it back or push a fix".to_owned());
+        Ok(self.add(deploy))
+    }
+
+    /// Returns the first deploy that a return from `undone` reverts. Failed attempts before it may have reached some hosts.
+    pub(in crate::rollouts) fn first_reverted(&self, undone: u64) -> u64 {
+        let earlier = self.deploys.iter().filter(|it| it.id <= undone && it.kind != DeployKind::Restart);
+        let mut earlier = earlier.skip_while(|it| it.undoes > 0 || it.replaced == 0);
+        let last = earlier.next();
+        let attempts = earlier.take_while(|it| {
+            it.kind == DeployKind::Refresh && it.undoes == 0 && it.outcome == Some(DeployOutcome::RolledBack)
+        });
+        attempts.last().or(last).map_or(undone, |it| it.id)
+    }
+
+    fn superseded(&self, undone: &Deploy) -> String {
+        let (service, latest) = (&self.service, self.versions.latest);
+        format!("deploy {} of {service} cannot be undone, because deploy {latest} followed it", undone.id)
     }
 
     pub(super) fn return_to(
@@ -100,11 +128,7 @@ impl ServiceDeploys {
         cause: &Provenance,
     ) -> Result<u64, String> {
         if self.deploys.iter().any(|later| later.id > undone.id && later.kind == DeployKind::Version) {
-            let (service, latest) = (&self.service, self.versions.latest);
-            return Err(format!(
-                "deploy {} of {service} cannot be undone, because deploy {latest} followed it",
-                undone.id
-            ));
+            return Err(self.superseded(undone));
         }
         // Copies that drain or are on standby have no share, so the followers can take them back without a barrier.
         let mut has_copies = self.versions.control.standby() == Some(version);

@@ -86,7 +86,15 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &View<'_>, hosts: &[Hos
         summarise_versions(deploy, view);
     } else if deploy.outcome == Some(DeployOutcome::RolledBack) && deploy.replaced > 0 {
         let done = hosts.iter().filter(|host| host.state == HostState::Done).map(|host| &*host.name);
-        name_hosts(done).into_iter().for_each(|hosts| deploy.note(format!("the new copies stay on {hosts}")));
+        if let Some(hosts) = name_hosts(done) {
+            deploy.note(match (deploy.kind, deploy.undoes) {
+                (DeployKind::Refresh, 0) => {
+                    format!("the new image stays on {hosts} until the next `registryctl rollback`")
+                }
+                (DeployKind::Refresh, _) => format!("the earlier image runs on {hosts}"),
+                _ => format!("the new copies stay on {hosts}"),
+            });
+        }
     }
     let mut notes = BTreeMap::<&str, Vec<&str>>::new();
     for follower in fleet.followers.values().filter(|it| it.report.deploy_id == deploy.id) {

@@ -30,6 +30,10 @@ pub(super) fn next(
             _ if duty.deploy_id != deploy.id => Err(format!("--before-deploy on {host}")),
             (TaskState::Done, _) => Ok(Next::Replaced),
             (TaskState::Unchanged, _) => Ok(Next::order("end_task", rows, |it| it.duty = None)),
+            // A rollback goes ahead on the other hosts.
+            (TaskState::Failed, _) if deploy.undoes > 0 => {
+                Ok(Next::order("end_task", rows, |it| it.duty = None))
+            }
             (TaskState::Failed, detail) => Ok(Next::RollBack(format!("{host}: {detail}"))),
             (TaskState::Running, _) if fleet.is_abandoned(duty) => {
                 Ok(Next::RollBack(format!("{host} vanished, so the outcome there is unknown")))
@@ -43,12 +47,22 @@ pub(super) fn next(
     let turns = members(rows, deploy, fleet).map(|follower| (Some(turn(follower)), follower));
     if let Some((turn, follower)) = turns.filter(|it| it.0 > control.turn).min_by(|a, b| a.0.cmp(&b.0)) {
         let kind = match deploy.kind {
-            DeployKind::Refresh if deploy.replaced == 0 => TaskKind::RefreshFirst,
+            DeployKind::Refresh if deploy.replaced == 0 && deploy.undoes == 0 => TaskKind::RefreshFirst,
             DeployKind::Refresh => TaskKind::Refresh,
             _ => TaskKind::Restart,
         };
         let duty = fleet.duty(kind, &rows.versions.current, Some(follower), deploy.id);
         return Ok(Next::order("restart_host", rows, |it| (it.turn, it.duty) = (turn, Some(duty))));
+    }
+    if deploy.undoes > 0 {
+        let failed = hosts(rows, deploy, fleet).into_iter().find(|host| host.state == HostState::Failed);
+        return Ok(match failed {
+            Some(host) => Next::RollBack(format!("{}: {}", host.name, host.detail)),
+            None if deploy.replaced == 0 => {
+                Next::RollBack("no host that reports has one to return to".to_owned())
+            }
+            None => Next::Advance,
+        });
     }
     if deploy.replaced > 0 || (deploy.kind == DeployKind::Refresh && fleet.serves(to)) {
         return Ok(Next::Advance);
@@ -81,10 +95,11 @@ pub(super) fn hosts(rows: &ServiceDeploys, deploy: &Deploy, fleet: Fleet<'_>) ->
         let (turn, task) = (Some(turn(follower)), follower.report.state.task.as_ref());
         let (state, detail) = match (&control.duty, task) {
             _ if turn > control.turn => (HostState::Waiting, ""),
-            _ if turn < control.turn => (HostState::Done, ""),
-            (Some(duty), _) => (HostState::Starting, fleet.progress(duty).map_or("", |it| &*it.detail)),
-            (None, Some(task)) if task.state == TaskState::Failed => (HostState::Failed, &*task.detail),
-            (None, _) => (HostState::Done, ""),
+            (Some(duty), _) if turn == control.turn => {
+                (HostState::Starting, fleet.progress(duty).map_or("", |it| &*it.detail))
+            }
+            (_, Some(task)) if task.state == TaskState::Failed => (HostState::Failed, &*task.detail),
+            _ => (HostState::Done, ""),
         };
         HostStatus { name: follower.report.host.clone(), follows: true, state, detail: detail.to_owned() }
     };

@@ -1,6 +1,6 @@
 //! Deploys, restarts and placements with hosts that take orders.
 
-use flux_records::{Pause, follow::Profile};
+use flux_records::{Pause, follow::Profile, plan::Cause};
 
 use super::{supervisor::profile, *};
 use crate::{SettingsChange, tables::RowWrite};
@@ -280,7 +280,32 @@ fn deploying_the_running_version_replaces_only_a_moved_tag() {
         world.succeeds(deploy("v1", plan())),
         "a migrate v1, a start v1, a stop v1, b start v1, b stop v1"
     );
-    assert!(world.request(ROLL_BACK).unwrap_err().contains("under the same tag"));
+    assert_eq!(world.host("b").last_load, Some(Cause::Refresh(2)));
+    assert_eq!(world.succeeds(ROLL_BACK), "a start v1, a stop v1, b start v1, b stop v1");
+    assert_eq!(world.host("b").last_load, Some(Cause::Revert(2)));
+    assert_eq!(world.request(ROLL_BACK), Ok((3, false)));
+}
+
+#[test]
+fn the_rollback_of_a_moved_tag_covers_failed_attempts_and_passes_a_failing_host() {
+    let mut world = World::supervised(&["a", "b"], &Profile { image: true, ..profile() });
+    world.supervisors.values_mut().for_each(|host| host.has_new_image = true);
+    world.succeeds(deploy("v1", plan()));
+    world.host("b").fails = vec!["start v1"];
+    world.fails(deploy("v1", plan()), "b: exited with 3");
+    world.host("b").fails.clear();
+    world.succeeds(deploy("v1", plan()));
+    assert!(world.request(Request::RollBack { id: 1, to: None }).unwrap_err().contains("followed it"));
+
+    world.host("a").fails = vec!["start v1"];
+    assert_eq!(world.fails(ROLL_BACK, "a: exited with 3"), "a start v1, b start v1, b stop v1");
+    assert_eq!(world.latest().notes[1], "the earlier image runs on b");
+    world.host("a").fails.clear();
+    world.supervisors.values_mut().for_each(|host| host.has_new_image = false);
+    world.fails(ROLL_BACK, "no host that reports has one to return to");
+    world.host("a").has_new_image = true;
+    assert_eq!(world.succeeds(ROLL_BACK), "a start v1, a stop v1");
+    assert_eq!(world.host("a").last_load, Some(Cause::Revert(2)));
 }
 
 #[test]

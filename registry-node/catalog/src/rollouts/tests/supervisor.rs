@@ -17,6 +17,7 @@ pub(super) struct Supervisor {
     pub fails: Vec<&'static str>,
     pub hangs: Vec<&'static str>,
     pub has_new_image: bool,
+    pub last_load: Option<plan::Cause>,
     pub is_silent: bool,
 }
 
@@ -87,6 +88,9 @@ impl World {
     }
 
     fn perform(&mut self, name: &str, host: &mut Supervisor, action: Action) {
+        if let Action::Work { work: Work::Load(cause), .. } = action {
+            host.last_load = Some(cause);
+        }
         let (id, event) = match &action {
             Action::Work { release, version, work: Work::BeforeDeploy } => {
                 (*release, format!("migrate {version}"))

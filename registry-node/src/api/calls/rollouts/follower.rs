@@ -81,6 +81,7 @@ fn orders(from: Orders) -> pb::FollowerOrders {
     (to.task, to.standby) = (from.task.map(task), from.standby.unwrap_or_default());
     (to.delays_start, to.stops_old, to.may_stop) = (from.delays_start, from.stops_old, from.may_stop);
     (to.is_rollback, to.allow_status_change) = (from.is_rollback, from.allow_status_change);
+    to.reverts = from.reverts;
     (to.checks, to.no_checks) = from.checks.into_fields();
     to
 }
