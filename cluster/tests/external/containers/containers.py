@@ -253,6 +253,7 @@ def pulls() -> None:
         IMAGES.start()
         push("a", "good1")
         flags = ["--follow", "--restart", "always", "--version", "a", "--state-dir", str(WORK / "pulls-state")]
+        flags += ["--container-port", "3000"]
         host = Host("pulls", *flags, "--image", SHOP + ":{version}", "--", "--init").logged("ready: confirmed")
         first = container()
         deploy("a")
