@@ -72,7 +72,7 @@ fn start_host(cluster: &Cluster, service: &str) -> Result<Child> {
     let mut command = registryctl(cluster)?;
     command.args(["run", service, "--follow", "--version", GOOD, "--host", address, "--state-dir"]);
     command.arg(cluster.dir().join(HOST)).arg("--").arg(std::env::current_exe()?);
-    command.args(["release", "--host", address, "--broken", BROKEN]);
+    command.args(["release", "--host", address, "--version", "{version}", "--broken", BROKEN]);
     Ok(command.stderr(File::create(cluster.logs(HOST))?).spawn()?)
 }
 
