@@ -9,6 +9,7 @@ mod endpoint_set;
 mod endpoint_state;
 mod hosts;
 mod internal;
+mod notes;
 mod obstacles;
 mod occupancy;
 pub mod outlier;
@@ -32,7 +33,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use flux_client::tables::{Problem, ProblemKind};
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -45,6 +45,7 @@ use crate::route::Routes;
 use crate::table::Table;
 use crate::telemetry::metrics::Metrics;
 use internal::InternalServices;
+use notes::Notes;
 use obstacles::Obstacle;
 use pauses::PauseTracker;
 use probe::Prober;
@@ -91,6 +92,7 @@ pub struct Control {
     tables: Tables,
     sources: RouteSources,
     pauses: PauseTracker,
+    notes: Notes,
     internal: InternalServices,
     /// The last revision from the watch, until it is acknowledged. That of a restored catalog is never acknowledged,
     /// because it may belong to another cluster.
@@ -192,6 +194,7 @@ impl Control {
             pending_queue: parts.pending_queue,
             tables,
             pauses: PauseTracker::default(),
+            notes: Notes::default(),
             internal: InternalServices::default(),
             participant: parts.participant,
             watch,
@@ -375,6 +378,7 @@ impl Control {
         }
         // Without the stored routes, their instances would count as ready.
         let revision = self.unacknowledged.take_if(|_| self.discovery.received.initialized());
+        let notes = self.state.take_findings().map(|it| self.notes.update(it, &self.table.load(), now));
         let settings_revision = self.table.load().settings_revision;
         self.participant.report(|report| {
             for (id, obstacle) in obstacles {
@@ -388,10 +392,8 @@ impl Control {
                 report.set_revision(revision);
             }
             report.set_settings_revision(settings_revision);
-            if let Some(notes) = self.state.take_notes() {
-                let notice = |(key, reason)| (key, Problem { kind: ProblemKind::Notice, reason });
-                report
-                    .set_problems(flux_client::tables::Table::INSTANCE_NOTES, notes.into_iter().map(notice));
+            if let Some(notes) = notes {
+                report.set_problems(flux_client::tables::Table::INSTANCE_NOTES, notes);
             }
             self.tables.acknowledge(report);
         });

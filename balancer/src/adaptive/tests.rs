@@ -128,3 +128,21 @@ fn choice_reads_a_few_endpoints_of_a_large_pool() {
     assert_eq!(choose(5_000, candidate, [7, 4_998], request).ok(), Some(7));
     assert!(reads.get() < 10);
 }
+
+#[test]
+fn head_of_a_call_does_not_end_a_rest() {
+    let (good, bad) = (Vitals::default(), Vitals::default());
+    for _ in 0..20 {
+        good.begin(false, SECOND).respond(&good, 200, SECOND);
+        bad.begin(false, SECOND).respond(&bad, 500, SECOND);
+    }
+    let now = 40 * SECOND;
+    let standing =
+        || Baseline::of(&[&good, &bad]).standing(&bad, Request { is_safe: false, is_retry: false, now });
+    assert_eq!(standing(), Standing::Normal);
+    let trial = bad.begin(false, now);
+    trial.open_call(&bad, now);
+    assert_eq!(standing(), Standing::Resting);
+    trial.confirm(&bad);
+    assert_eq!(standing(), Standing::Normal);
+}

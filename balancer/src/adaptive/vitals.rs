@@ -151,6 +151,12 @@ impl Vitals {
         self.trials.set(0);
     }
 
+    fn record_answer(&self, started: Micros, now: Micros) {
+        self.answered.set(self.answered.get().max(started));
+        let is_due = self.waiting() > 1 && self.started_at() > self.answered.get();
+        self.set_silence(if is_due { now } else { 0 });
+    }
+
     fn record_wait(&self, wait: Micros) {
         let waits = (self.waits.get() << 8) | u64::from(encode(wait));
         let longest = |[a, b, c]: [u8; 3], new: u8| [a.max(new), b.max(a.min(new)), c.max(b.min(new))];
@@ -184,6 +190,8 @@ fn decode(code: u8) -> Micros {
 enum Stage {
     Waiting,
     LongPoll,
+    /// See [`Observation::open_call`].
+    Unconfirmed,
     Answered,
     Ended,
 }
@@ -200,9 +208,7 @@ pub struct Observation {
 impl Observation {
     /// Records the response head. Only a status below 400 is timed, because errors are often the fastest responses.
     pub fn respond(&self, vitals: &Vitals, status: u16, now: Micros) {
-        vitals.answered.set(vitals.answered.get().max(self.started));
-        let is_due = vitals.waiting() > 1 && vitals.started_at() > vitals.answered.get();
-        vitals.set_silence(if is_due { now } else { 0 });
+        vitals.record_answer(self.started, now);
         if status >= 500 {
             return self.fail(vitals, now);
         }
@@ -220,6 +226,26 @@ impl Observation {
         }
     }
 
+    /// Records the head of a gRPC call, which some servers send before they work on it. After a failure it is no success
+    /// until it is [confirmed](Observation::confirm), because the endpoint would have its full share meanwhile.
+    pub fn open_call(&self, vitals: &Vitals, now: Micros) {
+        if self.is_open() && vitals.last_failed(self.is_safe) {
+            vitals.record_answer(self.started, now);
+            self.enter(vitals, Stage::Unconfirmed);
+        } else {
+            self.respond(vitals, 200, now);
+        }
+    }
+
+    /// Records that data or the end of the response has followed its head.
+    pub fn confirm(&self, vitals: &Vitals) {
+        if self.stage.get() == Stage::Unconfirmed {
+            self.enter(vitals, Stage::Answered);
+            let track = &vitals.tracks[usize::from(self.is_safe)];
+            track.outcomes.set(track.outcomes().with(false).0);
+        }
+    }
+
     /// Records a failure before or after the response head. Only the first one counts.
     pub fn fail(&self, vitals: &Vitals, now: Micros) {
         let track = &vitals.tracks[usize::from(self.is_safe)];
@@ -227,7 +253,7 @@ impl Observation {
             Stage::Ended => return,
             // Many of them end together when their client stops.
             Stage::LongPoll if track.outcomes().last_failed() => return,
-            Stage::Waiting | Stage::LongPoll => track.outcomes().with(true),
+            Stage::Waiting | Stage::LongPoll | Stage::Unconfirmed => track.outcomes().with(true),
             Stage::Answered => track.outcomes().with_late_failure(),
         };
         track.outcomes.set(outcomes.0);

@@ -21,6 +21,7 @@ use self::routed::Routed;
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Verdict};
 use super::hosts::Hosts;
+use super::notes::Findings;
 use super::obstacles::{Obstacle, Obstacles};
 use super::occupancy::Occupancy;
 use super::pools::Pools;
@@ -122,8 +123,8 @@ pub struct State {
     /// Caches the forms of each service's traffic until the routes change.
     forms: HashMap<Arc<str>, Arc<[Form]>>,
     request_limits: RequestLimits,
-    /// See [`State::take_notes`].
-    notes: Option<Vec<(String, String)>>,
+    /// See [`State::take_findings`].
+    findings: Option<Findings>,
 }
 
 impl State {
@@ -151,7 +152,7 @@ impl State {
             routed: Routed::default(),
             forms: HashMap::new(),
             request_limits: RequestLimits::new(),
-            notes: None,
+            findings: None,
         }
     }
 

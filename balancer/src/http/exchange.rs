@@ -576,6 +576,8 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         if download.call_end == grpc::CallEnd::ServerError {
             self.context.metrics.hold_against_endpoint();
             self.context.metrics.count_failure(false);
+        } else if download.body_bytes > 0 || download.complete {
+            self.context.metrics.confirm_response();
         }
         if self.context.deploy.is_some() {
             self.observe_body(cx, download, matches!(downloaded, Poll::Ready(Ok(()))));

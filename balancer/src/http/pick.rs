@@ -186,3 +186,14 @@ pub fn queue_key(context: &RequestContext) -> u64 {
         .next()
         .map_or(0, |target| routes.selector(target.selector).key())
 }
+
+/// Counts a request that got no slot, at an endpoint that it could have used.
+pub fn count_refusal(context: &RequestContext) {
+    let latest = context.worker.table.latest();
+    for target in context.route().targets(context.target_draw) {
+        if let Some(slot) = fastrand::choice(context.local.table.pool(target.selector, &latest.table).slots())
+        {
+            return slot.endpoint.record_refusal();
+        }
+    }
+}

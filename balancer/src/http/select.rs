@@ -248,6 +248,7 @@ impl UpstreamSelector {
         let (worker, queue) = (&context.worker, context.route().load_balancing.queue);
         let Ok(ticket) = worker.pending_queue.enqueue(pick::queue_key(context), &self.tried, queue.size)
         else {
+            pick::count_refusal(context);
             return unavailable(context, Reason::Full, ALL_BUSY);
         };
         let (timer, gauge) = (worker.deadlines.add(), worker.metrics.waiting.clone());
@@ -262,6 +263,7 @@ impl UpstreamSelector {
         loop {
             if context.is_past_deadline() {
                 self.queued = None;
+                pick::count_refusal(context);
                 context.reject(Reason::Waited);
                 let body = "Gateway timeout: no backend became available in time";
                 return Poll::Ready(Selection::LocalReply(LocalReply::plain(
@@ -279,6 +281,7 @@ impl UpstreamSelector {
                     return Poll::Pending;
                 }
                 self.queued = None;
+                pick::count_refusal(context);
                 return Poll::Ready(unavailable(context, Reason::Waited, ALL_BUSY));
             }
             match pick::endpoint(context, &self.tried) {

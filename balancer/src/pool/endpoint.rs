@@ -84,6 +84,7 @@ struct Load {
     responses: AtomicU64,
     response_micros: AtomicU64,
     errors: AtomicU64,
+    refusals: AtomicU64,
     latency: Latency,
 }
 
@@ -179,6 +180,16 @@ impl Endpoint {
     /// Sets the service's limit on requests in flight.
     pub fn set_requests_max(&self, limit: Option<u32>) {
         self.requests_max.store(limit.unwrap_or(u32::MAX), Ordering::Relaxed);
+    }
+
+    /// Counts a request that was refused because this endpoint and the rest of its pool were at their limit.
+    pub fn record_refusal(&self) {
+        self.load.refusals.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of such requests since the last call.
+    pub fn take_refusals(&self) -> u64 {
+        self.load.refusals.swap(0, Ordering::Relaxed)
     }
 
     /// Returns the lower of `limit` and the service's limit.

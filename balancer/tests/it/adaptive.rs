@@ -83,6 +83,8 @@ async fn only_instance_of_a_version_is_avoided_with_a_reason_but_not_ejected() {
     })
     .await;
     assert_eq!(system.lb.metric("balancer_ejections_total").await, 0.0);
+    eventually("it is logged once", async || system.lb.log().matches("avoiding an instance").count() == 1)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,6 +144,7 @@ async fn service_limit_queues_requests_until_it_is_lifted() {
     })
     .await;
     assert_eq!(refused, 503);
+    eventually("the refusal is logged", async || lb.log().contains("refusing requests")).await;
     let before = lb.endpoint("a", "in_flight").await.as_u64();
     registry.deploys().set_deploy(json!({"service": "web"}));
     eventually("the queued request starts", async || lb.endpoint("a", "in_flight").await.as_u64() > before)

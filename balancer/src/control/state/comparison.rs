@@ -3,20 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use flux_records::KEY_SEPARATOR;
-
 use super::State;
 use crate::adaptive::{Baseline, Vitals};
 use crate::control::endpoint_state::EndpointState;
+use crate::control::notes::Findings;
 use crate::pool::clock_micros;
 
-/// The most notes that the registry gets. It lists no more instances.
-const NOTES_MAX: usize = 1_000;
-
 impl State {
-    /// Returns why instances get less traffic, by service and id, if they have been compared since the last call.
-    pub fn take_notes(&mut self) -> Option<Vec<(String, String)>> {
-        self.notes.take()
+    /// Returns the results of the last comparison, once.
+    pub(in crate::control) fn take_findings(&mut self) -> Option<Findings> {
+        self.findings.take()
     }
 
     pub(super) fn compare_endpoints(&mut self, now: Instant) {
@@ -27,17 +23,16 @@ impl State {
                 false => member.endpoint.set_note(None),
             }
         }
-        let (mut notes, mut outliers, time) = (Vec::new(), Vec::new(), clock_micros(now));
-        for (service, mut members) in services {
+        let mut findings = Findings { refused: self.take_refusals(), ..Findings::default() };
+        let (mut outliers, time) = (Vec::new(), clock_micros(now));
+        for mut members in services.into_values() {
             // Similar ids often share a host, and so its faults.
             members.sort_unstable_by_key(|member| member.endpoint.id_hash);
             for (members, group) in groups(&members) {
                 let baseline = Baseline::of(&group);
                 for member in members {
                     let note = baseline.describe(&member.endpoint.vitals, time);
-                    notes.extend(
-                        note.clone().map(|it| (format!("{service}{KEY_SEPARATOR}{}", member.record.id), it)),
-                    );
+                    findings.avoided.extend(note.clone().map(|why| (member.endpoint.clone(), why)));
                     member.endpoint.set_note(note);
                 }
             }
@@ -52,8 +47,7 @@ impl State {
                 }
             }
         }
-        notes.truncate(NOTES_MAX);
-        self.notes = Some(notes);
+        self.findings = Some(findings);
         if self.policy.outlier.compares {
             outliers.into_iter().for_each(|(id, why)| self.try_eject(&id, &why, now));
         }

@@ -1,5 +1,8 @@
 //! Applies the services' request limits to their endpoints.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use super::State;
 use crate::control::record::RequestLimits;
 use crate::route::Selector;
@@ -8,6 +11,17 @@ impl State {
     /// Returns the limits.
     pub fn request_limits(&self) -> &RequestLimits {
         &self.request_limits
+    }
+
+    /// Returns how many requests have been refused at a limit since the last call, by service.
+    pub(super) fn take_refusals(&self) -> BTreeMap<Arc<str>, u64> {
+        let mut refused = BTreeMap::<Arc<str>, u64>::new();
+        for member in self.endpoints.by_id().values() {
+            if let count @ 1.. = member.endpoint.take_refusals() {
+                *refused.entry(member.endpoint.service.clone()).or_default() += count;
+            }
+        }
+        refused
     }
 
     /// Replaces the limits. The next table wakes the queued requests, which may now have room.

@@ -42,17 +42,18 @@ pub(crate) async fn run(
 ) -> Result<(), CliError> {
     let mut findings = match session.client.members().await {
         Ok(members) => {
-            let (cluster, services, counted, certificates) = tokio::join!(
+            let (cluster, services, counted, notes, certificates) = tokio::join!(
                 Box::pin(observe(session, members.cluster_id, members.value)),
                 Box::pin(availability::read(session)),
                 Box::pin(session.client.traffic(TrafficQuery::default())),
+                Box::pin(crate::commands::traffic::notes(session, "")),
                 // Reading them needs the grant `certificates` and a current registry.
                 Box::pin(Overview::read(&session.client)),
             );
             let mut findings = checks::judge(&cluster);
             findings.extend(copies::judge(&services));
             // If the leader cannot be asked, the check of the balancers says so.
-            findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value)));
+            findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
             findings.extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
             findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
             findings.extend(Box::pin(routes::examine(&session.client)).await);

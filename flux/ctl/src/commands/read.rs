@@ -1,6 +1,6 @@
 //! The read-only commands: `services`, `instances`, `get`, `history` and `watch`.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
@@ -69,7 +69,8 @@ pub(crate) async fn services(session: &mut Session<'_>) -> Result<(), CliError> 
     answer.value.extend(others.map(|name| ServiceSummary { name: name.clone(), instances: 0, up: 0 }));
     answer.value.sort_by(|one, other| one.name.cmp(&other.name));
     let counted = traffic::read(session, TrafficQuery::default()).await;
-    session.print(&traffic::services(&session.output, &answer, &counted, &expected))
+    let notes = if counted.is_empty() { traffic::Notes::new() } else { traffic::notes(session, "").await };
+    session.print(&traffic::services(&session.output, &answer, &counted, &expected, &notes))
 }
 
 pub(crate) async fn instances(session: &mut Session<'_>, what: &Instances) -> Result<(), CliError> {
@@ -89,7 +90,7 @@ pub(crate) async fn instances(session: &mut Session<'_>, what: &Instances) -> Re
     let query = TrafficQuery::default().service(service.unwrap_or_default()).instances();
     let counted = if what.at.is_none() { traffic::read(session, query).await } else { Vec::new() };
     let notes = match counted.is_empty() {
-        true => HashMap::new(),
+        true => traffic::Notes::new(),
         false => traffic::notes(session, service.unwrap_or_default()).await,
     };
     session.print(&traffic::instances(&session.output, &answer, &counted, &notes))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use clap::builder::NonEmptyStringValueParser;
+use clap::builder::{BoolishValueParser, NonEmptyStringValueParser};
 use clap::{ArgGroup, Args, Subcommand};
 use flux_client::{BarrierReport, Code, Error, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
 use serde_json::{Value, json};
@@ -62,6 +62,15 @@ pub(crate) struct Set {
     /// healthy, the previous shares decide.
     #[arg(long, value_name = "SHARES", group = "settings", value_parser = shares)]
     traffic: Option<BTreeMap<String, u32>>,
+    /// Serve the service on internal listeners, and to the public only by a route that names it. `--internal=false`
+    /// ends that.
+    #[arg(long, value_name = "BOOL", group = "settings", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true, require_equals = true)]
+    internal: Option<bool>,
+    /// The most requests that each balancer has in flight at each instance. Further ones wait in its queue, or get
+    /// 503 if it has none. Open streams count. `none` or 0 turns this off.
+    #[arg(long, value_name = "COUNT", group = "settings", value_parser = request_limit)]
+    max_requests: Option<u32>,
     #[command(flatten)]
     routes: ChangeFlags,
     /// Wait until every balancer has applied the change, and serves the automatic certificates of the routes.
@@ -119,12 +128,15 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
 }
 
 async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
-    let Set { service, min_ready, min_drain, traffic, routes: route_flags, wait, deadline, reason } = what;
+    let Set { service, min_ready, min_drain, traffic, routes: route_flags, wait, deadline, reason, .. } =
+        what;
     let change = SettingsChange {
         min_ready: *min_ready,
         min_drain: *min_drain,
         traffic: traffic.clone(),
         previous_traffic: None,
+        internal: what.internal,
+        max_requests: what.max_requests,
     };
     let (client, has_settings) = (reason.apply(&session.client), change != SettingsChange::default());
     let new_routes = route_flags.read(session, service).await?;
@@ -163,6 +175,10 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         warn_about_instances(session, what, &settings.services.get(service).cloned().unwrap_or_default())
             .await;
     }
+    let is_internal = settings.services.get(service).is_some_and(|of| of.internal);
+    if is_internal && (what.internal.is_some() || new_routes.is_some()) {
+        Box::pin(warn_if_public(session, service)).await;
+    }
     if *wait && has_settings {
         let barrier = session.client.settings_barrier(settings.revision).deadline(*deadline);
         report = Some(barriers::follow(session, service, barrier).await?);
@@ -186,6 +202,17 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await?;
     }
     Ok(())
+}
+
+/// Names the routes by which the public still reaches an internal service.
+pub(crate) async fn warn_if_public(session: &Session<'_>, service: &str) {
+    let routes = session.client.routes(Some(service)).await.map(|list| list.value.routes).unwrap_or_default();
+    if !routes.is_empty() {
+        let names = routes::some_of(routes.iter().map(|route| &route.name));
+        session.log(&format!(
+            "warning: {service} is internal, but the public reaches it by these routes: {names}"
+        ));
+    }
 }
 
 /// Points out settings that do not fit the instances that are up, which usually means a misspelt name.
@@ -231,12 +258,13 @@ fn print(
     pause: Option<Value>,
     report: Option<&BarrierReport>,
 ) -> Result<(), CliError> {
-    let ServiceSettings { min_ready, traffic, min_drain, previous_traffic, .. } =
+    let ServiceSettings { min_ready, traffic, min_drain, previous_traffic, internal, max_requests, .. } =
         settings.services.get(service).cloned().unwrap_or_default();
     if session.output.json {
         let mut value = json!({
             "service": service, "min_ready": min_ready, "traffic": traffic, "settings_revision": settings.revision,
             "min_drain_ms": min_drain.as_millis() as u64, "previous_traffic": previous_traffic,
+            "internal": internal, "max_requests": max_requests,
         });
         if let Some(stored) = stored {
             value["routes"] = routes::to_json(stored);
@@ -255,6 +283,14 @@ fn print(
         header.push("MIN DRAIN");
         row.push(format!("{}s", min_drain.as_secs_f64()));
     }
+    if internal {
+        header.push("INTERNAL");
+        row.push("yes".to_owned());
+    }
+    if max_requests > 0 {
+        header.push("MAX REQUESTS");
+        row.push(max_requests.to_string());
+    }
     if let Some(stored) = stored {
         header.push("ROUTES");
         row.push(routes::some_of(stored.iter().map(|route| &route.name)));
@@ -264,4 +300,8 @@ fn print(
         row.push(state.to_owned());
     }
     session.print(&table(&header, vec![row]))
+}
+
+fn request_limit(text: &str) -> Result<u32, &'static str> {
+    if text == "none" { Ok(0) } else { text.parse().map_err(|_| "expected a number of requests, or none") }
 }

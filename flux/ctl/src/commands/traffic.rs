@@ -4,7 +4,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use flux_client::{Answer, Code, Instance, ServiceSummary, ServiceTraffic, TrafficQuery, TrafficSummary};
@@ -40,16 +40,27 @@ pub(crate) async fn read(session: &mut Session<'_>, query: TrafficQuery) -> Vec<
     Vec::new()
 }
 
-/// Returns why a balancer gives instances that are up less traffic or none, by id. [`read`] reports an unavailable leader.
-pub(crate) async fn notes(session: &Session<'_>, service: &str) -> HashMap<String, String> {
+/// Why a balancer gives an instance that is up less traffic or none, or refuses requests for it.
+pub(crate) struct Note {
+    pub service: String,
+    /// Starts with the balancer's name.
+    pub text: String,
+    /// Whether requests are the cause. Otherwise the instance may only be starting.
+    pub is_degraded: bool,
+}
+
+/// Notes by instance id.
+pub(crate) type Notes = BTreeMap<String, Note>;
+
+/// Returns the notes of `service`, or of all if it is empty. Returns none without a leader, which [`read`] reports.
+pub(crate) async fn notes(session: &Session<'_>, service: &str) -> Notes {
     let call = Box::pin(session.call(ListRotationRequest { service: service.to_owned() }));
-    let Ok(Ok(answer)) = tokio::time::timeout(TIMEOUT, call).await else { return HashMap::new() };
+    let Ok(Ok(answer)) = tokio::time::timeout(TIMEOUT, call).await else { return Notes::new() };
     let notes = answer.value.instances.into_iter().filter_map(|summary| {
         let at = summary.exception.filter(|it| matches!(it.state(), State::InRotation | State::NotReady))?;
-        Some((
-            summary.instance_id,
-            format!("{}: {}", if at.name.is_empty() { at.id } else { at.name }, at.reason),
-        ))
+        let is_degraded = at.state() == State::InRotation || at.reason.contains("; ejected for ");
+        let text = format!("{}: {}", if at.name.is_empty() { at.id } else { at.name }, at.reason);
+        Some((summary.instance_id, Note { service: summary.service, text, is_degraded }))
     });
     notes.collect()
 }
@@ -59,6 +70,7 @@ pub(crate) fn services(
     answer: &Answer<Vec<ServiceSummary>>,
     traffic: &[ServiceTraffic],
     expected: &Services,
+    notes: &Notes,
 ) -> String {
     let by_name: HashMap<&str, &ServiceTraffic> =
         traffic.iter().map(|of| (of.service.as_str(), of)).collect();
@@ -84,7 +96,10 @@ pub(crate) fn services(
     if has_traffic {
         header.extend(COLUMNS.into_iter().chain(["VERSIONS"]));
         for ((row, traffic), of) in rows.iter_mut().zip(traffic).zip(&expected) {
-            let is_degraded = traffic.is_some_and(|traffic| !traffic.instances.is_empty());
+            let is_degraded = traffic.is_some_and(|traffic| {
+                !traffic.instances.is_empty()
+                    || notes.values().any(|note| note.is_degraded && note.service == traffic.service)
+            });
             row.extend(cells(traffic.map(|traffic| &traffic.summary), is_degraded));
             row.push(traffic.map(versions).or_else(|| of.map(Availability::versions)).unwrap_or_default());
         }
@@ -105,7 +120,7 @@ pub(crate) fn instances(
     output: &Output,
     answer: &Answer<Vec<Instance>>,
     traffic: &[ServiceTraffic],
-    notes: &HashMap<String, String>,
+    notes: &Notes,
 ) -> String {
     let all = traffic.iter().flat_map(|service| &service.instances);
     let by_id: HashMap<&str, &TrafficSummary> = all.map(|of| (of.id.as_str(), &of.summary)).collect();
@@ -121,17 +136,21 @@ pub(crate) fn instances(
             with_traffic(json!(answer.value), traffic.iter().map(|of| of.map(|of| json!(of))));
         for (object, note) in instances.as_array_mut().into_iter().flatten().zip(notes) {
             if let Some(note) = note {
-                object["note"] = json!(note);
+                object["note"] = json!(note.text);
             }
         }
         return line(&json!({"revision": answer.revision, "instances": instances}));
     }
     let (mut header, mut rows) = instance_rows(&answer.value);
     header.extend(COLUMNS);
-    rows.iter_mut().zip(traffic).for_each(|(row, summary)| row.extend(cells(summary, false)));
+    for ((row, summary), note) in rows.iter_mut().zip(traffic).zip(&notes) {
+        row.extend(cells(summary, note.is_some_and(|note| note.is_degraded)));
+    }
     if has_notes {
         header.push("NOTE");
-        rows.iter_mut().zip(notes).for_each(|(row, note)| row.push(note.cloned().unwrap_or_default()));
+        rows.iter_mut()
+            .zip(notes)
+            .for_each(|(row, note)| row.push(note.map(|note| note.text.clone()).unwrap_or_default()));
     }
     table(&header, rows)
 }

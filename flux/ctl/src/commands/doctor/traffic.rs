@@ -3,14 +3,18 @@
 use flux_client::{ServiceTraffic, Traffic, TrafficSummary};
 
 use super::checks::{Finding, Severity, count};
-use crate::commands::traffic::percent;
+use crate::commands::traffic::{Notes, percent};
 
 /// The number of instances that a finding names.
 const NAMED_MAX: usize = 5;
 
-/// Returns a problem for each failing service, and a warning for each that only has failing instances.
-pub(super) fn judge(traffic: &Traffic) -> Vec<Finding> {
-    let findings: Vec<Finding> = traffic.services.iter().filter_map(finding).collect();
+/// Returns a problem for each failing service, and a warning for each that only has failing or degraded instances.
+pub(super) fn judge(traffic: &Traffic, notes: &Notes) -> Vec<Finding> {
+    let findings: Vec<Finding> = traffic
+        .services
+        .iter()
+        .filter_map(|it| finding(it).or_else(|| degraded(&it.service, notes)))
+        .collect();
     if !findings.is_empty() {
         return findings;
     }
@@ -19,6 +23,18 @@ pub(super) fn judge(traffic: &Traffic) -> Vec<Finding> {
         busy => format!("{} with requests in the last minute, none failing", count(busy, "service")),
     };
     vec![Finding { check: "traffic", severity: Severity::Ok, message, remedy: String::new() }]
+}
+
+fn degraded(service: &str, notes: &Notes) -> Option<Finding> {
+    let (id, note) = notes.iter().find(|(_, note)| note.is_degraded && note.service == service)?;
+    Some(Finding {
+        check: "traffic",
+        severity: Severity::Warning,
+        message: format!("{service} is degraded: {id} at {}", note.text),
+        remedy: format!(
+            "see `registryctl instances {service}`; repair or add instances, or raise a limit that is reached"
+        ),
+    })
 }
 
 fn finding(ServiceTraffic { service, summary, versions, instances, .. }: &ServiceTraffic) -> Option<Finding> {

@@ -39,16 +39,19 @@ fn traffic_follows_the_other_columns() {
         idle     2          2   -      -       -      -         -
         web      2          2   200/s  1.0%    3.1ms  degraded  v1 (198/s, 0.01% failed, p95 0.5ms), v2 (2.0/s, 100% failed, p95 1.5s)
     "#]]
-    .assert_eq(&services(&output, &answer(vec![service("idle"), service("web")]), &traffic(), &Services::new()));
+    .assert_eq(&services(&output, &answer(vec![service("idle"), service("web")]), &traffic(), &Services::new(), &Notes::new()));
     expect![[r#"
         ID  SERVICE  STATUS  URL         WEIGHT  ZONE  VERSION  RATE   FAILED  P95   TRAFFIC
         a   web      up      http://h:1  100     -     -        -      -       -     -
         b   web      up      http://h:1  100     -     -        2.0/s  100%    1.5s  failing
     "#]]
-    .assert_eq(&instances(&output, &answer(vec![instance("a"), instance("b")]), &traffic(), &HashMap::new()));
-    let notes = HashMap::from([("b".to_owned(), "lb-1: gets less traffic".to_owned())]);
+    .assert_eq(&instances(&output, &answer(vec![instance("a"), instance("b")]), &traffic(), &Notes::new()));
+    let notes = Notes::from([(
+        "b".to_owned(),
+        Note { service: "web".into(), text: "lb-1: gets less traffic".into(), is_degraded: true },
+    )]);
     let text = instances(&output, &answer(vec![instance("a"), instance("b")]), &traffic(), &notes);
-    assert!(text.contains("NOTE\n") && text.trim_end().ends_with(&notes["b"]), "{text}");
+    assert!(text.contains("NOTE\n") && text.trim_end().ends_with(&notes["b"].text), "{text}");
 }
 
 #[test]
@@ -56,7 +59,7 @@ fn json_gains_one_field() {
     let list = answer(vec![ServiceSummary { name: "web".into(), instances: 2, up: 2 }]);
     let output = Output { json: true };
     let mut value: Value =
-        serde_json::from_str(&services(&output, &list, &traffic(), &Services::new())).unwrap();
+        serde_json::from_str(&services(&output, &list, &traffic(), &Services::new(), &Notes::new())).unwrap();
     let added = value["services"][0].as_object_mut().unwrap().remove("traffic").unwrap();
     assert_eq!((&added["failures"], &added["versions"][1]["failing"]), (&json!(121), &json!(true)));
     assert_eq!(line(&value), output.services(&list));
