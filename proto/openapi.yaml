@@ -264,6 +264,7 @@ fields:
   UpdateSettingsRequest.min_ready: { maximum: 3000 }
   UpdateSettingsRequest.traffic: &shares { maxProperties: 32, propertyNames: *name, additionalProperties: { maximum: 100 }, examples: [{ v1: 90, v2: 10 }] }
   TrafficShares.shares: *shares
+  UpdateSettingsRequest.max_requests: { maximum: 1000000 }
   UpdateSettingsRequest.min_drain_ms: { maximum: 3600000 }
   UpdateSettingsRequest.previous_traffic: { maxItems: 4 }
   ListBarriersRequest.limit: { maximum: 512 }

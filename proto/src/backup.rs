@@ -14,7 +14,8 @@
 //! readers ignore. A least drain time must not be dropped unnoticed, so it needs format 4. Previous shares do not,
 //! because every cluster collects them, and its older clients must still be able to save a backup.
 //!
-//! Format 4 also adds frames with the rows of tables, after the tokens.
+//! Format 4 also adds frames with the rows of tables, after the tokens. Format 5 has the same frames. It keeps older
+//! readers from dropping the settings `internal` and `max_requests`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -41,6 +42,9 @@ pub const VERSION_WITH_TOKENS: u32 = 3;
 
 /// The format version of a backup in which a service has a least drain time, or a table has rows.
 pub const VERSION_WITH_MIN_DRAIN: u32 = 4;
+
+/// The format version of a backup in which a service is internal or has a request limit.
+pub const VERSION_WITH_INTERNAL: u32 = 5;
 
 /// The maximum frame payload in bytes. It is far above the largest record, and limits the allocation that a corrupt
 /// length can cause.
@@ -91,7 +95,9 @@ impl Extras {
     /// Replaces the settings, including those that [`Extras::settings`] cannot hold.
     pub fn set_all_settings(&mut self, mut entries: Vec<SettingsEntry>) {
         self.settings = entries.iter().cloned().map(Into::into).collect();
-        entries.retain(|entry| entry.min_drain_ms > 0 || !entry.previous_traffic.is_empty());
+        entries.retain(|entry| {
+            entry.min_drain_ms > 0 || !entry.previous_traffic.is_empty() || needs_format_5(entry)
+        });
         self.entries = entries;
     }
 
@@ -105,6 +111,10 @@ impl Extras {
         };
         self.settings.iter().map(complete).collect()
     }
+}
+
+fn needs_format_5(entry: &SettingsEntry) -> bool {
+    entry.internal || entry.max_requests > 0
 }
 
 /// Writes a backup incrementally. Call [`Encoder::begin`], then [`Encoder::record`] for each instance in id order, then
@@ -154,6 +164,7 @@ impl Encoder {
         let mut encoder = Encoder { crc: 0, records: 0, pending: BackupRecords::default(), pending_bytes: 0 };
         let mut bytes = MAGIC.to_vec();
         let version = match (extras.settings.is_empty(), extras.tokens.is_empty()) {
+            _ if extras.entries.iter().any(needs_format_5) => VERSION_WITH_INTERNAL,
             _ if extras.entries.iter().any(|entry| entry.min_drain_ms > 0) => VERSION_WITH_MIN_DRAIN,
             _ if !extras.tables.is_empty() => VERSION_WITH_MIN_DRAIN,
             (true, true) => VERSION,
@@ -243,7 +254,7 @@ pub fn read(input: impl Read, each: impl FnMut(Instance)) -> Result<Summary, Err
 
 /// Like [`read`], but accepts every format and also returns the service settings and tokens.
 pub fn read_all(input: impl Read, each: impl FnMut(Instance)) -> Result<(Summary, Extras), Error> {
-    read_up_to(VERSION_WITH_MIN_DRAIN, input, each)
+    read_up_to(VERSION_WITH_INTERNAL, input, each)
 }
 
 fn read_up_to(
@@ -287,7 +298,7 @@ pub struct Reader<R> {
 impl<R: Read> Reader<R> {
     /// Reads the header.
     pub fn open(input: R) -> Result<Reader<R>, Error> {
-        Reader::open_up_to(VERSION_WITH_MIN_DRAIN, input)
+        Reader::open_up_to(VERSION_WITH_INTERNAL, input)
     }
 
     fn open_up_to(newest: u32, input: R) -> Result<Reader<R>, Error> {

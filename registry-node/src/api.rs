@@ -9,6 +9,7 @@
 //! | `health`, `reflection`, `ui` | The standard gRPC services and the web interface |
 //! | `startup` | The responses of a node that is starting |
 
+mod audience;
 mod auth;
 mod calls;
 mod convert;

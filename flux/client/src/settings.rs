@@ -49,6 +49,10 @@ pub struct ServiceSettings {
     /// A replaced version that keeps running with share 0, only for the assets that the recorded version lacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby_version: Option<String>,
+    /// Whether internal listeners serve the service, and routes to all services omit it.
+    pub internal: bool,
+    /// The most requests that one balancer has in flight at one instance. 0 leaves that to the balancer.
+    pub max_requests: u32,
 }
 
 /// The settings of services at one settings revision.
@@ -74,9 +78,26 @@ pub struct SettingsChange {
     /// Only a restore sets them.
     #[doc(hidden)]
     pub previous_traffic: Option<Vec<BTreeMap<String, u32>>>,
+    #[doc(hidden)]
+    pub internal: Option<bool>,
+    #[doc(hidden)]
+    pub max_requests: Option<u32>,
 }
 
 impl SettingsChange {
+    /// Makes internal listeners serve the service, and routes to all services omit it. Set it before the first
+    /// registration. The grant `register` allows a change of only this setting.
+    pub fn internal(mut self, internal: bool) -> SettingsChange {
+        self.internal = Some(internal);
+        self
+    }
+
+    /// Limits the requests that one balancer has in flight at one instance. 0 turns the limit off.
+    pub fn max_requests(mut self, max_requests: u32) -> SettingsChange {
+        self.max_requests = Some(max_requests);
+        self
+    }
+
     /// Sets the number of instances that guarded drains leave ready. 0 turns the guard off.
     pub fn min_ready(mut self, min_ready: u32) -> SettingsChange {
         self.min_ready = Some(min_ready);
@@ -107,6 +128,8 @@ impl Settings {
                 previous_traffic: entry.previous_traffic.into_iter().map(|earlier| earlier.shares).collect(),
                 deploy: entry.deploy.map(DeployRouting::from_wire),
                 standby_version: Some(entry.standby_version).filter(|version| !version.is_empty()),
+                internal: entry.internal,
+                max_requests: entry.max_requests,
             };
             (entry.service, settings)
         };
@@ -133,7 +156,8 @@ where
 /// It delivers nothing while the registry is unavailable or too old to have settings. Drop it to stop it.
 #[derive(Debug)]
 pub struct SettingsWatch {
-    latest: watch::Receiver<Settings>,
+    latest: watch::Receiver<(String, Settings)>,
+    cluster_id: String,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -144,16 +168,27 @@ impl SettingsWatch {
             // The task ends only when its runtime shuts down.
             return std::future::pending().await;
         }
-        self.latest.borrow_and_update().clone()
+        let (cluster_id, settings) = self.latest.borrow_and_update().clone();
+        self.cluster_id = cluster_id;
+        settings
+    }
+
+    /// Returns the cluster of the settings that [`SettingsWatch::next`] returned last.
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
     }
 
     pub(crate) fn begin(dispatcher: Arc<Dispatcher>) -> SettingsWatch {
-        let (sender, latest) = watch::channel(Settings::default());
-        SettingsWatch { latest, _task: AbortOnDropHandle::new(tokio::spawn(follow(dispatcher, sender))) }
+        let (sender, latest) = watch::channel(Default::default());
+        SettingsWatch {
+            latest,
+            cluster_id: String::new(),
+            _task: AbortOnDropHandle::new(tokio::spawn(follow(dispatcher, sender))),
+        }
     }
 }
 
-async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Settings>) {
+async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<(String, Settings)>) {
     // The cluster and revision of the last delivery.
     let mut held: Option<(String, u64)> = None;
     let mut access_failures = AccessFailures::default();
@@ -174,7 +209,10 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Settings>) {
                     .as_ref()
                     .is_none_or(|(cluster, held)| *cluster != answer.cluster_id || *held < revision)
                 {
-                    latest.send_replace(Settings::new(revision, answer.value.settings));
+                    latest.send_replace((
+                        answer.cluster_id.clone(),
+                        Settings::new(revision, answer.value.settings),
+                    ));
                     held = Some((answer.cluster_id, revision));
                 }
                 sleep_until(next).await;

@@ -272,8 +272,10 @@ impl WatchTask {
 
     async fn open(&mut self, node: &Node) -> StreamResult {
         let open = self.cursor.open(&self.service, &self.dispatcher.name, self.dispatcher.last_seen());
-        let opening =
-            timeout(STREAM_IDLE_TIMEOUT, self.dispatcher.connections.grpc().watch(node, &self.bearer, open));
+        let opening = timeout(
+            STREAM_IDLE_TIMEOUT,
+            self.dispatcher.connections.grpc().watch(node, &self.bearer, open, self.kind()),
+        );
         let stream = opening.await.map_err(|_| Disconnect::node("the node is not responding"))??;
         self.read(stream).await
     }
@@ -303,8 +305,12 @@ impl WatchTask {
             let next = tokio::time::Instant::now() + POLL_GAP;
             let open = self.cursor.open(&self.service, &self.dispatcher.name, self.dispatcher.last_seen());
             let held = open.after_revision;
-            let messages =
-                self.dispatcher.connections.rest().poll(node, &self.bearer, &open, POLL_WAIT).await?;
+            let messages = self
+                .dispatcher
+                .connections
+                .rest()
+                .poll(node, &self.bearer, &open, self.kind(), POLL_WAIT)
+                .await?;
             _connected.get_or_insert_with(|| self.connected(Transport::Rest));
             for message in messages {
                 self.take(message).await?;
@@ -377,6 +383,11 @@ impl WatchTask {
         ConnectedGuard::new(
             self.dispatcher.metrics.watch_connected.with_label_values(&[&transport.to_string()]),
         )
+    }
+
+    /// Tells the node how to send the instances of internal services.
+    fn kind(&self) -> &'static str {
+        if self.participant.is_some() { flux_records::internal::PARTICIPANT } else { "client" }
     }
 
     fn service_label(&self) -> &str {

@@ -5548,7 +5548,7 @@ pub struct Rotation {
     pub name: ::prost::alloc::string::String,
     #[prost(enumeration = "rotation::State", tag = "3")]
     pub state: i32,
-    /// For example "health check got 503". Empty for IN_ROTATION and DRAINED.
+    /// For example "health check got 503". Empty for DRAINED, and for IN_ROTATION unless the instance gets less traffic.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
 }
@@ -5669,7 +5669,8 @@ pub struct RotationSummary {
     /// The number of participants with any state but NOT_ROUTED.
     #[prost(uint32, tag = "5")]
     pub total: u32,
-    /// The state that most needs attention, other than IN_ROTATION and DRAINED. It is NOT_ROUTED only if `total` is 0.
+    /// The state that most needs attention, other than DRAINED and IN_ROTATION without a reason.
+    /// It is NOT_ROUTED only if `total` is 0.
     #[prost(message, optional, tag = "6")]
     pub exception: ::core::option::Option<Rotation>,
 }
@@ -6627,7 +6628,7 @@ pub struct Host {
     /// An IP address.
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
-    /// Each is `node`, `balancer` or `services`.
+    /// Each is `node`, `balancer`, `services` or `internal`.
     #[prost(string, repeated, tag = "3")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// 0 without the role `node`.
@@ -6659,7 +6660,7 @@ pub struct Invitation {
     /// The first 12 digits of the secret's hash.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// The roles that a host takes. Empty means all, but `node` only until the cluster has three.
+    /// The roles that a host takes. Empty means `balancer`, `services`, and `node` until the cluster has three.
     #[prost(string, repeated, tag = "2")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The limits of the role `services`, as in `Host`.
@@ -6798,6 +6799,9 @@ pub struct AddServiceTokenRequest {
     /// The SHA-256 hash of the token's secret, as 64 hexadecimal digits.
     #[prost(string, tag = "3")]
     pub token_sha256: ::prost::alloc::string::String,
+    /// Further grants for services that the host may install: `read`, or `balance` for one service.
+    #[prost(string, repeated, tag = "4")]
+    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6807,6 +6811,9 @@ pub struct AddServiceTokenResponse {
     /// The token's name.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
+    /// All of its grants. A node that ignores the request's `grants` leaves this empty.
+    #[prost(string, repeated, tag = "3")]
+    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8850,6 +8857,12 @@ pub struct SettingsEntry {
     /// A replaced version that keeps running with share 0, only for the assets that the recorded version lacks.
     #[prost(string, tag = "7")]
     pub standby_version: ::prost::alloc::string::String,
+    /// Whether internal listeners serve the service, and routes to all services omit it.
+    #[prost(bool, tag = "8")]
+    pub internal: bool,
+    /// The most requests that one balancer has in flight at one instance. 0 leaves that to the balancer.
+    #[prost(uint32, tag = "9")]
+    pub max_requests: u32,
 }
 /// What a balancer needs to know about a running deploy. It changes together with the shares.
 #[non_exhaustive]
@@ -8923,6 +8936,13 @@ pub struct UpdateSettingsRequest {
     /// Removes the previous shares.
     #[prost(bool, tag = "9")]
     pub clear_previous_traffic: bool,
+    /// Needs feature level 6, like the field below. The grant `register` allows a change of only this field. Turning it on
+    /// fails with FAILED_PRECONDITION while a balancer without internal services is connected.
+    #[prost(bool, optional, tag = "10")]
+    pub internal: ::core::option::Option<bool>,
+    /// At most 1,000,000. 0 turns it off.
+    #[prost(uint32, optional, tag = "11")]
+    pub max_requests: ::core::option::Option<u32>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10123,6 +10143,9 @@ pub struct FollowerOrders {
     pub no_checks: bool,
     #[prost(bool, tag = "9")]
     pub allow_status_change: bool,
+    /// If not 0, a refresh pulls nothing. It returns to the image that this deploy or a later one has replaced.
+    #[prost(uint64, tag = "10")]
+    pub reverts: u64,
 }
 /// Work that a follower does once.
 #[non_exhaustive]

@@ -551,6 +551,9 @@ impl serde::Serialize for AddServiceTokenRequest {
         if !self.token_sha256.is_empty() {
             len += 1;
         }
+        if !self.grants.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.AddServiceTokenRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -560,6 +563,9 @@ impl serde::Serialize for AddServiceTokenRequest {
         }
         if !self.token_sha256.is_empty() {
             struct_ser.serialize_field("tokenSha256", &self.token_sha256)?;
+        }
+        if !self.grants.is_empty() {
+            struct_ser.serialize_field("grants", &self.grants)?;
         }
         struct_ser.end()
     }
@@ -575,6 +581,7 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenRequest {
             "routes",
             "token_sha256",
             "tokenSha256",
+            "grants",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -582,6 +589,7 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenRequest {
             Service,
             Routes,
             TokenSha256,
+            Grants,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -607,6 +615,7 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenRequest {
                             "service" => Ok(GeneratedField::Service),
                             "routes" => Ok(GeneratedField::Routes),
                             "tokenSha256" | "token_sha256" => Ok(GeneratedField::TokenSha256),
+                            "grants" => Ok(GeneratedField::Grants),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -629,6 +638,7 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenRequest {
                 let mut service__ = None;
                 let mut routes__ = None;
                 let mut token_sha256__ = None;
+                let mut grants__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -649,6 +659,12 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenRequest {
                             }
                             token_sha256__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Grants => {
+                            if grants__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("grants"));
+                            }
+                            grants__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -658,6 +674,7 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenRequest {
                     service: service__.unwrap_or_default(),
                     routes: routes__.unwrap_or_default(),
                     token_sha256: token_sha256__.unwrap_or_default(),
+                    grants: grants__.unwrap_or_default(),
                 })
             }
         }
@@ -678,12 +695,18 @@ impl serde::Serialize for AddServiceTokenResponse {
         if !self.name.is_empty() {
             len += 1;
         }
+        if !self.grants.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.AddServiceTokenResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
         }
         if !self.name.is_empty() {
             struct_ser.serialize_field("name", &self.name)?;
+        }
+        if !self.grants.is_empty() {
+            struct_ser.serialize_field("grants", &self.grants)?;
         }
         struct_ser.end()
     }
@@ -697,12 +720,14 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenResponse {
         const FIELDS: &[&str] = &[
             "header",
             "name",
+            "grants",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             Header,
             Name,
+            Grants,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -727,6 +752,7 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenResponse {
                         match value {
                             "header" => Ok(GeneratedField::Header),
                             "name" => Ok(GeneratedField::Name),
+                            "grants" => Ok(GeneratedField::Grants),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -748,6 +774,7 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenResponse {
             {
                 let mut header__ = None;
                 let mut name__ = None;
+                let mut grants__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -762,6 +789,12 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenResponse {
                             }
                             name__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Grants => {
+                            if grants__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("grants"));
+                            }
+                            grants__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -770,6 +803,7 @@ impl<'de> serde::Deserialize<'de> for AddServiceTokenResponse {
                 Ok(AddServiceTokenResponse {
                     header: header__,
                     name: name__.unwrap_or_default(),
+                    grants: grants__.unwrap_or_default(),
                 })
             }
         }
@@ -7704,6 +7738,9 @@ impl serde::Serialize for FollowerOrders {
         if self.allow_status_change {
             len += 1;
         }
+        if self.reverts != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.FollowerOrders", len)?;
         if let Some(v) = self.task.as_ref() {
             struct_ser.serialize_field("task", v)?;
@@ -7732,6 +7769,11 @@ impl serde::Serialize for FollowerOrders {
         if self.allow_status_change {
             struct_ser.serialize_field("allowStatusChange", &self.allow_status_change)?;
         }
+        if self.reverts != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("reverts", ToString::to_string(&self.reverts).as_str())?;
+        }
         struct_ser.end()
     }
 }
@@ -7757,6 +7799,7 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             "noChecks",
             "allow_status_change",
             "allowStatusChange",
+            "reverts",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -7770,6 +7813,7 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             Checks,
             NoChecks,
             AllowStatusChange,
+            Reverts,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -7801,6 +7845,7 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                             "checks" => Ok(GeneratedField::Checks),
                             "noChecks" | "no_checks" => Ok(GeneratedField::NoChecks),
                             "allowStatusChange" | "allow_status_change" => Ok(GeneratedField::AllowStatusChange),
+                            "reverts" => Ok(GeneratedField::Reverts),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -7829,6 +7874,7 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                 let mut checks__ = None;
                 let mut no_checks__ = None;
                 let mut allow_status_change__ = None;
+                let mut reverts__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Task => {
@@ -7885,6 +7931,14 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                             }
                             allow_status_change__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Reverts => {
+                            if reverts__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("reverts"));
+                            }
+                            reverts__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -7900,6 +7954,7 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                     checks: checks__.unwrap_or_default(),
                     no_checks: no_checks__.unwrap_or_default(),
                     allow_status_change: allow_status_change__.unwrap_or_default(),
+                    reverts: reverts__.unwrap_or_default(),
                 })
             }
         }
@@ -28072,6 +28127,12 @@ impl serde::Serialize for SettingsEntry {
         if !self.standby_version.is_empty() {
             len += 1;
         }
+        if self.internal {
+            len += 1;
+        }
+        if self.max_requests != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.SettingsEntry", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -28094,6 +28155,12 @@ impl serde::Serialize for SettingsEntry {
         if !self.standby_version.is_empty() {
             struct_ser.serialize_field("standbyVersion", &self.standby_version)?;
         }
+        if self.internal {
+            struct_ser.serialize_field("internal", &self.internal)?;
+        }
+        if self.max_requests != 0 {
+            struct_ser.serialize_field("maxRequests", &self.max_requests)?;
+        }
         struct_ser.end()
     }
 }
@@ -28115,6 +28182,9 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
             "deploy",
             "standby_version",
             "standbyVersion",
+            "internal",
+            "max_requests",
+            "maxRequests",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -28126,6 +28196,8 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
             PreviousTraffic,
             Deploy,
             StandbyVersion,
+            Internal,
+            MaxRequests,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -28155,6 +28227,8 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                             "previousTraffic" | "previous_traffic" => Ok(GeneratedField::PreviousTraffic),
                             "deploy" => Ok(GeneratedField::Deploy),
                             "standbyVersion" | "standby_version" => Ok(GeneratedField::StandbyVersion),
+                            "internal" => Ok(GeneratedField::Internal),
+                            "maxRequests" | "max_requests" => Ok(GeneratedField::MaxRequests),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -28181,6 +28255,8 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                 let mut previous_traffic__ = None;
                 let mut deploy__ = None;
                 let mut standby_version__ = None;
+                let mut internal__ = None;
+                let mut max_requests__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -28232,6 +28308,20 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                             }
                             standby_version__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Internal => {
+                            if internal__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("internal"));
+                            }
+                            internal__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::MaxRequests => {
+                            if max_requests__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("maxRequests"));
+                            }
+                            max_requests__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -28245,6 +28335,8 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                     previous_traffic: previous_traffic__.unwrap_or_default(),
                     deploy: deploy__,
                     standby_version: standby_version__.unwrap_or_default(),
+                    internal: internal__.unwrap_or_default(),
+                    max_requests: max_requests__.unwrap_or_default(),
                 })
             }
         }
@@ -31893,6 +31985,12 @@ impl serde::Serialize for UpdateSettingsRequest {
         if self.clear_previous_traffic {
             len += 1;
         }
+        if self.internal.is_some() {
+            len += 1;
+        }
+        if self.max_requests.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.UpdateSettingsRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -31921,6 +32019,12 @@ impl serde::Serialize for UpdateSettingsRequest {
         if self.clear_previous_traffic {
             struct_ser.serialize_field("clearPreviousTraffic", &self.clear_previous_traffic)?;
         }
+        if let Some(v) = self.internal.as_ref() {
+            struct_ser.serialize_field("internal", v)?;
+        }
+        if let Some(v) = self.max_requests.as_ref() {
+            struct_ser.serialize_field("maxRequests", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -31945,6 +32049,9 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
             "previousTraffic",
             "clear_previous_traffic",
             "clearPreviousTraffic",
+            "internal",
+            "max_requests",
+            "maxRequests",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -31958,6 +32065,8 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
             MinDrainMs,
             PreviousTraffic,
             ClearPreviousTraffic,
+            Internal,
+            MaxRequests,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -31989,6 +32098,8 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                             "minDrainMs" | "min_drain_ms" => Ok(GeneratedField::MinDrainMs),
                             "previousTraffic" | "previous_traffic" => Ok(GeneratedField::PreviousTraffic),
                             "clearPreviousTraffic" | "clear_previous_traffic" => Ok(GeneratedField::ClearPreviousTraffic),
+                            "internal" => Ok(GeneratedField::Internal),
+                            "maxRequests" | "max_requests" => Ok(GeneratedField::MaxRequests),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -32017,6 +32128,8 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                 let mut min_drain_ms__ = None;
                 let mut previous_traffic__ = None;
                 let mut clear_previous_traffic__ = None;
+                let mut internal__ = None;
+                let mut max_requests__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -32080,6 +32193,20 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                             }
                             clear_previous_traffic__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Internal => {
+                            if internal__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("internal"));
+                            }
+                            internal__ = map_.next_value()?;
+                        }
+                        GeneratedField::MaxRequests => {
+                            if max_requests__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("maxRequests"));
+                            }
+                            max_requests__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -32095,6 +32222,8 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                     min_drain_ms: min_drain_ms__,
                     previous_traffic: previous_traffic__.unwrap_or_default(),
                     clear_previous_traffic: clear_previous_traffic__.unwrap_or_default(),
+                    internal: internal__,
+                    max_requests: max_requests__,
                 })
             }
         }

@@ -29,14 +29,14 @@ use super::{
 /// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1. Version 3
 /// adds those of level 2, and appends the identity to both and the guard to a proposal. Version 4 adds the
 /// variant of level 3, and appends the foreign part of the spec to both. Version 5 adds the variants of level 4, and
-/// version 6 those of level 5.
-const VERSION: u16 = 6;
+/// versions 6 and 7 those of levels 5 and 6.
+const VERSION: u16 = 7;
 
 /// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
 /// differently, needs the next level. It must not be replicated until
 /// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
 /// supports it.
-pub const FEATURE_LEVEL: u32 = 5;
+pub const FEATURE_LEVEL: u32 = 6;
 
 /// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
 pub const DEPLOYS_LEVEL: u32 = 1;
@@ -56,11 +56,15 @@ pub const LEVEL_4: u32 = 4;
 /// It also adds the grant `logs`.
 pub const LEVEL_5: u32 = 5;
 
+/// The feature level that adds the settings `internal` and `max_requests`, and the host role `internal`.
+pub const LEVEL_6: u32 = 6;
+
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let (identity, foreign) = (proposal.cause.identity.as_str(), proposal.command.foreign());
     let version = match proposal.command {
         _ if foreign.and_then(Foreign::level_4_feature).is_some() => 5,
+        Command::SetSettings { ref change, .. } if change.needs_level_6() => 7,
         Command::SetSettings { ref change, .. } if change.needs_level_4() => 5,
         Command::CreateToken { ref token, .. } if token.grants.needs_level_5() => 6,
         Command::CreateToken { ref token, .. } if token.grants.needs_level_4() => 5,
@@ -122,6 +126,7 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 pub fn outcome_version(outcome: &Outcome) -> u16 {
     match outcome {
         _ if outcome.foreign().and_then(Foreign::level_4_feature).is_some() => 5,
+        Outcome::SettingsSet { settings, .. } if settings.needs_level_6() => 7,
         Outcome::SettingsSet { settings, .. } if settings.needs_level_4() => 5,
         Outcome::RowsWritten(_)
         | Outcome::Refused(Refusal::CheckTaken | Refusal::RowChanged { .. } | Refusal::RouteTaken) => 5,
@@ -290,6 +295,16 @@ pub enum CommandV1<'a> {
     /// Since version 5.
     #[serde(borrow)]
     SetRoutes(Box<RoutesChangeV5<'a>>),
+    /// Since version 7. A change that sets one of the last two fields.
+    SetSettingsV7 {
+        service: Cow<'a, str>,
+        min_ready: Option<u32>,
+        traffic: Option<Cow<'a, Traffic>>,
+        min_drain_ms: Option<u32>,
+        previous_traffic: Option<Cow<'a, [Traffic]>>,
+        internal: Option<bool>,
+        max_requests: Option<u32>,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -399,6 +414,19 @@ pub enum OutcomeV1<'a> {
         revision: u64,
         mod_revs: Cow<'a, [u64]>,
     },
+    /// Since version 7.
+    SettingsSetV7 {
+        settings: SettingsV7<'a>,
+        revision: u64,
+    },
+}
+
+/// Settings that have one of the last two fields.
+#[derive(Serialize, Deserialize)]
+pub struct SettingsV7<'a> {
+    base: SettingsV5<'a>,
+    internal: bool,
+    max_requests: u32,
 }
 
 /// Settings that have one of the last two fields.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    Catalog, LEVEL_4, Status,
+    Catalog, LEVEL_4, LEVEL_6, Status,
     hash::{chain, item_hash, tag},
     types::{Invalid, ServiceName, Traffic, check_name},
 };
@@ -17,6 +17,8 @@ pub const MIN_READY_MAX: u32 = 3_000;
 pub const VERSIONS_MAX: usize = 32;
 /// Maximum value of `min_drain_ms`, which is the longest wait for a barrier.
 pub const MIN_DRAIN_MS_MAX: u32 = 3_600_000;
+/// Maximum value of `max_requests`.
+const MAX_REQUESTS_MAX: u32 = 1_000_000;
 /// Maximum number of previous traffic splits of one service.
 pub const PREVIOUS_TRAFFIC_MAX: usize = 4;
 /// Maximum size of all settings, counted as the length of each name plus 16 bytes. Balancers fetch them in one message.
@@ -34,9 +36,18 @@ pub struct Settings {
     /// Earlier values of `traffic`, newest first. While no version with a share is healthy, balancers follow the first
     /// of them that gives a share to a healthy version.
     pub previous_traffic: Vec<Traffic>,
+    /// Whether internal listeners serve the service. Needs feature level 6, like the field below.
+    pub internal: bool,
+    /// The most requests of one balancer at one instance, or 0.
+    pub max_requests: u32,
 }
 
 impl Settings {
+    /// Returns whether a field of feature level 6 is set.
+    pub(crate) fn needs_level_6(&self) -> bool {
+        self.internal || self.max_requests > 0
+    }
+
     /// Returns whether a field of feature level 4 is set.
     pub(crate) fn needs_level_4(&self) -> bool {
         self.min_drain_ms > 0 || !self.previous_traffic.is_empty()
@@ -71,6 +82,8 @@ impl Settings {
             traffic: change.traffic.as_ref().unwrap_or(&self.traffic).clone(),
             min_drain_ms: change.min_drain_ms.unwrap_or(self.min_drain_ms),
             previous_traffic: change.previous_traffic.as_ref().unwrap_or(&self.previous_traffic).clone(),
+            internal: change.internal.unwrap_or(self.internal),
+            max_requests: change.max_requests.unwrap_or(self.max_requests),
         }
     }
 }
@@ -90,9 +103,24 @@ pub struct SettingsChange {
     pub min_drain_ms: Option<u32>,
     /// The previous shares from a backup. Without them, a change of `traffic` updates the previous shares.
     pub previous_traffic: Option<Vec<Traffic>>,
+    /// Whether the service is internal. Needs feature level 6, like the field below.
+    pub internal: Option<bool>,
+    /// The new request limit.
+    pub max_requests: Option<u32>,
 }
 
 impl SettingsChange {
+    /// Returns whether a field of feature level 6 is set.
+    pub fn needs_level_6(&self) -> bool {
+        self.internal.is_some() || self.max_requests.is_some()
+    }
+
+    /// Returns whether it sets `internal` and nothing else.
+    pub fn is_only_internal(&self) -> bool {
+        self.internal.is_some()
+            && *self == SettingsChange { internal: self.internal, ..SettingsChange::default() }
+    }
+
     /// Returns whether a field of feature level 4 is set.
     pub fn needs_level_4(&self) -> bool {
         self.min_drain_ms.is_some() || self.previous_traffic.is_some()
@@ -105,6 +133,9 @@ impl SettingsChange {
         }
         if let Some(ms) = self.min_drain_ms.filter(|ms| *ms > MIN_DRAIN_MS_MAX) {
             return Err(Invalid::new("min_drain_ms", format!("is {ms}; the maximum is {MIN_DRAIN_MS_MAX}")));
+        }
+        if let Some(max) = self.max_requests.filter(|max| *max > MAX_REQUESTS_MAX) {
+            return Err(Invalid::new("max_requests", format!("is {max}; the maximum is {MAX_REQUESTS_MAX}")));
         }
         let previous = self.previous_traffic.as_deref().unwrap_or_default();
         if previous.len() > PREVIOUS_TRAFFIC_MAX {
@@ -241,10 +272,14 @@ fn bytes(service: &ServiceName, settings: &Settings) -> usize {
 }
 
 fn settings_hash(service: &ServiceName, settings: &Settings) -> u64 {
-    let Settings { min_ready, traffic, min_drain_ms, previous_traffic } = settings;
+    let Settings { min_ready, traffic, min_drain_ms, previous_traffic, internal, max_requests } = settings;
     let hash = item_hash(tag::SETTINGS, &(service.as_str(), min_ready, traffic));
-    match settings.needs_level_4() {
+    let hash = match settings.needs_level_4() {
         true => chain(&[hash, item_hash(tag::SETTINGS, &(min_drain_ms, previous_traffic))]),
+        false => hash,
+    };
+    match settings.needs_level_6() {
+        true => chain(&[hash, item_hash(tag::SETTINGS, &(max_requests, internal, LEVEL_6))]),
         false => hash,
     }
 }

@@ -22,9 +22,9 @@ use super::{
 };
 
 /// The newest snapshot version. Version 2 adds removed nodes, and its hash covers the whole catalog. The hash of version
-/// 1 covers only the revision and records. Versions 3 to 7 add the items of feature levels 1 to 5.
+/// 1 covers only the revision and records. Versions 3 to 8 add the items of feature levels 1 to 6.
 /// A catalog is written with the lowest version from 2 that has all of its items.
-const VERSION: u16 = 7;
+const VERSION: u16 = 8;
 
 /// An error in restoring a catalog from snapshot chunks.
 #[derive(Debug, thiserror::Error)]
@@ -140,6 +140,9 @@ impl Restoring {
                     catalog.settings.insert(&service, Settings { min_ready, traffic, ..Settings::default() });
                 }
                 ItemV1::SettingsV5 { service, settings } => {
+                    catalog.settings.insert(&ServiceName::new(service).map_err(invalid)?, settings.into());
+                }
+                ItemV1::SettingsV7 { service, settings } => {
                     catalog.settings.insert(&ServiceName::new(service).map_err(invalid)?, settings.into());
                 }
                 ItemV1::Identity(identity) => *next_identity = identity.into(),

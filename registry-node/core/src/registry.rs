@@ -17,6 +17,7 @@ mod conflicts;
 mod gate;
 mod handle;
 mod hosts;
+mod internal;
 mod logs;
 mod lookups;
 mod overview;
@@ -49,6 +50,7 @@ pub use self::{
     gate::Gate,
     handle::{Client, Registry},
     hosts::HostFiles,
+    internal::Audience,
     lookups::{Lookup, RecentChanges, Visibility},
     pages::PageRequest,
     pauses::Pause,

@@ -35,6 +35,8 @@ pub fn start(seed: u64, cluster: &Cluster, trace: &Trace, stop: &Arc<AtomicBool>
             changes.extend(["v1", "v2"].map(|version| SettingsChange {
                 traffic: Some([(version.to_owned(), 100)].into()),
                 min_drain_ms: Some(MIN_DRAIN_MS),
+                internal: Some(version == "v1"),
+                max_requests: Some(INSTANCES),
                 ..Default::default()
             }));
         }

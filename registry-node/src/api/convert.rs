@@ -308,10 +308,11 @@ pub fn instances(records: &[Arc<Record>]) -> Vec<pb::Instance> {
 
 /// Converts the settings of a service.
 pub fn settings(service: &ServiceName, settings: &Settings) -> pb::SettingsEntry {
-    let Settings { min_ready, traffic, min_drain_ms, previous_traffic } = settings.clone();
+    let Settings { min_ready, traffic, min_drain_ms, previous_traffic, internal, max_requests } =
+        settings.clone();
     let mut entry =
         pb::SettingsEntry::from(pb::ServiceSettings { service: service.to_string(), min_ready, traffic });
-    entry.min_drain_ms = min_drain_ms;
+    (entry.min_drain_ms, entry.internal, entry.max_requests) = (min_drain_ms, internal, max_requests);
     entry.previous_traffic = previous_traffic.into_iter().map(Into::into).collect();
     entry
 }

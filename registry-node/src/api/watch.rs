@@ -81,6 +81,7 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     };
     let registry = auth::registry(&parts.extensions)?;
     let connection = Connection::of(&parts.extensions).cloned();
+    let audience = super::audience::of(&parts.headers, true);
     drop(parts); // otherwise it would live as long as the watch
     let mut inbound = Streaming::new_request(Requests, body, encoding, Some(api.limits.message_bytes_max));
     let open = timeout(OPEN_TIMEOUT, inbound.message()).await;
@@ -92,7 +93,7 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     let peer = connection.as_ref().map(|connection| connection.peer.ip());
     let after = Some(open.after_revision).filter(|revision| *revision > 0);
     let watcher = registry.watch(service, &open.cluster_id, after, open.min_revision, peer).await;
-    let watcher = watcher.map_err(|error| api.status(error))?;
+    let watcher = watcher.map_err(|error| api.status(error))?.for_audience(audience);
     let stop = connection.map(|connection| connection.stop).unwrap_or_default();
     let messages = Messages {
         updates: updates(api, watcher, stop).boxed(),

@@ -10,6 +10,7 @@
 /**
  * @typedef {{
  *   service: string, minReady?: number, minDrainMs?: number, traffic?: Record<string, number>, deploy?: DeployRouting,
+ *   internal?: boolean, maxRequests?: number,
  * }} ServiceSettings
  */
 /** @typedef {{ state: string, maxHoldMs?: number, message?: string }} Pause */

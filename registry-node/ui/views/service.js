@@ -43,6 +43,8 @@ export function servicePage(catalog, name) {
   const facts = joined(
     state.reason,
     isWorker ? copiesReady(placements) : `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
+    settings?.internal ? "internal" : "",
+    settings?.maxRequests ? `each balancer sends an instance at most ${plural(settings.maxRequests, "request")} at once` : "",
     settings?.minReady ? `a drain keeps at least ${integer(settings.minReady)} ready` : "",
     settings?.minDrainMs ? `a drain lasts at least ${settings.minDrainMs / 1000} s` : "",
     runningDeploy(name) ?? h("a", { href: href("deploys", name) }, "deploys of this service"));

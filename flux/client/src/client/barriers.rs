@@ -125,22 +125,33 @@ impl Client {
             by: self.dispatcher.name.clone(),
             why: self.why.to_string(),
         };
-        if change.min_drain.is_none() && change.previous_traffic.is_none() {
+        let (internal, max_requests) = (change.internal, change.max_requests);
+        if change.min_drain.is_none()
+            && change.previous_traffic.is_none()
+            && (internal, max_requests) == (None, None)
+        {
             return Ok(call::<wire::UpdateSettingsRequest, _>(&self.dispatcher, request)
                 .await?
                 .map(settings));
         }
         let mut request = wire::UpdateSettingsRequest::from(request);
         let min_drain_ms = change.min_drain.map(|time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX));
-        request.min_drain_ms = min_drain_ms;
+        (request.min_drain_ms, request.internal, request.max_requests) =
+            (min_drain_ms, internal, max_requests);
         request.clear_previous_traffic = change.previous_traffic.as_ref().is_some_and(Vec::is_empty);
         request.previous_traffic = change.previous_traffic.into_iter().flatten().map(Into::into).collect();
         let answer = self.dispatcher.call(request).await?;
-        // Over REST, an older node ignores the field.
-        if min_drain_ms.is_some()
-            && min_drain_ms != answer.value.settings.as_ref().map(|set| set.min_drain_ms)
-        {
-            let message = "the registry is too old for minDrain, and stored only the other settings: upgrade all its nodes";
+        // An older node ignores the fields that it does not know.
+        let stored = answer.value.settings.clone().unwrap_or_default();
+        let ignored = [
+            ("minDrain", min_drain_ms.is_some_and(|ms| ms != stored.min_drain_ms)),
+            ("internal services", internal.is_some_and(|internal| internal != stored.internal)),
+            ("maxRequests", max_requests.is_some_and(|max| max != stored.max_requests)),
+        ];
+        if let Some((name, _)) = ignored.iter().find(|(_, is_ignored)| *is_ignored) {
+            let message = format!(
+                "the registry is too old for {name}, and stored only the other settings: upgrade all its nodes"
+            );
             return Err(Error::new(Code::Unimplemented, message).no_effect(Some(false)));
         }
         Ok(answer.map(settings))

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use flux_records::internal::WATCHER_HEADER;
 use http::uri::PathAndQuery;
 use proto::codec::BytesCodec;
 use proto::registry::v1 as wire;
@@ -74,11 +75,14 @@ impl Grpc {
         node: &Node,
         bearer: &Bearer,
         open: wire::WatchOpen,
+        kind: &'static str,
     ) -> Result<impl Stream<Item = Result<wire::WatchResponse, Status>> + use<>, Failure> {
         let open = wire::WatchRequest { kind: Some(wire::watch_request::Kind::Open(open)) };
         // hyper resets the HTTP/2 stream only once the requests have ended too, so the responses own the sender.
         let (sender, rest) = mpsc::unbounded_channel();
-        let requests = tokio_stream::once(open).chain(UnboundedReceiverStream::new(rest));
+        let mut requests =
+            tonic::Request::new(tokio_stream::once(open).chain(UnboundedReceiverStream::new(rest)));
+        requests.metadata_mut().insert(WATCHER_HEADER, tonic::metadata::MetadataValue::from_static(kind));
         match registry(self.channel(node, bearer)?).watch(requests).await {
             Ok(reply) => Ok(reply.into_inner().map(move |response| {
                 let _owned = &sender;

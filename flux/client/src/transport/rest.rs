@@ -4,7 +4,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http::{StatusCode, header};
+use flux_records::internal::WATCHER_HEADER;
+use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyDataStream, BodyExt, Full, Limited};
 use hyper::body::{Frame, Incoming};
 use hyper_util::client::legacy::Client;
@@ -105,6 +106,7 @@ impl Rest {
         node: &Node,
         bearer: &Bearer,
         open: &wire::WatchOpen,
+        kind: &'static str,
         wait: Duration,
     ) -> Result<Vec<wire::WatchResponse>, Failure> {
         let request = Request::new(&calls::REGISTRY_WATCH, &[])
@@ -114,6 +116,7 @@ impl Rest {
             .query("since", &Some(open.after_revision).filter(|_| open.min_revision == 0))
             .query("min_revision", &open.min_revision)
             .query("wait", &format!("{}s", wait.as_secs()));
+        let request = Request { watcher: Some(kind), ..request };
         let response = with_idle_timeout(self.open(node, bearer, request)).await;
         let (status, body) =
             read(response.map_err(Failure::no_response)?).await.map_err(Failure::no_response)?;
@@ -140,7 +143,8 @@ impl Rest {
 
     /// Returns the body of a successful GET of `path`.
     pub(crate) async fn get(&self, node: &Node, bearer: &Bearer, path: &str) -> Result<Bytes, Error> {
-        let request = Request { method: "GET", path_and_query: path.to_owned(), body: Bytes::new() };
+        let request =
+            Request { method: "GET", path_and_query: path.to_owned(), body: Bytes::new(), watcher: None };
         let (status, body) = read(self.open(node, bearer, request).await?).await?;
         if status.is_success() { Ok(body) } else { Err(parse_error(status, &body).error) }
     }
@@ -152,7 +156,7 @@ impl Rest {
         bearer: &Bearer,
         request: Request,
     ) -> Result<http::Response<Incoming>, Error> {
-        let url = format!("{}{}", node.rest, request.path_and_query);
+        let (url, watcher) = (format!("{}{}", node.rest, request.path_and_query), request.watcher);
         let mut request = http::Request::builder()
             .method(request.method)
             .uri(url)
@@ -161,6 +165,9 @@ impl Rest {
             .body(Full::new(request.body))
             .map_err(|error| Error::invalid(format!("{}: {error}", node.rest)))?;
         bearer.add_to(request.headers_mut());
+        if let Some(kind) = watcher {
+            request.headers_mut().insert(WATCHER_HEADER, HeaderValue::from_static(kind));
+        }
         self.client
             .request(request)
             .await

@@ -17,6 +17,8 @@ pub struct Request {
     pub(super) method: &'static str,
     pub(super) path_and_query: String,
     pub(super) body: Bytes,
+    /// The kind of watcher, if this is a watch.
+    pub(super) watcher: Option<&'static str>,
 }
 
 /// A field that can be sent in a query.
@@ -61,7 +63,7 @@ impl Request {
                 path_and_query.extend(utf8_percent_encode(&value.to_string(), ESCAPED));
             }
         }
-        Request { method: route.method, path_and_query, body: Bytes::new() }
+        Request { method: route.method, path_and_query, body: Bytes::new(), watcher: None }
     }
 
     /// Adds a parameter, unless it has its default value.

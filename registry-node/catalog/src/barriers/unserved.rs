@@ -75,7 +75,13 @@ impl Tracker {
         });
         stored.reduce(|first, next| (first.0 + next.0, first.1)).or_else(|| {
             routes.reported.iter().find_map(|(targets, balancer)| {
-                Some((1, format!("its route at {balancer} has {}", self.lack(catalog, service, targets)?)))
+                let lack = self.lack(catalog, service, targets)?;
+                let problem = match catalog.settings().get(service).is_some_and(|settings| settings.internal)
+                {
+                    true => format!("it is internal, and has {lack}"),
+                    false => format!("its route at {balancer} has {lack}"),
+                };
+                Some((1, problem))
             })
         })
     }

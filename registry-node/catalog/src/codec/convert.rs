@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use super::{
     CommandV1, ForeignV4, OriginV1, OutcomeV1, ProposalV1, ProposalV3, ProposalV4, ProvenanceV1,
-    RecordTailV1, RecordV1, SettingsV5, SpecV1,
+    RecordTailV1, RecordV1, SettingsV5, SettingsV7, SpecV1,
 };
 use crate::{
     Command, Foreign, InstanceId, Invalid, Origin, Outcome, Proposal, Provenance, Record, Scope, ServiceName,
@@ -60,6 +60,15 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
                 service: service.as_ref().map(|service| service.as_str().into()),
             },
             Command::Leave { id } => CommandV1::Leave { id: id.into() },
+            Command::SetSettings { service, change } if change.needs_level_6() => CommandV1::SetSettingsV7 {
+                service: service.as_str().into(),
+                min_ready: change.min_ready,
+                traffic: change.traffic.as_ref().map(Cow::Borrowed),
+                min_drain_ms: change.min_drain_ms,
+                previous_traffic: change.previous_traffic.as_deref().map(Cow::Borrowed),
+                internal: change.internal,
+                max_requests: change.max_requests,
+            },
             Command::SetSettings { service, change } if change.needs_level_4() => CommandV1::SetSettingsV5 {
                 service: service.as_str().into(),
                 min_ready: change.min_ready,
@@ -132,7 +141,34 @@ impl CommandV1<'_> {
             CommandV1::SetSettingsV5 { service, min_ready, traffic, min_drain_ms, previous_traffic } => {
                 let (traffic, previous_traffic) =
                     (traffic.map(Cow::into_owned), previous_traffic.map(Cow::into_owned));
-                let change = SettingsChange { min_ready, traffic, min_drain_ms, previous_traffic };
+                let change = SettingsChange {
+                    min_ready,
+                    traffic,
+                    min_drain_ms,
+                    previous_traffic,
+                    ..Default::default()
+                };
+                Command::SetSettings { service: ServiceName::new(service)?, change }
+            }
+            CommandV1::SetSettingsV7 {
+                service,
+                min_ready,
+                traffic,
+                min_drain_ms,
+                previous_traffic,
+                internal,
+                max_requests,
+            } => {
+                let (traffic, previous_traffic) =
+                    (traffic.map(Cow::into_owned), previous_traffic.map(Cow::into_owned));
+                let change = SettingsChange {
+                    min_ready,
+                    traffic,
+                    min_drain_ms,
+                    previous_traffic,
+                    internal,
+                    max_requests,
+                };
                 Command::SetSettings { service: ServiceName::new(service)?, change }
             }
             CommandV1::Drain { term, id, reg_rev, ready } => {
@@ -156,7 +192,7 @@ impl CommandV1<'_> {
 
 impl<'a> From<&'a Settings> for SettingsV5<'a> {
     fn from(settings: &'a Settings) -> SettingsV5<'a> {
-        let Settings { min_ready, traffic, min_drain_ms, previous_traffic } = settings;
+        let Settings { min_ready, traffic, min_drain_ms, previous_traffic, .. } = settings;
         SettingsV5 {
             min_ready: *min_ready,
             traffic: Cow::Borrowed(traffic),
@@ -174,7 +210,20 @@ impl From<SettingsV5<'_>> for Settings {
             traffic: traffic.into_owned(),
             min_drain_ms,
             previous_traffic: previous_traffic.into_owned(),
+            ..Settings::default()
         }
+    }
+}
+
+impl<'a> From<&'a Settings> for SettingsV7<'a> {
+    fn from(settings: &'a Settings) -> SettingsV7<'a> {
+        SettingsV7 { base: settings.into(), internal: settings.internal, max_requests: settings.max_requests }
+    }
+}
+
+impl From<SettingsV7<'_>> for Settings {
+    fn from(SettingsV7 { base, internal, max_requests }: SettingsV7<'_>) -> Settings {
+        Settings { internal, max_requests, ..Settings::from(base) }
     }
 }
 
@@ -268,6 +317,9 @@ impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
             Outcome::Refused(refusal) => OutcomeV1::Refused(*refusal),
             Outcome::Joined => OutcomeV1::Joined,
             Outcome::Left { found } => OutcomeV1::Left { found: *found },
+            Outcome::SettingsSet { settings, revision } if settings.needs_level_6() => {
+                OutcomeV1::SettingsSetV7 { settings: settings.into(), revision: *revision }
+            }
             Outcome::SettingsSet { settings, revision } if settings.needs_level_4() => {
                 OutcomeV1::SettingsSetV5 { settings: settings.into(), revision: *revision }
             }
@@ -304,6 +356,9 @@ impl OutcomeV1<'_> {
                 revision,
             },
             OutcomeV1::SettingsSetV5 { settings, revision } => {
+                Outcome::SettingsSet { settings: settings.into(), revision }
+            }
+            OutcomeV1::SettingsSetV7 { settings, revision } => {
                 Outcome::SettingsSet { settings: settings.into(), revision }
             }
             OutcomeV1::RowsWritten { revision, mod_revs } => {

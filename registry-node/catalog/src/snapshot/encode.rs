@@ -9,7 +9,7 @@ use super::{
     items::{HeaderV1, ItemV1},
 };
 use crate::{
-    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, Participant, Record,
+    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, Participant, Record,
     codec::{self, RecordV1},
     tables::Table,
 };
@@ -63,6 +63,9 @@ impl Catalog {
     /// Returns the lowest version from 2 that has all items that this catalog can have.
     fn snapshot_version(&self) -> u16 {
         // From level 3, the level decides, which saves a pass over the items.
+        if self.feature_level >= LEVEL_6 {
+            return 8;
+        }
         if self.feature_level >= LEVEL_5 {
             return 7;
         }
@@ -140,6 +143,9 @@ impl Catalog {
             annotated(owner, None, item)
         });
         let settings = self.settings.iter().map(|(service, settings)| {
+            if settings.needs_level_6() {
+                return ItemV1::SettingsV7 { service: service.as_str(), settings: settings.into() };
+            }
             if settings.needs_level_4() {
                 return ItemV1::SettingsV5 { service: service.as_str(), settings: settings.into() };
             }

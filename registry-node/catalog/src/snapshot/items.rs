@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    codec::{ForeignV4, OutcomeV1, RecordV1, SettingsV5, TokenV3},
+    codec::{ForeignV4, OutcomeV1, RecordV1, SettingsV5, SettingsV7, TokenV3},
     tables::Table,
     types::Traffic,
 };
@@ -104,6 +104,11 @@ pub enum ItemV1<'a> {
         key: &'a str,
         revision: u64,
     },
+    /// Since version 8.
+    SettingsV7 {
+        service: &'a str,
+        settings: SettingsV7<'a>,
+    },
 }
 
 impl ItemV1<'_> {
@@ -119,6 +124,7 @@ impl ItemV1<'_> {
             Self::Identity(_) | Self::Tokens { .. } | Self::Token(_) | Self::RevokedToken { .. } => 4,
             Self::Foreign(_) | Self::AbsentRevision(_) | Self::ServiceRevision { .. } => 5,
             Self::SettingsV5 { .. } | Self::Table { .. } | Self::Row { .. } | Self::DeletedRow { .. } => 6,
+            Self::SettingsV7 { .. } => 8,
         }
     }
 }

@@ -10,7 +10,7 @@ use futures_util::{
     future::{self, Either},
 };
 use registry_catalog::{
-    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, Outcome, Record, Refusal, Role,
+    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, LEVEL_6, Outcome, Record, Refusal, Role,
     SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange,
     barriers::{Barrier, Budget, Failure, Unconfirmed, Verdict},
     rollouts::Versions,
@@ -192,8 +192,18 @@ impl Registry {
         change: SettingsChange,
         caller: Caller,
     ) -> Result<Answer<Revised<Settings>>, Error> {
-        let core = self.authorize("set_settings", Need::Service(Role::Operate, &service))?;
+        let need = match change.is_only_internal() {
+            true => Need::OneOf(&[Role::Register, Role::Operate], Some(&service)),
+            false => Need::Service(Role::Operate, &service),
+        };
+        let core = self.authorize("set_settings", need)?;
         core.require_deploys().await?;
+        if change.needs_level_6() {
+            core.require_level(LEVEL_6, "internal services and request limits").await?;
+        }
+        if change.internal == Some(true) {
+            Box::pin(core.admit_internal(&service)).await?;
+        }
         if change.needs_level_4() {
             core.require_level(LEVEL_4, "least drain times and previous shares").await?;
         }

@@ -276,6 +276,8 @@ fn describe(core: &Core, command: &Command) -> Value {
                 "traffic": change.traffic,
                 "minDrainMs": change.min_drain_ms,
                 "previousTraffic": change.previous_traffic,
+                "internal": change.internal,
+                "maxRequests": change.max_requests,
             })
         }
         Command::CreateToken { token, .. } => json!({

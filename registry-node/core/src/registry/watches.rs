@@ -9,7 +9,11 @@ use futures_util::{
 use registry_catalog::{Event, Grants, Role, ServiceName};
 use tokio::time::Instant;
 
-use super::{Core, Error, Registry, quota};
+use super::{
+    Core, Error, Registry,
+    internal::{Audience, InternalFilter},
+    quota,
+};
 use crate::{
     access::Need,
     consensus::{self, Consensus},
@@ -56,6 +60,7 @@ impl Registry {
             caller: self.clone(),
             filter: is_filtered.then(|| identity.grants().clone()),
             ended: identity.is_authenticated().then(|| self.ended().boxed()),
+            internal: None,
             _permit: permit,
         })
     }
@@ -83,18 +88,36 @@ pub struct Watcher {
     caller: Registry,
     /// Set if the cursor returns services that the caller may not read.
     filter: Option<Grants>,
+    internal: Option<Box<InternalFilter>>,
     /// `None` while authentication is off, and once it has completed. The check after each update then suffices.
     ended: Option<BoxFuture<'static, Error>>,
     _permit: quota::Permit,
 }
 
 impl Watcher {
+    /// Adapts the internal services to `audience`, if this is a watch of all services.
+    pub fn for_audience(mut self, audience: Option<Audience>) -> Watcher {
+        let filter =
+            |audience| Box::new(InternalFilter::new(audience, self.consensus.cluster_id().to_string()));
+        self.internal = audience.filter(|_| self.cursor.is_of_all_services()).map(filter);
+        self
+    }
+
     /// Returns the next update within one second, or two if a snapshot is needed. Cancel-safe. After an error the
     /// client must start a new watch, on another node if this one has stopped serving.
     pub async fn next(&mut self) -> Result<Update, Error> {
         let silent_until = self.filter.as_ref().map(|_| Instant::now() + HIDDEN_SILENCE_MAX);
         loop {
-            let update = self.next_unfiltered().await?;
+            let mut update = self.next_unfiltered().await?;
+            if let Some(internal) = &mut self.internal {
+                if self.cursor.read(|catalog| internal.refresh(catalog))
+                    && matches!(internal.audience, Audience::OlderSdk { is_stream: true })
+                    && !matches!(update, Update::Reset { .. })
+                {
+                    self.cursor.start_over();
+                }
+                update = internal.apply(update);
+            }
             let Some(grants) = &self.filter else { return Ok(update) };
             match readable(update, grants) {
                 Update::Progress { .. } if silent_until.is_some_and(|until| Instant::now() < until) => {}

@@ -41,6 +41,8 @@ pub async fn update_settings(
         traffic: (request.clear_traffic || has_traffic).then_some(request.traffic),
         min_drain_ms: request.min_drain_ms,
         previous_traffic: (request.clear_previous_traffic || has_previous).then_some(previous),
+        internal: request.internal,
+        max_requests: request.max_requests,
     };
     change.validate()?;
     let caller = client.caller(request.by, request.why)?;

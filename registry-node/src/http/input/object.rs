@@ -14,7 +14,7 @@ const CONDITIONS: [&str; 4] = ["reg_rev", "expected_revision", "dry_run", "beats
 const READ_CONDITIONS: [&str; 2] = ["at", "at_revision"];
 
 /// Fields without which a call still succeeds, but does something else. A body that misspells one is rejected.
-const CRITICAL: [&str; 14] = [
+const CRITICAL: [&str; 16] = [
     "reg_rev",
     "expected_revision",
     "client",
@@ -27,6 +27,8 @@ const CRITICAL: [&str; 14] = [
     "reachable_only",
     "min_ready",
     "min_drain_ms",
+    "internal",
+    "max_requests",
     "traffic",
     "clear_traffic",
 ];

@@ -19,7 +19,7 @@ fn rest_requests_keep_their_form() {
         &wire::SetServiceSettingsRequest { service: "web".into(), min_ready: Some(0), ..Default::default() },
     ];
     let lines = requests.map(|request| {
-        let RestRequest { method, path_and_query, body } = request.rest();
+        let RestRequest { method, path_and_query, body, .. } = request.rest();
         format!("{method} {path_and_query} {}", String::from_utf8_lossy(&body)).trim_end().to_owned()
     });
     expect![[r#"

@@ -2,15 +2,15 @@
 
 use proto::registry::v1 as pb;
 use registry_catalog::{
-    Catalog, GRANTS_MAX, Invalid, ROOT, Role, TokenHash,
+    Catalog, GRANTS_MAX, Invalid, LEVEL_6, ROOT, Role, TokenHash,
     tables::{RowWrite, Table},
 };
 
 use super::{
     not_initialised, refused,
     rows::{
-        self, BALANCER, CLUSTER, ClusterRow, HOST, HostRow, INVITATION, InvitationRow, NODE, ROLES, SEALED,
-        SERVICES, has,
+        self, BALANCER, CLUSTER, ClusterRow, HOST, HostRow, INTERNAL, INVITATION, InvitationRow, NODE, ROLES,
+        SEALED, SERVICES, has,
     },
     tokens::{grants_for, hash, host_token_name},
     unreadable,
@@ -48,6 +48,9 @@ impl Registry {
             return Err(self.needs_token("create_invitation"));
         }
         let mut row = new_invitation(request, self.identity().name(), access::now_ms())?;
+        if has(&request.roles, INTERNAL) {
+            core.require_level(LEVEL_6, "hosts with the role internal").await?;
+        }
         row.creator_sha256 = self.token_hash().map(|hash| hash.to_hex());
         let token_ends_ms = self.identity().expires_at_ms().unwrap_or(u64::MAX);
         row.invitation.expires_at_ms = row.invitation.expires_at_ms.min(token_ends_ms);
@@ -205,9 +208,9 @@ pub(super) fn new_invitation(
     let limits = || services.iter().chain(routes);
     let checks = [
         (
-            roles.iter().all(|role| ROLES.contains(&role.as_str())),
+            roles.iter().all(|role| ROLES.contains(&role.as_str()) || role == INTERNAL),
             "roles",
-            "may have only node, balancer and services",
+            "may have only node, balancer, services and internal",
         ),
         ((1..=USES_MAX).contains(uses), "uses", "must be 1 to 1000"),
         ((1..=TTL_MS_MAX).contains(ttl_ms), "ttl_ms", "must be 1 ms to one day"),
@@ -246,7 +249,8 @@ pub(super) fn new_invitation(
     grants_for(Role::Route, "routes", routes)?;
     let mut invitation = pb::Invitation::default();
     invitation.id = id_of(&sha256);
-    invitation.roles = ROLES.into_iter().filter(|role| has(roles, role)).map(str::to_owned).collect();
+    invitation.roles =
+        ROLES.into_iter().chain([INTERNAL]).filter(|role| has(roles, role)).map(str::to_owned).collect();
     (invitation.services, invitation.routes) = (services.clone(), routes.clone());
     confine(&mut invitation);
     (invitation.uses, invitation.expires_at_ms) = (*uses, now_ms.saturating_add(*ttl_ms));

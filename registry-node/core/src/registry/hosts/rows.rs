@@ -19,7 +19,9 @@ pub const SEALED: &str = "sealed/";
 pub const NODE: &str = "node";
 pub const BALANCER: &str = "balancer";
 pub const SERVICES: &str = "services";
-/// All roles, in the order in which they are shown.
+/// A balancer with only an internal listener. Needs feature level 6.
+pub const INTERNAL: &str = "internal";
+/// The default roles, in the order in which they are shown.
 pub const ROLES: [&str; 3] = [NODE, BALANCER, SERVICES];
 
 /// Exists once the seed is stored.

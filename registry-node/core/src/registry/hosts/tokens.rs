@@ -14,7 +14,7 @@ use registry_catalog::{
 
 use super::{
     refused,
-    rows::{self, BALANCER, HOST, HostRow, SERVICES, has},
+    rows::{self, BALANCER, HOST, HostRow, INTERNAL, SERVICES, has},
 };
 use crate::{
     access::{self, Need},
@@ -39,7 +39,7 @@ impl Registry {
         let new = service_token(&row, request, access::now_ms())?;
         let existing = core.watchable.read(|catalog| catalog.tokens().find(&new.hash).cloned());
         let mut response = pb::AddServiceTokenResponse::default();
-        response.name = new.name.to_string();
+        (response.name, response.grants) = (new.name.to_string(), new.grants.to_strings());
         match existing {
             Some(old)
                 if (&old.name, &old.grants, &old.created_by) == (&new.name, &new.grants, &new.created_by) => {
@@ -103,8 +103,9 @@ impl Registry {
         let own =
             Token { created_by: "registry".into(), ..token(row, "host", hash, grants?, host.joined_at_ms) };
         self.add(core, own, caller).await?;
-        if has(&host.roles, BALANCER) {
-            let grants = Grants::parse(["balance", "certificates"])?;
+        let is_public = has(&host.roles, BALANCER);
+        if is_public || has(&host.roles, INTERNAL) {
+            let grants = Grants::parse(["balance"].into_iter().chain(is_public.then_some("certificates")))?;
             self.add_owned(core, token(row, "balancer", balancer, grants, host.joined_at_ms), caller).await?;
         }
         Ok(())
@@ -190,8 +191,26 @@ pub(super) fn service_token(
             grant.scope
         )));
     }
-    let grants = Grants::parse(wanted.iter().chain([&register]).map(Grant::to_string))?;
+    let further = further_grants(&row.host, &request.grants)?;
+    let grants = Grants::parse(wanted.iter().chain([&register]).chain(further.iter()).map(Grant::to_string))?;
     Ok(token(row, service, hash("token_sha256", &request.token_sha256)?, grants, now_ms))
+}
+
+/// Returns the grants with which a service finds others, if `host` may give them.
+fn further_grants(host: &pb::Host, texts: &[String]) -> Result<Grants, Error> {
+    let grants = texts.iter().map(|text| text.parse::<Grant>()).collect::<Result<Grants, _>>()?;
+    for grant in grants.iter() {
+        if !matches!((grant.role, &grant.scope), (Role::Read, _) | (Role::Balance, Scope::Service(_))) {
+            let why =
+                format!("has {grant}; a host can give only read, or balance for one service, as in read:pay");
+            return Err(Invalid::new("grants", why).into());
+        }
+        if !allows(&grants_for(grant.role, "services", &host.services)?, grant) {
+            let (name, services) = (&host.name, host.services.join(", "));
+            return Err(refused(format!("host {name} may give grants only for {services}, and not {grant}")));
+        }
+    }
+    Ok(grants)
 }
 
 /// Returns the grants of `role` for each of `scopes`, which are the request's `field`.

@@ -164,6 +164,21 @@ impl Watcher {
         self.cursor.map(|revision| Update::Progress { revision }).ok_or(TooManyResets)
     }
 
+    /// Returns whether the watcher has no service filter.
+    pub(crate) fn is_of_all_services(&self) -> bool {
+        self.subscription.service.is_none()
+    }
+
+    /// Makes the next update a reset.
+    pub(crate) fn start_over(&mut self) {
+        self.cursor = None;
+    }
+
+    /// Runs a short query of the current catalog.
+    pub(crate) fn read<T>(&self, query: impl FnOnce(&Catalog) -> T) -> T {
+        self.subscription.watchable.read(query)
+    }
+
     fn watchable(&self) -> &Inner {
         &self.subscription.watchable.0
     }

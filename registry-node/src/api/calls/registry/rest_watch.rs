@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     api::{
-        Api,
+        Api, audience,
         calls::{catalog::reject_filters, client::Client},
         convert,
         request::Params,
@@ -71,7 +71,7 @@ pub async fn serve(
         None => (cluster_id, since),
     };
     let watcher = registry.watch(service, &cluster_id, since, min_revision, peer).await;
-    let watcher = watcher.map_err(|error| api.problem(error))?;
+    let watcher = watcher.map_err(|error| api.problem(error))?.for_audience(audience::of(&headers, false));
     if event_source::accepts_events(&headers) {
         let events = server_sent(api, watcher, stop).await?;
         return Ok(Sse::new(slow_consumer::track_reads(events)).into_response());

@@ -1,0 +1,51 @@
+//! What nodes, balancers and supervisors share about internal services.
+//!
+//! Instances and settings reach a balancer separately, in any order. So the instances of an internal service carry a
+//! [`Mark`], which stands in for the setting until that arrives.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The feature that a balancer reports if it keeps internal services private.
+pub const FEATURE: &str = "internal";
+
+/// The metadata key of a [`Mark`].
+pub const MARK_KEY: &str = "flux.internal";
+
+/// The header with which the SDK opens a watch. Releases without internal services lack it.
+pub const WATCHER_HEADER: &str = "flux-watcher";
+
+/// The value of that header that asks for marks.
+pub const PARTICIPANT: &str = "participant";
+
+/// May follow a service's name in the authority of a call.
+pub const SUFFIX: &str = ".internal";
+
+/// A settings revision at which a service was internal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark {
+    /// The cluster that the revision belongs to.
+    pub cluster_id: String,
+    /// The settings revision.
+    pub revision: u64,
+}
+
+impl Mark {
+    /// Reads `CLUSTER:REVISION`.
+    pub fn parse(text: &str) -> Option<Mark> {
+        let (cluster_id, revision) = text.rsplit_once(':')?;
+        Some(Mark { cluster_id: cluster_id.to_owned(), revision: revision.parse().ok()? })
+    }
+
+    /// Returns whether the settings at `other` include those at this mark.
+    pub fn is_reached_by(&self, other: &Mark) -> bool {
+        self.cluster_id == other.cluster_id && self.revision <= other.revision
+    }
+}
+
+impl fmt::Display for Mark {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}:{}", self.cluster_id, self.revision)
+    }
+}

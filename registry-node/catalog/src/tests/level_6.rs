@@ -1,0 +1,27 @@
+//! Tests of what feature level 6 adds.
+
+use expect_test::expect_file;
+
+use super::{level_3::restarted, *};
+
+#[test]
+fn bytes_of_level_6_are_frozen() {
+    let (mut catalog, mut frozen) = (Catalog::default(), Vec::new());
+    catalog.apply(7, &parse("level 6"));
+    let pay = ServiceName::new("pay").expect("valid");
+    for change in [
+        SettingsChange { internal: Some(true), ..SettingsChange::default() },
+        SettingsChange { max_requests: Some(8), min_drain_ms: Some(900), ..SettingsChange::default() },
+        SettingsChange { min_ready: Some(1), ..SettingsChange::default() },
+    ] {
+        let proposal = Proposal::new(Command::SetSettings { service: pay.clone(), change }, Arc::default());
+        let outcome = catalog.apply(7, &proposal).outcome;
+        let (command, result) = (encode_proposal(&proposal), encode_outcome(&outcome));
+        assert_eq!((decode_proposal(&command), decode_outcome(&result)), (Ok(proposal), Ok(outcome)));
+        frozen.extend([hex(&command), hex(&result)]);
+    }
+    let catalog = restarted(&catalog);
+    assert_eq!(catalog.settings().get(&pay).map(|it| (it.internal, it.max_requests)), Some((true, 8)));
+    frozen.extend(catalog.to_chunks().iter().map(|chunk| hex(chunk)));
+    expect_file!["../golden_level_6.txt"].assert_eq(&frozen.join("\n"));
+}

@@ -1,0 +1,143 @@
+//! Keeps internal services away from the public listeners of balancers, old and new.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use flux_records::internal::{FEATURE, MARK_KEY, Mark};
+use registry_catalog::{Catalog, Event, EventKind, Record, ServiceName, barriers::State};
+use tokio::time::{Instant, sleep};
+
+use super::{Core, Error};
+use crate::{
+    consensus,
+    watch::{Batch, Shared, Snapshot, Update},
+};
+
+/// How long the balancers get to report to a new leader. They do so twice a second.
+const REPORTS_WAIT: Duration = Duration::from_secs(2);
+const REPORTS_POLL: Duration = Duration::from_millis(100);
+
+/// A watcher of all services that gets the internal ones differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Audience {
+    /// Their instances have a [`Mark`].
+    Balancer,
+    /// The watcher may be a balancer that would serve them to the public, so they are omitted.
+    OlderSdk {
+        /// A stream starts with a reset, which removes the instances that the watcher got earlier.
+        is_stream: bool,
+    },
+}
+
+/// Adapts updates to an [`Audience`].
+pub(super) struct InternalFilter {
+    pub(super) audience: Audience,
+    services: BTreeSet<ServiceName>,
+    /// The settings that `services` reflects.
+    mark: Mark,
+}
+
+impl InternalFilter {
+    pub(super) fn new(audience: Audience, cluster_id: String) -> InternalFilter {
+        InternalFilter { audience, services: BTreeSet::new(), mark: Mark { cluster_id, revision: 0 } }
+    }
+
+    /// Reads the settings, and returns whether the internal services have changed. Call it after taking an update, so
+    /// that the settings are at least as new.
+    pub(super) fn refresh(&mut self, catalog: &Catalog) -> bool {
+        let settings = catalog.settings();
+        if std::mem::replace(&mut self.mark.revision, settings.revision()) == settings.revision() {
+            return false;
+        }
+        let services = settings.iter().filter(|(_, of)| of.internal).map(|(name, _)| name.clone()).collect();
+        std::mem::replace(&mut self.services, services) != self.services
+    }
+
+    pub(super) fn apply(&self, update: Update) -> Update {
+        if self.services.is_empty() && self.audience == Audience::Balancer {
+            return update;
+        }
+        match update {
+            Update::Reset { snapshot, turn } => {
+                let all = || (0..snapshot.parts()).flat_map(|part| snapshot.part(part));
+                if !all().any(|record| self.concerns(record)) {
+                    return Update::Reset { snapshot, turn };
+                }
+                let records = all().filter_map(|record| self.record(record)).collect();
+                Update::Reset { snapshot: Arc::new(Snapshot::new(snapshot.revision, records)), turn }
+            }
+            Update::Events { revision, batches } => {
+                let batches: Vec<_> = batches.into_iter().filter_map(|shared| self.batch(shared)).collect();
+                if batches.is_empty() {
+                    Update::Progress { revision }
+                } else {
+                    Update::Events { revision, batches }
+                }
+            }
+            progress @ Update::Progress { .. } => progress,
+        }
+    }
+
+    /// A mark of another cluster means that the setting was lost with that cluster's data.
+    fn concerns(&self, record: &Record) -> bool {
+        let own_mark = || record.spec.metadata.get(MARK_KEY).and_then(Mark::parse);
+        self.services.contains(record.service())
+            || self.audience != Audience::Balancer
+                && own_mark().is_some_and(|mark| !mark.is_reached_by(&self.mark))
+    }
+
+    fn batch(&self, shared: Arc<Shared>) -> Option<Arc<Shared>> {
+        let batch = shared.batch();
+        if !batch.events.iter().any(|event| self.concerns(&event.record)) {
+            return Some(shared);
+        }
+        let adapt = |event: &Event| match event.kind {
+            EventKind::Put => Some(Event { record: self.record(&event.record)?, ..event.clone() }),
+            EventKind::Delete | EventKind::Expire => Some(event.clone()),
+        };
+        let events: Vec<Event> = batch.events.iter().filter_map(adapt).collect();
+        (!events.is_empty())
+            .then(|| Arc::new(Shared::new(Arc::new(Batch { revision: batch.revision, events }))))
+    }
+
+    fn record(&self, record: &Arc<Record>) -> Option<Arc<Record>> {
+        if !self.concerns(record) {
+            return Some(record.clone());
+        }
+        (self.audience == Audience::Balancer).then(|| {
+            let (mut marked, mark) = (Record::clone(record), self.mark.to_string());
+            let others = record.spec.metadata.iter().filter(|(key, _)| *key != MARK_KEY);
+            Arc::make_mut(&mut marked.spec).metadata = others.chain([(MARK_KEY, mark.as_str())]).collect();
+            Arc::new(marked)
+        })
+    }
+}
+
+impl Core {
+    /// Fails if `service` is not internal yet, and a connected balancer does not know internal services.
+    pub(super) async fn admit_internal(&self, service: &ServiceName) -> Result<(), Error> {
+        let is_internal = |catalog: &Catalog| catalog.settings().get(service).is_some_and(|of| of.internal);
+        if self.read_fresh(is_internal).await?.value {
+            return Ok(());
+        }
+        let deadline = Instant::now() + REPORTS_WAIT;
+        let older = loop {
+            let mut older = self.reports(None, "").await?.value;
+            older.retain(|it| {
+                it.status.service.is_none()
+                    && it.status.state == State::Connected
+                    && !it.features.iter().any(|feature| feature == FEATURE)
+            });
+            if older.iter().all(|it| it.reported) || Instant::now() >= deadline {
+                break older;
+            }
+            sleep(REPORTS_POLL).await;
+        };
+        let Some(first) = older.iter().find(|it| it.reported) else { return Ok(()) };
+        let why = format!(
+            "the balancer {} is too old for internal services, and could serve {service} to the public: upgrade or \
+             stop it",
+            first.status.name
+        );
+        Err(consensus::Error::Refused { why }.into())
+    }
+}
