@@ -22,10 +22,15 @@ impl AddressRange {
         self.0.contains(&address.to_canonical())
     }
 
+    /// Whether the range has all addresses of its family.
+    pub fn is_everything(&self) -> bool {
+        self.0.prefix_len() == 0
+    }
+
     /// Returns a warning if this entry of `key`, a list of trusted peers, is probably wider than intended.
     pub fn warning(&self, key: &str) -> Option<String> {
         let range = self.0;
-        if range.prefix_len() == 0 {
+        if self.is_everything() {
             return Some(format!(
                 "{key}: {range} lets any client choose its own address; list only the addresses of your proxies"
             ));

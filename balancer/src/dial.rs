@@ -65,7 +65,7 @@ pub async fn connect_with(endpoint: &Endpoint, port: u16, handshake: Handshake) 
         Some(host) => Box::pin(connect_by_name(endpoint, host, port, handshake)).await,
         None => {
             let ip: IpAddr = endpoint.address.host.parse().map_err(io::Error::other)?;
-            endpoint.networks.check(ip).map_err(io::Error::other)?;
+            endpoint.networks.check_port(ip, port).map_err(io::Error::other)?;
             handshake.connect(SocketAddr::new(ip, port)).await
         }
     }
@@ -88,7 +88,7 @@ async fn connect_by_name(
         },
     };
     let first = endpoint.preferred_address.load(Ordering::Relaxed);
-    let check = |index: usize| endpoint.networks.check(addresses[index].ip());
+    let check = |index: usize| endpoint.networks.check_port(addresses[index].ip(), port);
     let order = (0..addresses.len()).map(|n| (first + n) % addresses.len());
     let mut untried = order.filter(|&index| check(index).is_ok()).collect::<Vec<_>>().into_iter();
     if untried.len() == 0 && !addresses.is_empty() {

@@ -37,6 +37,7 @@ mod h2;
 mod headers;
 mod https;
 mod identity;
+mod internal;
 pub(crate) mod local_reply;
 mod location;
 mod max_forwards;

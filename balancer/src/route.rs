@@ -25,6 +25,7 @@ mod explain;
 mod features;
 mod forms;
 pub mod forwarding;
+mod internal;
 pub mod limit;
 mod protection;
 mod stored;
@@ -71,6 +72,7 @@ pub struct Routes {
     /// `None` if the registry is not a source of routes.
     sources: Option<Arc<Sources>>,
     registered: Registered,
+    internal: internal::InternalRoutes,
     /// The number of routes by the hash of their name and by their strategy.
     names: RedBlackTreeMapSync<(u64, &'static str), usize>,
     /// The upstream protocol by service. [`ALL_SERVICES`] is the default for the rest.
@@ -300,6 +302,7 @@ impl Routes {
             matcher: matcher.map(Arc::new),
             sources: None,
             registered: Registered::default(),
+            internal: Default::default(),
             names: RedBlackTreeMapSync::new_sync(),
             protocols: Arc::default(),
             forwarding: Forwarding::default(),

@@ -95,6 +95,10 @@ impl Route {
 /// Returns the indexes of the file's routes, then of those with a problem, and then of the others by name.
 pub fn in_order(routes: &route::Routes) -> Vec<usize> {
     let mut all: Vec<_> = routes.iter().collect();
+    // An internal service has two routes, which share their name and their counts.
+    all.retain(|&(index, route)| {
+        routes.source(index) != route::Source::Internal || route.rewrite.prefix.is_none()
+    });
     all.sort_by_key(|&(index, route)| {
         routes.origin(index).map(|of| (of.problem.is_none(), &route.name, &of.service))
     });

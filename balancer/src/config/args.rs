@@ -64,6 +64,10 @@ pub struct Flags {
     #[arg(long, env = "BALANCER_HOST", value_name = "IP")]
     pub host: Option<IpAddr>,
 
+    /// Address of a further listener, on loopback, that serves only internal services
+    #[arg(long, env = "BALANCER_INTERNAL", value_name = "IP:PORT")]
+    pub internal: Option<SocketAddr>,
+
     /// Address of the admin server; beyond loopback, also set --admin-token-file [default: 127.0.0.1:8060]
     #[arg(long, env = "BALANCER_ADMIN", value_name = "IP:PORT")]
     pub admin: Option<SocketAddr>,

@@ -1,6 +1,6 @@
 //! The `listeners` key: client addresses with their TLS and PROXY protocol settings.
 
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::Deserialize;
@@ -24,6 +24,8 @@ pub struct Listener {
     pub proxy_protocol: Option<TrustedPeers>,
     /// The connections that are forwarded without being read.
     pub tcp: TcpTargets,
+    /// If set, it serves only internal services, to these peers.
+    pub internal: Option<TrustedPeers>,
 }
 
 impl Listener {
@@ -35,19 +37,53 @@ impl Listener {
             redirect_to_https: false,
             proxy_protocol: None,
             tcp: TcpTargets::default(),
+            internal: None,
         }
     }
 
-    /// Returns the warnings about the ranges in `proxyProtocolFrom`.
+    /// Returns an internal listener, unless the public could reach it.
+    pub(super) fn internal(address: SocketAddr, allow: Option<Vec<AddressRange>>) -> Result<Listener, Error> {
+        let is_private = match address.ip().to_canonical() {
+            IpAddr::V4(ip) => ip.is_loopback() || ip.is_private() || ip.is_link_local(),
+            IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),
+        };
+        let why = match &allow {
+            None if !is_private => {
+                "an internal listener on a public address needs allow; list its callers there, or use 127.0.0.1"
+            }
+            Some(ranges) if ranges.is_empty() => "allow is empty; list the callers' addresses",
+            Some(ranges) if ranges.iter().any(AddressRange::is_everything) => {
+                "allow would make the internal services public; list only the callers' addresses"
+            }
+            _ => {
+                let peers = allow.map_or(TrustedPeers::All, TrustedPeers::Only);
+                return Ok(Listener { internal: Some(peers), ..Listener::plain(address) });
+            }
+        };
+        Err(Error::Value(format!("listeners: {address}: {why}")))
+    }
+
+    /// Returns the warnings about the ranges in `allow` and `proxyProtocolFrom`.
     pub fn range_warnings(&self) -> Vec<String> {
+        match &self.internal {
+            Some(TrustedPeers::Only(ranges)) => {
+                return ranges.iter().filter_map(|range| range.host_bits_warning("allow")).collect();
+            }
+            Some(TrustedPeers::All) if !self.address.ip().to_canonical().is_loopback() => {
+                let what = "whoever reaches this address, also through NAT, can call the internal services; add allow";
+                return vec![format!("listeners: {}: {what}", self.address)];
+            }
+            _ => {}
+        }
         let Some(TrustedPeers::Only(ranges)) = &self.proxy_protocol else { return Vec::new() };
         ranges.iter().filter_map(|range| range.warning("proxyProtocolFrom")).collect()
     }
 
-    /// `http` or `https`, or `tcp` or `tls` if the listener serves no HTTP.
+    /// `http`, `https` or `internal`, or `tcp` or `tls` if the listener serves no HTTP.
     pub fn scheme(&self) -> &'static str {
         match &self.tls {
             Some(_) => "https",
+            None if self.internal.is_some() => "internal",
             None if self.tcp.all.is_some() => "tcp",
             None if self.tcp.passthrough.is_empty() => "http",
             None => "tls",
@@ -76,7 +112,7 @@ pub struct Certificate {
     pub key: PathBuf,
 }
 
-/// The peers that may send PROXY protocol headers.
+/// The peers that may send PROXY protocol headers, or use an internal listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrustedPeers {
     /// Any peer. Safe only if untrusted peers cannot reach the address.
@@ -106,6 +142,12 @@ pub struct ListenerFile {
     tcp: Option<TcpFile>,
     /// List of server names whose TLS connections are [passed through](tcp.md#server-names). Default: none.
     passthrough: Option<Vec<TcpFile>>,
+    /// Serves only [internal services](internal-services.md), and none of the routes. Default: `false`.
+    #[serde(default)]
+    pub(super) internal: bool,
+    /// List of addresses and CIDR ranges that may connect to an internal listener. Default: any address, but required
+    /// unless `address` is loopback or private.
+    allow: Option<Vec<AddressRange>>,
 }
 
 #[derive(Deserialize, Debug)]
@@ -255,5 +297,19 @@ fn listener(keys: ListenerFile, tcp_routes: &mut Vec<String>) -> Result<Listener
             "listeners: {address}: redirectToHttps cannot be combined with tcp or passthrough, which read no HTTP"
         )));
     }
-    Ok(Listener { address, tls, redirect_to_https: keys.redirect_to_https, proxy_protocol: trust, tcp })
+    let public = Listener {
+        address,
+        tls,
+        redirect_to_https: keys.redirect_to_https,
+        proxy_protocol: trust,
+        tcp,
+        internal: None,
+    };
+    let why = match (keys.internal, keys.allow) {
+        (false, None) => return Ok(public),
+        (false, Some(_)) => "allow requires internal: true; to restrict a route, give it a policy",
+        (true, allow) if public == Listener::plain(address) => return Listener::internal(address, allow),
+        (true, _) => "internal can be combined only with allow; move the other keys to another listener",
+    };
+    Err(Error::Value(format!("listeners: {address}: {why}")))
 }

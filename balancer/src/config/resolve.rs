@@ -6,24 +6,25 @@ use std::time::Duration;
 
 use super::args::Flags;
 use super::error::{Error, positive, shorten, within};
-use super::file::{File, Tracing};
+use super::file::File;
 use super::listeners::{self, Listener};
 use super::values::GoDuration;
 use super::yaml::Problem;
 use super::{
     Config, DebugHeaders, Limits, forwarding, load_balancing, paths, registry, route_sources, routes,
-    security,
+    security, traces,
 };
 use crate::control::record::Probe;
 use crate::control::state;
 use crate::picker;
 use crate::route::{self, Routes};
 use crate::telemetry::access::Sink;
-use crate::telemetry::trace;
 
 /// Returns the effective configuration, or the first error. Flags take precedence over the file.
 pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     let mut warnings = std::mem::take(&mut file.warnings);
+    let tracing =
+        file.tracing.take().map(|keys| traces::settings(keys, &file.origin, &mut warnings)).transpose()?;
     let (rules, outlier) = (load_balancing::rules(&flags, &file)?, load_balancing::outliers(&file)?);
     let gateway_failures = load_balancing::counts_gateway_errors(&file);
     let defaults = Limits::default();
@@ -57,7 +58,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         .with_forwarding(forwarding)
         .with_features(&features);
     let (host, port) = (flags.host.or(file.host), flags.port.or(file.port));
-    let listeners = match file.listeners {
+    let mut listeners = match file.listeners {
         Some(_) if host.is_some() || port.is_some() => {
             let what = match file.host.is_some() || file.port.is_some() {
                 true => "listeners cannot be combined with port or host; remove one of them",
@@ -73,6 +74,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
             vec![Listener::plain(SocketAddr::new(host, port.unwrap_or(8080)))]
         }
     };
+    listeners.extend(flags.internal.map(|address| Listener::internal(address, None)).transpose()?);
     warnings.extend(listeners.iter().flat_map(Listener::range_warnings));
     let tcp = listeners.iter().map(|listener| (listener.address, listener.tcp.clone())).collect();
     let inherited = route::Defaults {
@@ -81,7 +83,10 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         features: features.clone(),
     };
     let has_proxy = routes.forwarding().trusted.as_ref().is_none_or(|trusted| !trusted.ranges.is_empty());
-    let routes = routes.with_schemes(listeners::schemes(&listeners, has_proxy));
+    let mut routes = routes.with_schemes(listeners::schemes(&listeners, has_proxy));
+    if listeners.iter().any(|listener| listener.internal.is_some()) {
+        routes = routes.with_internal_listener(inherited.clone());
+    }
     let routes = routes.with_tcp(tcp, &inherited).map_err(|why| Error::Value(format!("listeners: {why}")))?;
     let acme = super::acme::resolve(file.acme, &listeners, &file.origin, &mut warnings)?;
     let admin = flags.admin.or(file.admin).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8060)));
@@ -176,22 +181,8 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
             debug_headers: file.debug_headers.unwrap_or_default(),
             server_timing: file.server_timing.unwrap_or_default(),
         },
-        tracing: file.tracing.map(tracing).transpose()?,
+        tracing,
     })
-}
-
-fn tracing(Tracing { endpoint, sample_ratio }: Tracing) -> Result<trace::Settings, Error> {
-    let sample_ratio = within("tracing.sampleRatio", sample_ratio, 0.0, 1.0)?;
-    let base = endpoint.trim_end_matches('/');
-    // Accept the endpoint with or without the path, because OpenTelemetry settings use both forms.
-    let url = format!("{}/v1/traces", base.strip_suffix("/v1/traces").unwrap_or(base));
-    let is_valid = |uri: &http::Uri| uri.scheme_str() == Some("http") && uri.authority().is_some();
-    match url.parse().ok().filter(is_valid) {
-        Some(endpoint) => Ok(trace::Settings { endpoint, sample_ratio }),
-        None => Err(Error::Value(format!(
-            "tracing.endpoint {endpoint:?} is not a valid collector address; write http://host:4318 (for TLS, run a local collector)"
-        ))),
-    }
 }
 
 /// Parses `accessLog`. A relative path may be beside the configuration file `origin`.
@@ -235,6 +226,10 @@ fn compile(
             let message = list.is_empty().then(|| "routes is empty, so every request gets 404".to_owned());
             compiled.warnings.extend(message.map(|message| Problem { at: None, message }));
             Ok(compiled)
+        }
+        // No request could use that route, but its instances would be checked.
+        (None, None) if file.listeners.as_ref().is_some_and(|all| all.iter().all(|it| it.internal)) => {
+            routes::compile(&[], &defaults).map_err(in_file)
         }
         (None, None) => {
             let routes = Routes::catch_all(defaults.load_balancing, defaults.limits);

@@ -131,6 +131,7 @@ impl Control {
         let before = sources.merged.replace_file(&file);
         sources.stored.reinstall(&before, &mut sources.merged);
         sources.tagged.forget_routes();
+        sources.merged.set_internal(self.internal.marks());
         self.state.set_routes(Arc::new(sources.merged.routes.clone()), now);
         if sources.merged.formats() != formats {
             self.state.read_tags(&sources.merged.formats(), now);
@@ -201,9 +202,13 @@ impl Control {
         }
     }
 
-    /// Brings the routes from tags up to date, and passes all changes on to the next table and its acknowledgement.
+    /// Brings the routes from tags and settings up to date, and passes all changes on to the next table and its acknowledgement.
     pub(super) fn merge_routes(&mut self, now: Instant) {
         let RouteSources { stored, tagged, last_tagged, merged, .. } = &mut self.sources;
+        if self.internal.take_changed() {
+            merged.set_internal(self.internal.marks());
+            (self.unsaved, self.next_save) = (true, now);
+        }
         let mut services = self.state.take_retagged();
         services.extend(tagged.take_affected(&stored.take_changed_hosts()));
         for service in services {

@@ -17,6 +17,7 @@ const FEATURES: &[&str] = &[
     "deploys",
     "pauses",
     "standby",
+    flux_records::internal::FEATURE,
 ];
 
 /// The followed tables, and what is still to be acknowledged about them.

@@ -24,6 +24,8 @@ pub enum ListenerKind {
     Redirecting,
     /// It has `tls`, and this configured address.
     Tls(SocketAddr),
+    /// It has `internal`, and is bound to this port.
+    Internal(u16),
 }
 
 /// How a request ended on the client's side.

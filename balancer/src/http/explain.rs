@@ -140,6 +140,10 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
         return connection(table, question);
     }
     let mut request = Request::default();
+    // No public request has a host of this form, because its port is not a number.
+    let internal = question.host.strip_prefix("internal:").filter(|name| table.routes.is_internal(name));
+    let question =
+        &ExplainRequest { host: internal.unwrap_or(&question.host).to_owned(), ..question.clone() };
     if let Err(why) = request.parse(&head(question)) {
         return Explanation::without_endpoint(
             table,
@@ -156,9 +160,12 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
     let real_client = forwarded::resolve(routes.forwarding(), &mut request, &question.client, "http");
     let client = real_client.map_or_else(|| question.client.clone(), |client| client.address);
     let question = &ExplainRequest { client, ..question.clone() };
-    let found = with_match_input(&request, scheme, |asked| table.find(request.path(), asked));
+    let found = match internal {
+        Some(service) => routes.find_internal(service.as_bytes(), request.path()),
+        None => with_match_input(&request, scheme, |asked| table.find(request.path(), asked)),
+    };
     let index = found.unwrap_or_else(|_| routes.no_route_index());
-    if is_scrape(&request, routes, index) {
+    if internal.is_none() && is_scrape(&request, routes, index) {
         let why = "the balancer answers with its own metrics".to_owned();
         return Explanation::without_endpoint(table, Outcome::AnsweredHere, why);
     }
@@ -167,7 +174,7 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
         with_match_input(&request, scheme, |asked| routes.explain_unmatched(index, request.path(), asked));
     let other =
         |(n, why)| PassedOver { name: routes.get(n).name.to_string(), source: routes.source(n).name(), why };
-    let passed_over = others.into_iter().map(other).collect();
+    let passed_over = others.into_iter().filter(|_| internal.is_none()).map(other).collect();
     let origin = routes.origin(index);
     let refusing = route.policies.iter().find(|policy| !policy.admits(question.client.parse().ok()));
     let mut explanation = match &route.action {

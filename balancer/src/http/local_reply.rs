@@ -95,8 +95,7 @@ pub fn filter_request(
     client: &ClientInfo<'_>,
 ) -> Option<LocalReply> {
     if request.method == Method::CONNECT {
-        context.reject(Reason::Method);
-        return Some(LocalReply::plain(StatusCode::METHOD_NOT_ALLOWED, "CONNECT is not supported"));
+        return Some(no_connect(context));
     }
     if is_scrape(request, &context.local.table.routes, context.route_index) {
         context.metrics.exclude();
@@ -131,6 +130,32 @@ pub fn filter_request(
         return Some(LocalReply::too_large(bytes_max));
     }
     None
+}
+
+/// Like [`filter_request`], on an internal listener. It serves no metrics, and its routes have no policies or limits.
+pub fn filter_internal(context: &mut RequestContext, request: &Request) -> Option<LocalReply> {
+    if request.method == Method::CONNECT {
+        return Some(no_connect(context));
+    }
+    match context.route_error? {
+        MatchError::None => {
+            context.reject(Reason::NoRoute);
+            let host = String::from_utf8_lossy(request.host().unwrap_or_default());
+            let first = request.path().split('/').nth(1).unwrap_or_default();
+            let text = format!(
+                "No internal service for {host:.100}/{first:.100}. Start the path with the service's name, as PAY_URL \
+                 does, or send that name as the authority. The service needs --internal."
+            );
+            Some(LocalReply::plain(StatusCode::NOT_FOUND, text))
+        }
+        error => Some(no_route(context, error)),
+    }
+}
+
+#[cold]
+fn no_connect(context: &mut RequestContext) -> LocalReply {
+    context.reject(Reason::Method);
+    LocalReply::plain(StatusCode::METHOD_NOT_ALLOWED, "CONNECT is not supported")
 }
 
 /// Applies the address lists of the route's policies, and records a refusal.

@@ -9,8 +9,8 @@ use http::Method;
 use super::context::{RequestContext, with_match_input};
 use super::prefix;
 use crate::message::FieldSink;
-use crate::route::MatchInput;
 use crate::route::rewrite::LocationMode;
+use crate::route::{MatchInput, Source};
 
 /// Rewrites `Location` in `head`, the response to `request`, if necessary.
 pub fn rewrite(context: &RequestContext, request: &Request, head: &mut impl FieldSink) {
@@ -31,8 +31,13 @@ fn translate(context: &RequestContext, request: &Request, location: &str) -> Opt
     let host = std::str::from_utf8(request.host().unwrap_or_default()).ok()?;
     let names = |other: &str| url.authority.is_some_and(|own| is_same_authority(own, other));
     let is_own_host = url.authority.is_none() || names(host);
+    let source = context.local.table.routes.source(context.route_index);
+    // nginx combines the caller's host with its own port.
+    let has_own_port =
+        || host.rsplit_once(':').is_some_and(|(name, _)| names(&format!("{name}:{}", endpoint.address.port)));
     // `rewrite.host` may be a public name, to which the endpoint redirects on purpose.
     let is_internal_host = names(&endpoint.authority)
+        || source == Source::Internal && has_own_port()
         || rewrite.location == LocationMode::Always && rewrite.host.as_deref().is_some_and(names);
     if !is_own_host && (!is_internal_host || host.is_empty()) {
         return None;
@@ -45,7 +50,14 @@ fn translate(context: &RequestContext, request: &Request, location: &str) -> Opt
     let has_public_prefix = !public.is_empty()
         && below(&internal, &public).is_none_or(str::is_empty)
         && url.path.match_indices('/').any(|(at, _)| below(&url.path[at..], &public).is_some());
-    let path = match has_public_prefix || is_own_host && is_meant() {
+    let is_correct = match source {
+        // The own paths of a service often have its name, as in `/users/1`.
+        Source::Internal => {
+            !public.is_empty() && repeats(url.path, &public) >= repeats(request.path(), &public).max(1)
+        }
+        _ => has_public_prefix || is_own_host && is_meant(),
+    };
+    let path = match is_correct {
         true => url.path.to_owned(),
         false if public.is_empty() && rest.is_empty() => "/".to_owned(),
         false => format!("{public}{rest}"),
@@ -83,6 +95,11 @@ fn has_other_route(context: &RequestContext, request: &Request, url: &Url<'_>) -
 /// Returns the rest of `path` if it starts with the whole segments of `prefix`.
 fn below<'a>(path: &'a str, prefix: &str) -> Option<&'a str> {
     path.strip_prefix(prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Counts how often `prefix`, which is not empty, starts `path`.
+fn repeats(path: &str, prefix: &str) -> usize {
+    std::iter::successors(below(path, prefix), |rest| below(rest, prefix)).count()
 }
 
 fn is_same_authority(one: &str, other: &str) -> bool {

@@ -68,13 +68,17 @@ impl Acceptor {
         self.tls.as_ref().map(|(certificates, _)| certificates)
     }
 
-    /// Returns whether a connection is anything but plain HTTP from its first byte.
+    /// Returns whether a connection must be admitted, or is anything but plain HTTP from its first byte.
     pub fn needs_handshake(&self) -> bool {
         self.settings.scheme() != "http" || self.settings.proxy_protocol.is_some()
     }
 
     /// Performs the handshakes with `peer`. Fails with the reason for rejecting the connection. The caller applies the timeout.
     pub async fn handshake(&self, mut socket: Socket, peer: SocketAddr) -> Result<Established, String> {
+        if self.settings.internal.as_ref().is_some_and(|peers| !proxy_protocol::is_trusted(peers, peer.ip()))
+        {
+            return Err("the peer is not in the internal listener's allow list".into());
+        }
         let mut client = peer;
         if let Some(trust) = &self.settings.proxy_protocol {
             if !proxy_protocol::is_trusted(trust, peer.ip()) {

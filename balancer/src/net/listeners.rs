@@ -24,6 +24,7 @@ use super::acceptor::Acceptor;
 use super::tls::automatic::{Automatic, Ports};
 use super::tls::{CertificateError, Certificates};
 use crate::config::listeners::{Listener, is_ipv6_only};
+use crate::pool::InternalAddresses;
 
 mod handover;
 #[cfg(test)]
@@ -91,6 +92,7 @@ pub struct Listeners {
     /// The sockets of the previous process, during [`Listeners::inherit`].
     inherited: Mutex<Option<Vec<ListenerSockets<OwnedFd>>>>,
     automatic: Arc<Automatic>,
+    internal: InternalAddresses,
 }
 
 impl Listeners {
@@ -102,6 +104,7 @@ impl Listeners {
             leaving: Mutex::default(),
             inherited: Mutex::default(),
             automatic: Arc::default(),
+            internal: Arc::default(),
         }
     }
 
@@ -158,6 +161,8 @@ impl Listeners {
             bound.map(|bound_listener| bound_listener.address.port()).collect()
         };
         self.automatic.ports.store(Arc::new(Ports { http: ports("http"), https: ports("https") }));
+        let internal = bound_listeners.iter().filter(|it| it.acceptor.load().settings().internal.is_some());
+        self.internal.store(Arc::new(internal.map(|it| it.address).collect()));
         self.bound_listeners.send_replace(bound_listeners);
         Ok(changed)
     }
@@ -165,6 +170,11 @@ impl Listeners {
     /// Returns the URLs of all listeners.
     pub fn urls(&self) -> Vec<String> {
         self.bound_listeners.borrow().iter().map(|bound_listener| bound_listener.url()).collect()
+    }
+
+    /// Returns the addresses of the internal listeners, now and after later changes.
+    pub fn internal_addresses(&self) -> InternalAddresses {
+        self.internal.clone()
     }
 
     /// Returns the TLS state that all listeners share.
@@ -201,9 +211,10 @@ impl Listeners {
     ) -> Result<BoundListener, ListenError> {
         let acceptor = acceptor(listener, &self.automatic)?;
         let is_activated = self.inherits_activated(listener.address);
+        let options = BindOptions { ipv6_only, may_be_absent: listener.internal.is_some() };
         let sockets = self
-            .adopt(listener.address, is_ours, ipv6_only)
-            .unwrap_or_else(|| sockets(listener.address, self.workers, is_ours, ipv6_only))
+            .adopt(listener.address, is_ours, options)
+            .unwrap_or_else(|| sockets(listener.address, self.workers, is_ours, options))
             .and_then(|(address, sockets)| {
                 Ok((address, SocketSet::new(sockets, self.workers, is_activated)?))
             });
@@ -229,38 +240,47 @@ fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     one.port() == other.port() && (is_any || one.ip() == other.ip())
 }
 
+#[derive(Clone, Copy)]
+struct BindOptions {
+    ipv6_only: bool,
+    /// Whether the host may get the address later, as that of a container engine's bridge.
+    may_be_absent: bool,
+}
+
 /// Binds `count` sockets to `address` and returns them with the bound address. `is_ours` means that this process
 /// listens there or just did, so the check for other processes is skipped.
 fn sockets(
     address: SocketAddr,
     count: usize,
     is_ours: bool,
-    ipv6_only: bool,
+    options: BindOptions,
 ) -> io::Result<(SocketAddr, Vec<std::net::TcpListener>)> {
     if address.port() != 0 && !is_ours {
         // Probe for other processes. The probe does not listen, because a client that connected to it would be reset.
-        drop(bound(address, false, ipv6_only)?);
+        drop(bound(address, false, options)?);
     }
-    let first = bind(address, ipv6_only)?;
+    let first = bind(address, options)?;
     let address = first.local_addr()?;
     let mut sockets = vec![first];
     for _ in 1..count {
-        sockets.push(bind(address, ipv6_only)?);
+        sockets.push(bind(address, options)?);
     }
     Ok((address, sockets))
 }
 
-fn bind(address: SocketAddr, ipv6_only: bool) -> io::Result<std::net::TcpListener> {
-    let socket = bound(address, true, ipv6_only)?;
+fn bind(address: SocketAddr, options: BindOptions) -> io::Result<std::net::TcpListener> {
+    let socket = bound(address, true, options)?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
 }
 
-fn bound(address: SocketAddr, shared: bool, ipv6_only: bool) -> io::Result<Socket> {
+fn bound(address: SocketAddr, shared: bool, options: BindOptions) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
         // The default depends on net.ipv6.bindv6only.
-        socket.set_only_v6(ipv6_only)?;
+        socket.set_only_v6(options.ipv6_only)?;
+    } else if options.may_be_absent {
+        socket.set_freebind_v4(true)?;
     }
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(shared)?;

@@ -75,6 +75,7 @@ impl Routes {
         let (source, is_named) = (self.source(index), |by| self.covers(by, &Host::Exact(host.to_owned())));
         let winner = &self.get(chosen).name;
         match source {
+            Source::Internal => "only internal listeners serve it".to_owned(),
             Source::Stored | Source::Tag(_) if is_named(Source::File) => {
                 "the balancer's file names this host".to_owned()
             }
@@ -90,6 +91,9 @@ impl Routes {
     /// Explains a result of [`Routes::find`].
     pub fn explain_match(&self, found: Result<usize, MatchError>) -> String {
         match found {
+            Ok(index) if self.source(index) == Source::Internal => {
+                "the call names this internal service".to_owned()
+            }
             Ok(_) if !self.has_matcher() => "the only route matches every request".to_owned(),
             Ok(_) => "it is the most specific route that matches the request".to_owned(),
             Err(why) => why.to_string(),

@@ -22,7 +22,7 @@ impl Routes {
     pub fn forms(&self, service: &Arc<str>) -> Vec<Form> {
         let own = Some(service.clone());
         let of = |key: Option<Arc<str>>| self.by_service.range((key.clone(), 0)..=(key, usize::MAX));
-        let for_all = of(None).filter(|_| !self.is_tcp_service(service));
+        let for_all = of(None).filter(|_| !self.is_only_named(service));
         let indexes: Vec<usize> = of(own).chain(for_all).map(|(_, index)| *index).take(ROUTES_MAX).collect();
         let mut forms = Vec::new();
         for scheme in self.schemes {

@@ -44,6 +44,8 @@ pub enum Source {
     Stored,
     /// The tags of instances.
     Tag(Format),
+    /// The setting `internal` of a service.
+    Internal,
 }
 
 impl Source {
@@ -53,6 +55,7 @@ impl Source {
             Source::File => "file",
             Source::Stored => "registry",
             Source::Tag(format) => format.name(),
+            Source::Internal => "internal",
         }
     }
 }
@@ -60,7 +63,7 @@ impl Source {
 /// The origin of a route from the registry.
 #[derive(Clone, Debug)]
 pub struct Origin {
-    /// Stored, or a tag.
+    /// Any but the file.
     pub source: Source,
     /// The service that owns the route.
     pub service: Arc<str>,
@@ -209,6 +212,7 @@ impl Routes {
             Source::File => self.matcher.as_ref().is_some_and(|matcher| matcher.index().covers(host)),
             Source::Stored => self.registered.stored.covers(host),
             Source::Tag(_) => self.registered.tagged.covers(host),
+            Source::Internal => false,
         }
     }
 
@@ -221,7 +225,11 @@ impl Routes {
         before: Option<&Route>,
         changes: &mut RouteChanges,
     ) -> usize {
-        let defaults = &self.sources.as_ref().expect("routes come from a source").defaults;
+        let defaults = match origin.source {
+            Source::Internal => self.internal.defaults.as_deref(),
+            _ => self.sources.as_ref().map(|sources| &sources.defaults),
+        };
+        let defaults = defaults.expect("routes come from a source");
         let position = self.registered.free.peek().copied().unwrap_or(self.registered.entries.len());
         let first = FIRST + position * SELECTORS_PER_ROUTE;
         let mut subsets = Vec::new();

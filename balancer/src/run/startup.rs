@@ -33,7 +33,7 @@ use crate::http::Shared;
 use crate::net::listeners::ListenerSockets;
 use crate::net::tls::automatic::Automatic;
 use crate::policy::PasswordChecker;
-use crate::pool::{PendingQueue, UpstreamTls};
+use crate::pool::{InternalAddresses, PendingQueue, UpstreamTls};
 use crate::reload::{ApplyListeners, Reloader};
 use crate::report::{self, Reporter};
 use crate::route::Routes;
@@ -64,6 +64,7 @@ struct Common {
     pending_queue: Arc<PendingQueue>,
     metrics: Arc<Metrics>,
     automatic: Arc<Automatic>,
+    internal: InternalAddresses,
 }
 
 /// Binds the listeners and starts the workers and all background tasks.
@@ -98,6 +99,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         pending_queue: Arc::default(),
         metrics: Arc::new(Metrics::new()),
         automatic: listeners.automatic().clone(),
+        internal: listeners.internal_addresses(),
     };
     let apply_listeners = listeners::updater(listeners.clone(), reloads.clone(), stop.accepting.clone());
     let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks);
@@ -222,7 +224,7 @@ fn build_control(
         client: client.clone(),
         reports,
         resolver: Resolver::new(ResolverSettings::system(config.name_servers.clone())),
-        networks: config.upstream_networks.clone(),
+        networks: config.upstream_networks.clone().without(common.internal.clone()),
         tls,
         prober: Prober {
             timeout: config.probe_timeout,

@@ -102,6 +102,8 @@ fn spawn_connection(worker: &Rc<Worker>, accepted: Accepted, permit: OwnedSemaph
     tasks.spawn_local(async move {
         worker.metrics.connections.inc();
         let _open = OpenConnection { gauge: worker.metrics.connections.clone(), _permit: permit };
+        let port = |_| stream.local_addr().map_or(0, |address| address.port());
+        let internal = acceptor.settings().internal.as_ref().map(port).map(ListenerKind::Internal);
         let socket = Socket::new(stream, worker.write_batch.clone());
         let established = match acceptor.needs_handshake() {
             // Boxed, because a task occupies the memory of its largest state for its whole life.
@@ -114,7 +116,7 @@ fn spawn_connection(worker: &Rc<Worker>, accepted: Accepted, permit: OwnedSemaph
                 let listener = match acceptor.settings() {
                     settings if settings.tls.is_some() => ListenerKind::Tls(settings.address),
                     settings if settings.redirect_to_https => ListenerKind::Redirecting,
-                    _ => ListenerKind::Plain,
+                    _ => internal.unwrap_or(ListenerKind::Plain),
                 };
                 h1::serve(worker, stream, client, listener).await
             }

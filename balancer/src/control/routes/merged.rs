@@ -6,6 +6,7 @@ use std::sync::Arc;
 use flux_client::tables::{Problem, ProblemKind};
 use flux_routes::tags::Format;
 
+use crate::control::internal::Marks;
 use crate::route::{Action, RouteChanges, Routes, Source};
 use crate::table::Table;
 
@@ -58,6 +59,19 @@ impl Merged {
         self.notes.problems.extend(file_keys(&before).map(|key| (key, None)));
         file_keys(file).for_each(|key| self.notes.list(key, String::new()));
         before
+    }
+
+    /// Makes exactly these services internal.
+    pub fn set_internal(&mut self, services: &Marks) {
+        let ended = self.routes.internal_services().filter(|name| !services.contains_key(&***name));
+        for service in ended.cloned().collect::<Vec<_>>() {
+            self.routes.remove_internal(service, self.changes.get_or_insert_default());
+        }
+        for service in services.keys() {
+            if !self.routes.is_internal(service) {
+                self.routes.add_internal(service.as_str().into(), self.changes.get_or_insert_default());
+            }
+        }
     }
 
     pub fn formats(&self) -> Vec<Format> {

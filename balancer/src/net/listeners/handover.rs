@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use serde::{Deserialize, Serialize};
 use socket2::SockRef;
 
-use super::{BACKLOG, BoundListener, ListenError, Listeners, bound, overlap};
+use super::{BACKLOG, BindOptions, BoundListener, ListenError, Listeners, bound, overlap};
 use crate::config::listeners::Listener;
 
 /// The sockets of one listener, as descriptors of type `Fd`.
@@ -180,10 +180,10 @@ impl Listeners {
         &self,
         wanted: SocketAddr,
         is_ours: bool,
-        ipv6_only: bool,
+        options: BindOptions,
     ) -> Option<io::Result<(SocketAddr, Vec<TcpListener>)>> {
         let mut inherited = self.inherited.lock().unwrap_or_else(PoisonError::into_inner);
-        Some(adopt(inherited.as_mut()?, wanted, self.workers, is_ours, ipv6_only))
+        Some(adopt(inherited.as_mut()?, wanted, self.workers, is_ours, options))
     }
 }
 
@@ -192,7 +192,7 @@ fn adopt(
     wanted: SocketAddr,
     workers: usize,
     is_ours: bool,
-    mut ipv6_only: bool,
+    mut options: BindOptions,
 ) -> io::Result<(SocketAddr, Vec<TcpListener>)> {
     if let Some(old) = inherited.iter_mut().find(|old| old.is_activated && old.serves(wanted)) {
         let fds = std::mem::take(&mut old.fds);
@@ -201,20 +201,22 @@ fn adopt(
     }
     if wanted.port() != 0 && !is_ours && !inherited.iter().any(|old| overlap(old.address, wanted)) {
         // Probe for unrelated processes.
-        drop(bound(wanted, false, ipv6_only)?);
+        drop(bound(wanted, false, options)?);
     }
     let mut sockets: Vec<TcpListener> = Vec::new();
-    if let Some(old) = inherited.iter_mut().find(|old| old.serves(wanted) && (ipv6_only || !old.ipv6_only)) {
+    if let Some(old) =
+        inherited.iter_mut().find(|old| old.serves(wanted) && (options.ipv6_only || !old.ipv6_only))
+    {
         sockets.extend(old.fds.drain(..).map(TcpListener::from));
         // Sockets share connections only if they agree on this option.
-        ipv6_only = old.address.is_ipv6() && SockRef::from(&sockets[0]).only_v6()?;
+        options.ipv6_only = old.address.is_ipv6() && SockRef::from(&sockets[0]).only_v6()?;
     }
     if sockets.is_empty() {
-        sockets.push(bound(wanted, true, ipv6_only)?.into());
+        sockets.push(bound(wanted, true, options)?.into());
     }
     let address = sockets[0].local_addr()?;
     while sockets.len() < workers {
-        sockets.push(bound(address, true, ipv6_only)?.into());
+        sockets.push(bound(address, true, options)?.into());
     }
     Ok((address, sockets))
 }

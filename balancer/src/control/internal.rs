@@ -1,0 +1,130 @@
+//! Decides which services are internal, from the settings, the marks on instances and the cache.
+//!
+//! A service stops being internal only by later settings of the cluster in which it was. Neither a node that lags nor a
+//! registry that has lost its data makes it public.
+
+use std::collections::BTreeMap;
+
+use flux_client::{EventKind, Instance, Settings, Update};
+use flux_records::internal::{MARK_KEY, Mark};
+use tracing::warn;
+
+/// With this many services, those are forgotten that have neither the setting nor an instance.
+const REMEMBERED_MAX: usize = 10_000;
+
+/// The internal services, each with the latest evidence.
+pub type Marks = BTreeMap<String, Mark>;
+
+#[derive(Default)]
+pub struct InternalServices {
+    marks: Marks,
+    /// The position of the last settings.
+    settings: Option<Mark>,
+    has_changed: bool,
+}
+
+impl InternalServices {
+    pub fn marks(&self) -> &Marks {
+        &self.marks
+    }
+
+    pub fn has_settings(&self) -> bool {
+        self.settings.is_some()
+    }
+
+    /// Returns whether the services or their clusters have changed since the last call.
+    pub fn take_changed(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    pub fn restore(&mut self, marks: Marks) {
+        (self.has_changed, self.marks) = (!marks.is_empty(), marks);
+    }
+
+    /// Reads the marks of `update`. Call it before the instances are added.
+    pub fn note_update(&mut self, update: &Update, has_instances: impl Fn(&str) -> bool) {
+        if self.marks.len() >= REMEMBERED_MAX && !matches!(update, Update::Progress { .. }) {
+            let before = self.marks.len();
+            self.marks
+                .retain(|service, mark| self.settings.as_ref() == Some(&*mark) || has_instances(service));
+            self.has_changed |= self.marks.len() < before;
+        }
+        match update {
+            Update::Reset { instances, .. } => instances.iter().for_each(|it| self.note_instance(it)),
+            Update::Events { events, .. } => {
+                events
+                    .iter()
+                    .filter(|it| it.kind == EventKind::Put)
+                    .for_each(|it| self.note_instance(&it.instance));
+            }
+            Update::Progress { .. } => {}
+        }
+    }
+
+    fn note_instance(&mut self, instance: &Instance) {
+        let Some(mark) = instance.metadata.get(MARK_KEY).and_then(|text| Mark::parse(text)) else { return };
+        if !self.settings.as_ref().is_some_and(|settings| mark.is_reached_by(settings)) {
+            self.note(&instance.service, mark);
+        }
+    }
+
+    pub fn note_settings(&mut self, cluster_id: &str, settings: &Settings) {
+        let now = Mark { cluster_id: cluster_id.to_owned(), revision: settings.revision };
+        let (before, is_set) =
+            (self.marks.len(), |name: &str| settings.services.get(name).is_some_and(|of| of.internal));
+        self.marks.retain(|service, mark| is_set(service) || !mark.is_reached_by(&now));
+        self.has_changed |= self.marks.len() < before;
+        settings.services.keys().filter(|name| is_set(name)).for_each(|name| self.note(name, now.clone()));
+        if self.settings.replace(now).is_none_or(|last| last.cluster_id != cluster_id) {
+            for (service, _) in self.marks.iter().filter(|(_, mark)| mark.cluster_id != cluster_id) {
+                warn!(
+                    service,
+                    "the registry has lost the setting `internal`; the service stays internal here"
+                );
+            }
+        }
+    }
+
+    fn note(&mut self, service: &str, mark: Mark) {
+        let known = self.marks.get(service);
+        self.has_changed |= known.is_none_or(|known| known.cluster_id != mark.cluster_id);
+        if !known.is_some_and(|known| mark.is_reached_by(known)) {
+            self.marks.insert(service.to_owned(), mark);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A step is settings in which the service is `on` or `off`, or an `instance` with a mark.
+    #[test]
+    fn only_later_settings_of_the_same_cluster_make_a_service_public() {
+        for (steps, is_internal) in [
+            ("instance=a:2", true),
+            ("instance=a:2 off=a:1", true),
+            ("instance=a:2 off=a:3", false),
+            ("off=a:3 instance=a:2", false),
+            ("on=a:1 instance=a:4 on=a:2 off=a:3", true),
+            ("on=a:2 off=b:9", true),
+            ("off=b:9 instance=a:2", true),
+            ("on=a:2 on=b:1 off=b:2", false),
+        ] {
+            let mut services = InternalServices::default();
+            for (kind, text) in steps.split(' ').filter_map(|step| step.split_once('=')) {
+                if kind == "instance" {
+                    let mut instance = Instance::new("pay", "127.0.0.1", 1);
+                    instance.metadata.insert(MARK_KEY.to_owned(), text.to_owned());
+                    services.note_instance(&instance);
+                } else {
+                    let (mark, mut settings) = (Mark::parse(text).unwrap(), Settings::default());
+                    settings.revision = mark.revision;
+                    settings.services.entry("pay".to_owned()).or_default().internal = kind == "on";
+                    services.note_settings(&mark.cluster_id, &settings);
+                }
+            }
+            assert_eq!(services.marks().contains_key("pay"), is_internal, "{steps}");
+        }
+    }
+}
