@@ -38,10 +38,15 @@ impl Addresses {
     }
 }
 
-/// Returns the name and port of each listener of `spec`, including those of adapters.
+/// Returns the name and port of each listener of `spec`, including adapters and an internal listener.
 pub(crate) fn all_ports(spec: &ProcessSpec) -> Vec<(&'static str, u16)> {
     let adapters = ADAPTERS.iter().filter_map(|(name, _)| Some((*name, spec.flag(&format!("--{name}"))?)));
-    let listeners = spec.kind.listens().into_iter().chain(adapters);
+    let listeners = spec
+        .kind
+        .listens()
+        .into_iter()
+        .chain(adapters)
+        .chain(spec.flag("--internal").map(|at| ("internal", at)));
     listeners.filter_map(|(name, address)| Some((name, port_of(address)?))).collect()
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct Features {
     pub secure: bool,
     /// Consul's and Eureka's APIs, DNS and health checks on every node.
     pub adapters: bool,
-    /// Stored routes at every balancer.
+    /// Stored routes and an internal listener at every balancer.
     pub routes: bool,
 }
 
@@ -146,6 +146,12 @@ fn own(options: &Options, given: Option<Vec<ProcessSpec>>, features: Features) -
                 std::fs::create_dir_all(&spec.dir).map_err(at(&spec.dir))?;
                 std::fs::write(&file, BALANCER_CONFIG).map_err(at(&file))?;
             }
+        }
+        if features.routes {
+            report_moved(
+                options,
+                &crate::internal_listeners::enable(&mut specs, options).map_err(plan::Error::from)?,
+            );
         }
         if features.adapters {
             let (_, free_below, is_free) = host_environment(options)?;

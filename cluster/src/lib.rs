@@ -25,6 +25,7 @@ mod error;
 mod executable;
 mod files;
 mod http;
+mod internal_listeners;
 mod launch;
 mod load;
 mod options;

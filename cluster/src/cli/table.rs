@@ -37,7 +37,7 @@ pub(super) fn adapters(specs: &[ProcessSpec]) -> String {
     if rows.len() > 1 { format!("\n{}", columns(&rows)) } else { String::new() }
 }
 
-/// Returns `status` as JSON, with the addresses of its adapters in each node that has them.
+/// Returns `status` as JSON, with the addresses of its adapters in each node that has them, and each balancer's internal listener.
 pub(super) fn json(status: &Status, specs: &[ProcessSpec]) -> serde_json::Result<String> {
     #[derive(Serialize)]
     struct Node<'a> {
@@ -47,14 +47,25 @@ pub(super) fn json(status: &Status, specs: &[ProcessSpec]) -> serde_json::Result
         adapters: Option<Addresses>,
     }
     #[derive(Serialize)]
+    struct Balancer<'a> {
+        #[serde(flatten)]
+        status: &'a BalancerStatus,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        internal: Option<String>,
+    }
+    #[derive(Serialize)]
     struct Output<'a> {
         nodes: Vec<Node<'a>>,
-        balancers: &'a [BalancerStatus],
+        balancers: Vec<Balancer<'a>>,
         backends: &'a [BackendStatus],
     }
     let Status { nodes, balancers, backends } = status;
     let adapters = |name: &str| specs.iter().find(|spec| spec.name == name).and_then(Addresses::of);
     let nodes = nodes.iter().map(|status| Node { status, adapters: adapters(&status.name) }).collect();
+    let internal =
+        |name: &str| specs.iter().find(|spec| spec.name == name).and_then(crate::internal_listeners::url);
+    let balancers =
+        balancers.iter().map(|status| Balancer { status, internal: internal(&status.name) }).collect();
     serde_json::to_string_pretty(&Output { nodes, balancers, backends })
 }
 

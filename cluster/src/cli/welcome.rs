@@ -46,6 +46,9 @@ pub(super) async fn welcome(cluster: &Cluster, name_dir: bool, detached: bool) -
         let server = dns.replace(':', " -p ");
         hint(format!("dig @{server} {service}.service.consul SRV"), "through DNS");
     }
+    if let Some(url) = specs.iter().find_map(crate::internal_listeners::url) {
+        hint(format!("export FLUX_INTERNAL_URL={url}"), "the internal listener, for `run --uses`");
+    }
     hint(format!("{command} kill leader"), "requests keep working; undo with: start node-N");
     hint(format!("{command} partition leader"), "the other nodes elect a leader; undo with: heal");
     hint(format!("{command} load"), "generate load, and show latency and failures");

@@ -140,12 +140,16 @@ pub(super) fn ports(layout: &Layout, record: &Record, has_tls: bool) -> Result<(
         let listeners =
             record.listeners(has_tls).into_iter().zip([", or give --http-port", ", or give --https-port"]);
         needed.extend(listeners.map(|(address, remedy)| (address, "the balancer", remedy)));
+    }
+    if record.has_balancer() {
+        needed
+            .extend(record.internal().map(|address| (address, "the balancer", ", or give --internal-port")));
         needed.push((record.admin(), "the balancer's admin API", ""));
     }
     for (at, &(address, user, remedy)) in needed.iter().enumerate() {
         let port = address.port();
         if needed[..at].iter().any(|(other, ..)| other.port() == port) {
-            let hint = "give another --http-port or --https-port".to_owned();
+            let hint = "give another --http-port, --https-port or --internal-port".to_owned();
             return Err(CliError::Usage { what: format!("port {port} would be used twice"), hint });
         }
         if bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {

@@ -7,10 +7,11 @@ use flux_config::yaml;
 use serde_json::{Value, json};
 
 use super::files::{ROUTES_SECTION, listeners_section};
-use super::layout::{BALANCER_CONFIG, Layout};
+use super::layout::{BALANCER_CONFIG, CLIENT_ENV, Layout};
 use super::record::Record;
 use super::shared::to_json;
 use super::units;
+use crate::internal_listener::{NOT_LISTENING_REMEDY, is_listening, parse_url, url_in};
 
 /// The keys of `balancer.yaml` whose values belong to one host.
 const OWN_KEYS: [&str; 7] = [
@@ -28,7 +29,11 @@ const SHARED_KEYS: [&str; 3] = ["trustedProxies", "acme", "policies"];
 
 /// Returns the keys of this host's `balancer.yaml` that will differ on a new balancer, or that need a program there.
 pub(super) fn left_behind(layout: &Layout) -> Vec<String> {
-    let own = balancer_settings(layout);
+    let mut own = balancer_settings(layout);
+    // Each host has its own internal listeners.
+    if let Some(all) = own.get_mut("listeners").and_then(Value::as_array_mut) {
+        all.retain(|listener| listener["internal"] != true);
+    }
     let record = Record::read(layout).ok().flatten();
     let mut listeners = record.map(|record| record.listeners(own["acme"].is_object())).unwrap_or_default();
     // Listening on all addresses of one family is not a setting to copy.
@@ -51,9 +56,18 @@ pub(super) fn left_behind(layout: &Layout) -> Vec<String> {
     keys
 }
 
-/// Describes what an earlier release has left on this host, each with its remedy.
+/// Describes what an earlier release has left on this host, and a missing internal listener, each with its remedy.
 pub(crate) async fn outdated(layout: &Layout) -> Vec<(String, String)> {
     let mut found = Vec::new();
+    let client = layout.read(CLIENT_ENV).ok().flatten().filter(|_| layout.is_system).unwrap_or_default();
+    if let Some(Ok(address)) = url_in(&client).map(parse_url)
+        && address.ip().is_loopback()
+        && !is_listening(address)
+    {
+        let message =
+            format!("nothing listens on {address}, so this host's programs cannot call internal services");
+        found.push((message, NOT_LISTENING_REMEDY.to_owned()));
+    }
     let sharing = units_of_shared_user(layout).await;
     if !sharing.is_empty() {
         found.push((
@@ -96,6 +110,6 @@ fn balancer_settings(layout: &Layout) -> Value {
     parse(&layout.read(BALANCER_CONFIG).ok().flatten().unwrap_or_default())
 }
 
-fn parse(text: &str) -> Value {
+pub(super) fn parse(text: &str) -> Value {
     yaml::parse(text).ok().flatten().as_ref().map_or(Value::Null, to_json)
 }

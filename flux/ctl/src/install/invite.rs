@@ -11,7 +11,7 @@ use super::invitation::Invitation;
 use super::layout::{self, Layout};
 use super::list::{self, call_failed};
 use super::pin::parse_hash;
-use super::record::{BALANCER, NODE, Record, SERVICES};
+use super::record::{BALANCER, INTERNAL, NODE, Record, SERVICES};
 use super::shared::Shared;
 use crate::credential_flags::have_same_ca;
 use crate::output::{line, table, time};
@@ -26,9 +26,9 @@ A host with the role node gets the root token and the CA's key, so its invitatio
 
 #[derive(Debug, Args)]
 pub(crate) struct Invite {
-    /// The roles that each host takes, separated by commas [default: services with --service or --route; else all, but
-    /// node only until the cluster has three].
-    #[arg(long, alias = "role", value_delimiter = ',', ignore_case = true, value_parser = [NODE, BALANCER, SERVICES])]
+    /// The roles that each host takes, separated by commas. `internal` is a balancer with only the internal listener
+    /// [default: services with --service or --route; else balancer, services, and node until the cluster has three].
+    #[arg(long, alias = "role", value_delimiter = ',', ignore_case = true, value_parser = [NODE, BALANCER, SERVICES, INTERNAL])]
     roles: Vec<String>,
     /// The number of hosts that may join.
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -123,6 +123,8 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Invi
     }
     if has_limits && allows(BALANCER) {
         session.log("warning: a balancer serves all routes and holds all certificates; --service and --route limit only `install`");
+    } else if has_limits && allows(INTERNAL) {
+        session.log("warning: a host with the role internal reads all services; --service and --route limit only `install`");
     }
     Ok(())
 }

@@ -15,10 +15,13 @@ use crate::{CliError, Session};
 pub(super) const NODE: &str = "node";
 pub(super) const BALANCER: &str = "balancer";
 pub(super) const SERVICES: &str = "services";
+/// A balancer with only the internal listener.
+pub(super) const INTERNAL: &str = "internal";
 
 pub(super) const REST_PORT: u16 = 8081;
 pub(super) const GRPC_PORT: u16 = 9091;
 pub(super) const PEER_PORT: u16 = 7091;
+pub(super) const INTERNAL_PORT: u16 = 7090;
 const ADMIN_PORT: u16 = 8060;
 
 /// The longest name of a host that the registry accepts.
@@ -40,6 +43,9 @@ pub(super) struct HostFlags {
     /// The balancer's port for HTTPS, in a cluster with automatic certificates [default: 443].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     https_port: Option<u16>,
+    /// The port of the balancer's internal listener, on loopback [default: 7090].
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    internal_port: Option<u16>,
 }
 
 /// None of these types implements `Debug`, because they hold secrets.
@@ -50,6 +56,9 @@ pub(super) struct Record {
     pub(super) address: IpAddr,
     pub(super) http_port: u16,
     pub(super) https_port: u16,
+    /// `None` on a host of an earlier release, until `hosts internal`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) internal_port: Option<u16>,
     pub(super) roles: Vec<String>,
     /// 0 without a node.
     pub(super) node_id: u64,
@@ -118,6 +127,7 @@ impl HostFlags {
             address,
             http_port: self.http_port.unwrap_or(80),
             https_port: self.https_port.unwrap_or(443),
+            internal_port: self.internal_port.or(Some(INTERNAL_PORT)),
             roles: Vec::new(),
             node_id: 0,
             origin,
@@ -128,6 +138,9 @@ impl HostFlags {
     /// Warns of a port on which the host of `record` does not listen.
     pub(super) fn warn_about_ports(&self, session: &Session<'_>, record: &Record, has_tls: bool) {
         let ports = [("--http-port", self.http_port), ("--https-port", self.https_port)];
+        if self.internal_port.is_some() && record.internal().is_none() {
+            session.log("warning: --internal-port has no effect, because this host has no internal listener");
+        }
         if !record.has(BALANCER) {
             for (flag, _) in ports.iter().filter(|(_, port)| port.is_some()) {
                 session.log(&format!(
@@ -154,6 +167,7 @@ impl HostFlags {
             .or_else(|| differs("--name", self.name.as_ref(), &record.name))
             .or_else(|| differs("--http-port", self.http_port.as_ref(), &record.http_port))
             .or_else(|| differs("--https-port", self.https_port.as_ref(), &record.https_port))
+            .or_else(|| differs("--internal-port", self.internal_port.as_ref(), &record.internal_port?))
     }
 }
 
@@ -194,6 +208,17 @@ impl Record {
 
     pub(super) fn has(&self, role: &str) -> bool {
         self.roles.iter().any(|own| own == role)
+    }
+
+    /// Returns whether the host runs a balancer, public or not.
+    pub(super) fn has_balancer(&self) -> bool {
+        self.has(BALANCER) || self.has(INTERNAL)
+    }
+
+    /// Returns the address of the internal listener. It is IPv4, because it is part of a unit's name.
+    pub(super) fn internal(&self) -> Option<SocketAddr> {
+        let ip = Some(self.admin().ip()).filter(IpAddr::is_ipv4).unwrap_or(Ipv4Addr::LOCALHOST.into());
+        self.internal_port.filter(|_| self.has_balancer()).map(|port| SocketAddr::new(ip, port))
     }
 
     pub(super) fn at(&self, port: u16) -> SocketAddr {

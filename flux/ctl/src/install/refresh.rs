@@ -9,7 +9,7 @@ use super::changes::Changes;
 use super::checks;
 use super::files::{JOIN_KEY, REGISTRY_KEY, scalar};
 use super::layout::{self, ENDPOINTS_VARIABLE, Layout, failed};
-use super::record::{BALANCER, NODE, Record};
+use super::record::{NODE, Record};
 use crate::output::line;
 use crate::{CliError, Session};
 
@@ -49,7 +49,7 @@ fn update(
         }
     };
     set(layout::CLIENT_ENV, ENDPOINTS_VARIABLE, endpoints, false)?;
-    if record.has(BALANCER) {
+    if record.has_balancer() {
         set(layout::BALANCER_CONFIG, REGISTRY_KEY, &scalar(endpoints), false)?;
     }
     // Without `join`, a first node that has lost its data would start a second cluster at the address of this one.

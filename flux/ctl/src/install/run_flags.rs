@@ -111,6 +111,13 @@ impl RunFlags {
         Ok(own)
     }
 
+    /// Adds a flag without a value, unless it is given.
+    pub(super) fn set(&mut self, flag: &str) {
+        if !self.has(flag) {
+            self.flags.push((flag.to_owned(), None));
+        }
+    }
+
     /// Returns the flags as a command line.
     pub(super) fn options(&self) -> Vec<String> {
         let words = |(flag, value): &(String, Option<String>)| match value {

@@ -6,9 +6,11 @@ use std::time::Duration;
 use flux_client::{
     BarrierOutcome, BarrierReport, Code, Error, ErrorKind, Instance, Registration, RegistrationState, Status,
 };
+use flux_records::internal::MARK_KEY;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::calls::make_internal;
 use super::flags::Run;
 use super::launch::Launch;
 use super::slot::Slot;
@@ -68,6 +70,9 @@ impl<'a, 's> Entry<'a, 's> {
     /// Registers the instance, retrying without a limit. It is cancel-safe, because the calls run in a task.
     pub async fn register(&mut self) -> Result<(), CliError> {
         if let State::Unregistered = self.state {
+            if self.launch.flags.internal {
+                Box::pin(self.become_internal()).await?;
+            }
             self.slot.refresh(&self.session.client).await;
             self.begin_registration();
         }
@@ -88,6 +93,26 @@ impl<'a, 's> Entry<'a, 's> {
             self.log("healthy and registered");
         }
         Ok(())
+    }
+
+    /// Stores the setting, which must precede the registration. The mark keeps the instance private if it registers again
+    /// at a registry that has lost its data.
+    async fn become_internal(&mut self) -> Result<(), CliError> {
+        loop {
+            match make_internal(&self.session.client, &self.instance.service).await {
+                Ok(mark) => {
+                    self.instance.metadata.insert(MARK_KEY.to_owned(), mark.to_string());
+                    return Ok(());
+                }
+                Err(error)
+                    if error.is_retryable() || matches!(error.code(), Code::Unavailable | Code::Timeout) =>
+                {
+                    self.progress(&format!("not registered yet, retrying: {error}"));
+                    sleep(QUIET_TIME).await;
+                }
+                Err(error) => return Err(CliError::call("cannot use --internal", error)),
+            }
+        }
     }
 
     /// Ends a drain. The new registration replaces the record, and fences off the drain's calls.

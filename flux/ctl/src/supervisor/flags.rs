@@ -204,6 +204,10 @@ impl Run {
                 "without --follow, neither --version nor --version-file replaces `{version}` in a program's command or --directory",
             ),
             (
+                self.internal && !self.routes.is_empty(),
+                "--internal has no effect on --route, which is public whatever its name; callers with --uses need no route",
+            ),
+            (
                 self.any_listener && self.image.is_some(),
                 "--any-listener has no effect with --image, whose listener is always accepted",
             ),

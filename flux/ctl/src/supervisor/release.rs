@@ -6,6 +6,7 @@ use std::rc::Rc;
 use flux_records::plan::Cause;
 use nix::unistd::geteuid;
 
+use super::calls;
 use super::container::{self, Image};
 use super::family::Family;
 use super::launch::{Launch, VERSION_VARIABLE};
@@ -41,7 +42,7 @@ impl Release {
             true => CliError::Other(what),
             false => CliError::Usage { what, hint: String::new() },
         };
-        let variables = Rc::new(Variables::read(&launch, &version).await.map_err(invalid)?);
+        let mut variables = Variables::read(&launch, &version).await.map_err(invalid)?;
         variables.warnings(&launch.flags).for_each(|text| session.log(&text));
         let (mut engine_variables, mut image) = (Vec::new(), None);
         if launch.flags.image.is_some() {
@@ -51,8 +52,17 @@ impl Release {
             notes.extend(Box::pin(found.obtain(session, cause)).await?);
             image = Some(Rc::new(found));
         }
+        if !launch.flags.uses.is_empty() {
+            let is_set = |name: &str| {
+                variables.by_name.contains_key(name)
+                    || engine_variables.iter().any(|(own, _)| own == name)
+                    || image.is_none() && launch.variable(name).is_some()
+            };
+            let added = Box::pin(calls::variables(session, &launch, image.as_deref(), is_set)).await;
+            variables.extend(added.map_err(invalid)?);
+        }
         let rank = (image.is_none() && is_installed(&launch)).then(|| Rc::new(Rank::new(family)));
-        Ok(Release { launch, version, notes, variables, engine_variables, image, rank })
+        Ok(Release { launch, version, notes, variables: Rc::new(variables), engine_variables, image, rank })
     }
 
     pub fn has_same_image(&self, other: &Release) -> bool {

@@ -32,7 +32,10 @@ impl Record {
 
     pub fn settings(service: &str, settings: &ServiceSettings) -> Record {
         let drain = humantime::format_duration(settings.min_drain);
-        Record::new("settings", service, format!("min-ready {}, min-drain {drain}", settings.min_ready))
+        let mut text = format!("min-ready {}, min-drain {drain}", settings.min_ready);
+        text.extend((settings.max_requests > 0).then(|| format!(", max-requests {}", settings.max_requests)));
+        text.extend(settings.internal.then_some(", internal"));
+        Record::new("settings", service, text)
     }
 
     pub fn shares(service: &str, settings: &ServiceSettings) -> Record {

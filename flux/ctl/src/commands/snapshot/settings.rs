@@ -51,15 +51,30 @@ fn plan(
     current: Option<&ServiceSettings>,
 ) -> Result<(SettingsChange, Action), CliError> {
     let (mut change, is_kept) = (SettingsChange::default(), job.flags.keep && current.is_some());
+    let (was_internal, max_requests) = current.map_or((false, 0), |it| (it.internal, it.max_requests));
+    // Even with `--keep`, restored instances must not become public.
+    let stays_public = is_kept && job.rules.both.live.has_instances(service);
+    change.internal = (saved.internal && !was_internal && !stays_public).then_some(true);
+    if was_internal && !saved.internal && !is_kept {
+        job.log(&format!(
+            "{service} stays internal; `registryctl service set {service} --internal=false` ends that"
+        ));
+    }
+    let values =
+        |it: &ServiceSettings| (it.min_ready, it.min_drain, it.max_requests, it.internal || was_internal);
     let action = match current {
         None => Action::Add,
-        Some(it) if (it.min_ready, it.min_drain) == (saved.min_ready, saved.min_drain) => Action::Keep,
-        Some(_) if is_kept => Action::Skip("this cluster has other settings".to_owned()),
+        Some(it) if values(it) == values(saved) => Action::Keep,
+        Some(_) if is_kept && change.internal.is_none() => {
+            Action::Skip("this cluster has other settings".to_owned())
+        }
         Some(_) => Action::Overwrite,
     };
     job.report(&Record::settings(service, saved), &action)?;
     if !is_kept {
         (change.min_ready, change.min_drain) = (Some(saved.min_ready), Some(saved.min_drain));
+        // Older clusters refuse the field.
+        change.max_requests = Some(saved.max_requests).filter(|max| *max != max_requests);
     }
     let shares = current.map(|it| it.traffic.clone()).unwrap_or_default();
     let action = match job.rules.shares(service, &saved.traffic, &shares) {

@@ -1,5 +1,7 @@
 //! The tokens of an installed service.
 
+use std::collections::BTreeSet;
+
 use flux_client::{Code, ErrorKind};
 use proto::registry::v1 as wire;
 
@@ -16,11 +18,25 @@ impl Service<'_> {
         Some(text.trim().to_owned())
     }
 
-    /// Returns whether the registry accepts `token`.
-    pub(super) async fn is_valid(&self, session: &Session<'_>, token: &str) -> Result<bool, CliError> {
+    /// Returns whether the registry accepts `token`, and `grants` are all that it has from `--grant`.
+    pub(super) async fn is_current(
+        &self,
+        session: &Session<'_>,
+        token: &str,
+        grants: &[String],
+    ) -> Result<bool, CliError> {
         let client = self.layout.client(session, token)?;
         match Box::pin(client.whoami()).await {
-            Ok(_) => Ok(true),
+            Ok(answer) => {
+                let is_further = |grant: &&str| grant.starts_with("read") || grant.starts_with("balance");
+                let held =
+                    BTreeSet::from_iter(answer.value.grants.iter().map(String::as_str).filter(is_further));
+                let wanted = BTreeSet::from_iter(grants.iter().map(|grant| grant.trim_end_matches(":*")));
+                if held != wanted {
+                    session.log(&format!("{} must restart, because --grant has changed", self.unit));
+                }
+                Ok(held == wanted)
+            }
             Err(error) if error.kind() == ErrorKind::Unauthenticated => Ok(false),
             Err(error) => Err(failed(&format!("cannot check the token of {}", self.name), &error)),
         }
@@ -42,22 +58,28 @@ impl Service<'_> {
         self.revoke_tokens(session, changes, kept).await.map(|_| true)
     }
 
-    /// Makes `token` valid for the service and `routes`. The inner error is a refusal, which another secret may avoid.
+    /// Makes `token` valid for the service, `routes` and `grants`. The inner error is a refusal, which another secret may avoid.
     pub(super) async fn add_token(
         &self,
         session: &Session<'_>,
         changes: &mut Changes<'_>,
         token: &str,
         routes: &[String],
+        grants: &[String],
     ) -> Result<Result<(), CliError>, CliError> {
         let mut request = wire::AddServiceTokenRequest::default();
         (request.service, request.routes, request.token_sha256) =
             (self.name.to_owned(), routes.to_vec(), secret::hash(token));
+        request.grants = grants.to_vec();
         if self.edit_seed(changes, "", Some(&request))?.is_some() {
             return Ok(Ok(()));
         }
         let what = format!("cannot obtain a token for {}", self.name);
         match session.call(request).await {
+            Ok(answer) if !grants.is_empty() && answer.value.grants.is_empty() => Err(CliError::Refused {
+                what: format!("{what}: the registry is too old for --grant"),
+                hint: "upgrade all its nodes".to_owned(),
+            }),
             Ok(_) => Ok(Ok(())),
             Err(error) if error.code() == Code::Precondition => Ok(Err(failed(&what, &error))),
             Err(error) => Err(failed(&what, &error)),

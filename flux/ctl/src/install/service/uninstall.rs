@@ -99,6 +99,15 @@ impl Service<'_> {
             return Ok("not installed");
         }
         session.log(&format!("{} keeps its user, its directory /{} and any routes", self.name, self.state));
+        if self.seed()?.is_none()
+            && let Ok(answer) = Box::pin(session.client.service_settings(self.name)).await
+            && answer.value.services.get(self.name).is_some_and(|settings| settings.internal)
+        {
+            session.log(&format!(
+                "it stays internal; once no host runs it, run `registryctl service set {} --internal=false`",
+                self.name
+            ));
+        }
         Ok("removed")
     }
 

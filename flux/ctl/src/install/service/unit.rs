@@ -51,7 +51,7 @@ impl Service<'_> {
         let supervisor = self.supervisor().await.filter(|_| is_running);
         let has_new_token = self.layout.read(&self.token)?.is_none_or(|old| old.trim() != token);
         let needs_token = match self.running_token().filter(|_| is_running) {
-            Some(running) => !self.is_valid(session, &running).await?,
+            Some(running) => !self.is_current(session, &running, files.grants).await?,
             None => has_new_token,
         };
         let verb = match self.verb_for(files, supervisor.as_ref())? {

@@ -57,7 +57,11 @@ impl Words {
     }
 
     pub fn has_host_network(&self) -> bool {
-        self.value(&["--network", "--net"]) == Some("host")
+        self.network() == Some("host")
+    }
+
+    pub fn network(&self) -> Option<&str> {
+        self.value(&["--network", "--net"])
     }
 
     /// Returns the last value of the flag that has one of `names`.
