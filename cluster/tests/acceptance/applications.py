@@ -23,6 +23,18 @@ def django_project(host: Machine) -> None:
     append(project / "shop/settings.py", f'INSTALLED_APPS.append("orders")\n{settings}')
 
 
+def django_image(host: Machine) -> None:
+    """Creates the image localhost/shop from the host's Python and its release v1."""
+    host.run(r"""
+        libraries=$(ldd /usr/bin/python3 /usr/lib/python3.*/lib-dynload/*.so | grep -oP '\s\K/\S+' | sort -u)
+        tar -chf shop.tar /usr/bin/python3 /usr/lib/python3.* $libraries /usr/share/zoneinfo/UTC /etc/passwd /etc/group
+        tar -rf shop.tar --exclude '*.po' --exclude 'psycopg*' /srv/web/v1
+        tar -rf shop.tar --no-recursion /tmp
+        docker import --change 'WORKDIR /srv/web/v1' --change 'CMD [".venv/bin/gunicorn", "shop.wsgi"]' shop.tar localhost/shop
+        rm shop.tar
+    """)
+
+
 def express_release(hosts: list[Machine], service: str, version: str, code: str = "") -> None:
     """Creates /srv/SERVICE/VERSION. `code` precedes the application's middleware."""
     for host in hosts:

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 
 from machines import Site
 from scenarios import (
+    calls,
     containers,
     deploys,
     footprint,
@@ -43,7 +44,7 @@ SEQUENCES = (
     (containers.run_image,),
 )
 # These need the machines to themselves.
-LAST = (footprint.heavy_output, recovery.no_problem_remains)
+LAST = (footprint.heavy_output, calls.django_calls_express, recovery.no_problem_remains)
 JOURNAL_LINES = 40
 
 

@@ -5,6 +5,7 @@ const { version } = require("../package.json");
 const copy = require("node:crypto").randomUUID();
 
 router.get("/", (request, response) => response.json({ version, copy }));
+router.all("/charge", (request, response) => response.json({ charged: version }));
 router.get("/variables", (request, response) => response.json(process.env));
 router.post("/exit", (request, response) => response.end(() => process.exit(0)));
 // Takes 400 MB, which is more than the scenarios allow.

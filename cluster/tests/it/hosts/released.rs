@@ -148,3 +148,27 @@ fn node_service_and_context_work_with_their_files() {
         assert!(!machine.path("etc/flux/services/web.env").exists());
     });
 }
+
+#[test]
+fn one_command_adds_the_internal_listener() {
+    run(async {
+        let machine = unpack("released_internal");
+        let (before, address) = (machine.read("etc/flux/balancer.yaml"), format!("{}:7090", machine.address));
+        for _ in 0..2 {
+            machine.ctl("hosts internal").await.ok();
+        }
+        let (after, entry) = (
+            machine.read("etc/flux/balancer.yaml"),
+            format!("  - {{ address: \"{address}\", internal: true }}\n"),
+        );
+        assert_eq!(after.split_once(&entry).map(|(start, end)| [start, end].concat()), Some(before));
+        assert_eq!(
+            machine
+                .read("etc/flux/client.env")
+                .matches(&format!("FLUX_INTERNAL_URL=http://{address}\n"))
+                .count(),
+            1
+        );
+        Outcome::of(&mut machine.server("balancer", "check")).await.ok();
+    });
+}

@@ -1,0 +1,80 @@
+//! Calls between services: the listener of a host, the role `internal`, `--uses` and `--grant`.
+
+use std::{fs, os::unix::fs::PermissionsExt};
+
+use hyper::Method;
+
+use super::machine::{Machine, Outcome};
+use crate::support::{TIMEOUT, eventually, request, run};
+
+#[test]
+fn host_with_the_role_internal_calls_a_service_of_another() {
+    run(async {
+        let (mut first, _) = Machine::first("calls", "").await;
+        let mut caller = Machine::new("calls", "caller");
+        caller.join(&first.invite("--roles services,internal --service shop,web").await).await.ok();
+        caller.start_balancer();
+        assert!(!caller.path("etc/flux/balancer/seal.key").exists());
+        assert_eq!(caller.read("etc/flux/balancer.yaml").matches("address:").count(), 1);
+
+        caller.ctl("install shop --grant operate:web -- shop").await.fails(2, "only read");
+        caller.ctl("install shop --grant read:pay -- shop").await.fails(6, "and not read:pay");
+        caller.ctl("install shop --uses a-b,a.b -- shop").await.fails(2, "A_B_URL");
+        let err =
+            caller.ctl("install shop --uses web --env WEB_ADDR=own --grant read:web -- shop").await.ok().err;
+        assert!(err.contains("web is not internal"), "{err}");
+        let tokens = first.ctl("token list").await.ok().out;
+        let row = |start: &str| tokens.lines().find(|row| row.starts_with(start)).expect("the token exists");
+        assert!(
+            row("shop.caller").contains("read:web") && !row("balancer.caller").contains("certificates"),
+            "{tokens}"
+        );
+
+        let mut install =
+            first.command(&format!("install web --internal --host {} -- python3", first.address));
+        Outcome::of(install.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/server.py")))
+            .await
+            .ok();
+        first.start_service();
+        let url = format!("http://{}:7090/web", caller.address);
+        let variables = caller.ctl("exec shop -- printenv WEB_URL WEB_ADDR WEB_AUTHORITY").await.ok().out;
+        assert_eq!(variables, format!("{url}\nown\nweb.internal\n"));
+        eventually("the call succeeds", TIMEOUT, async || {
+            matches!(request(Method::GET, &url, None).await, Ok((200, _)))
+        })
+        .await;
+
+        first.ctl("service set web --route web.internal").await.ok();
+        assert!(first.ctl("doctor").await.out.contains("looks internal"));
+    });
+}
+
+#[test]
+fn network_of_containers_gets_a_listener_for_its_subnet() {
+    run(async {
+        let machine = Machine::new("calls_bridge", "host");
+        machine.init("").await;
+        let engine = machine.home.join("engine");
+        let script = r#"#!/bin/sh
+case $3 in
+bridge) echo '[{"Driver": "bridge", "IPAM": {"Config": [{"Subnet": "fd00::/64"}, {"Subnet": "172.29.0.0/16"}]}}]' ;;
+pods) echo '[{"driver": "bridge", "subnets": [{"subnet": "10.89.0.0/24", "gateway": "10.89.0.9"}]}]' ;;
+lan) echo '[{"driver": "macvlan", "subnets": [{"subnet": "10.1.0.0/24"}]}]' ;;
+esac"#;
+        fs::write(&engine, script).expect("the directory is writable");
+        fs::set_permissions(&engine, fs::Permissions::from_mode(0o755)).expect("the file is ours");
+        let ctl = async |line: &str| Outcome::of(machine.command(line).arg("--engine").arg(&engine)).await;
+        ctl("install shop --image shop --uses pay").await.ok();
+        ctl("hosts internal --network bridge").await.ok();
+        ctl("hosts internal --network pods").await.ok();
+        ctl("hosts internal --network lan").await.fails(6, "no IPv4 bridge");
+        let config = machine.read("etc/flux/balancer.yaml");
+        let listed = Vec::from_iter(config.lines().filter(|line| line.contains("allow")));
+        let expected = [
+            r#"  - { address: "172.29.0.1:7090", internal: true, allow: [172.29.0.0/16] }"#,
+            r#"  - { address: "10.89.0.9:7090", internal: true, allow: [10.89.0.0/24] }"#,
+        ];
+        assert_eq!(listed, expected);
+        Outcome::of(&mut machine.server("balancer", "check")).await.ok();
+    });
+}
