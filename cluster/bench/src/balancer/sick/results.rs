@@ -95,7 +95,9 @@ pub(super) fn lines(script: &Script, trials: &[Trial]) -> Vec<Line> {
         lines.extend(targets(script, ours, &all));
     }
     let lag = |trial: &Trial| {
-        quantile(&Vec::from_iter(trial.outcomes.iter().map(|it| it.lag.as_secs_f64() * 1e3)), 0.99)
+        let counted =
+            script.arrivals.iter().zip(&trial.outcomes).filter(|(it, _)| script.fault.contains(&it.at));
+        quantile(&Vec::from_iter(counted.map(|(_, it)| it.lag.as_secs_f64() * 1e3)), 0.99)
     };
     let worst = trials.iter().map(lag).fold(0.0, f64::max);
     let line = Line::info(script.scene.title(), "load generator: p99 of its lag", vec![worst], "ms");
