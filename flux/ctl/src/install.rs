@@ -7,7 +7,7 @@
 //! | `files`, `shared`, `service_files`, `run_flags`, `unit_syntax` | The contents of its files |
 //! | `differences` | How a host differs from a new one |
 //! | `service_routes` | The routes of an installed service |
-//! | `changes`, `units`, `journal`, `start` | Changes that can be undone, and systemd |
+//! | `changes`, `units`, `query`, `journal`, `start` | Changes that can be undone, and systemd |
 //! | `invitation`, `pin`, `secret` | The invitation, the check of the cluster's CA, and random secrets |
 //!
 //! `init` and `join` first write their secrets to the record, and derive every other file from those. A repetition after
@@ -27,6 +27,7 @@ mod layout;
 mod list;
 mod pin;
 mod ports;
+mod query;
 mod record;
 mod refresh;
 mod remove;

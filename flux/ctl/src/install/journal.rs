@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::layout::{SERVICES, VARIABLES};
+use super::query::query;
 use super::unit_syntax::assignments;
-use super::units::query;
 use crate::supervisor::Secrets;
 use crate::{Session, dotenv};
 

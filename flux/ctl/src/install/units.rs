@@ -1,16 +1,15 @@
-//! Runs `systemctl` and other programs. Each has its own process group, so that the terminal's signals do not end it.
+//! Runs `systemctl` in its own process group, so that the terminal's signals do not end it.
 
 use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 use tokio::process::Command;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::journal;
+pub(super) use super::query::query;
 use crate::{CliError, Session};
 
-/// The limit for a query. systemd itself limits how long a unit takes to start, reload and stop.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a command waits for an earlier reload.
 const RELOAD_TIMEOUT: Duration = Duration::from_mins(10);
 /// The interval between progress messages.
@@ -87,18 +86,4 @@ pub(super) async fn settled_state(session: &Session<'_>, unit: &str) -> Result<S
 
 pub(super) async fn is_active(unit: &str) -> bool {
     systemctl(&["is-active", unit]).await.is_ok()
-}
-
-/// Returns a program's output, which is empty if it cannot be run.
-pub(super) async fn query(program: &str, args: &[&str]) -> String {
-    let mut command = Command::new(program);
-    match timeout(
-        QUERY_TIMEOUT,
-        command.args(args).stdin(Stdio::null()).process_group(0).kill_on_drop(true).output(),
-    )
-    .await
-    {
-        Ok(Ok(output)) => String::from_utf8_lossy(&output.stdout).trim().to_owned(),
-        _ => String::new(),
-    }
 }

@@ -1,9 +1,12 @@
 //! What each copy of the program is started from. Names are looked up anew for each copy.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::{fs, io};
 
 use flux_client::{FOLLOWER_KEY, Instance, TTL_DEFAULT, check_version};
@@ -13,9 +16,14 @@ use nix::unistd::Pid;
 use super::address::{self, Claim};
 use super::flags::{Port, Run};
 use super::health;
-use super::prepare::Edits;
 use super::processes::Process;
 use crate::{CliError, Session};
+
+pub(super) type Environment = BTreeMap<String, String>;
+
+/// The first and the latest environment of the unit, shared by a launch and its clones.
+#[derive(Clone, Default)]
+pub(super) struct Edits(pub Rc<RefCell<Option<(Environment, Environment)>>>);
 
 /// The variable that tells a followed program or a container its version.
 pub(super) const VERSION_VARIABLE: &str = "FLUX_VERSION";

@@ -1,11 +1,8 @@
 //! Asks `flux-prepare.socket` for what an installed service needs root for before each release: access to that release's
 //! writable paths, and the current variables of its unit.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::rc::Rc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -13,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use super::launch::Launch;
+use super::launch::{Environment, Launch};
 
 /// Names the socket. The packaged unit sets it.
 pub(super) const SOCKET_VARIABLE: &str = "FLUX_PREPARE_SOCKET";
@@ -21,8 +18,6 @@ pub(super) const SOCKET_VARIABLE: &str = "FLUX_PREPARE_SOCKET";
 /// The `RuntimeMaxSec=` of `flux-prepare@.service`.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES_MAX: u64 = 8 << 20;
-
-type Environment = BTreeMap<String, String>;
 
 /// Both messages are JSON. Fields may only be added, because the two sides can be of different versions.
 #[derive(Serialize, Deserialize)]
@@ -37,10 +32,6 @@ pub(crate) struct Response {
     pub environment: Option<Environment>,
     pub warnings: Vec<String>,
 }
-
-/// The first and the latest [`Response::environment`] of a launch and its clones.
-#[derive(Clone, Default)]
-pub(super) struct Edits(Rc<RefCell<Option<(Environment, Environment)>>>);
 
 /// Updates the environment of `launch`, and returns warnings. After a failure, the last response still applies.
 pub(super) async fn request(launch: &mut Launch) -> Vec<String> {
