@@ -62,7 +62,7 @@ fn every_command_works_on_a_secure_cluster_with_prometheus() {
         // The printed commands work as they stand.
         let hints: Vec<&str> = text.lines().take_while(|line| !line.contains("kill leader")).collect();
         let hints: Vec<&str> = hints.into_iter().filter(|line| line.contains("  # ")).collect();
-        assert_eq!(hints.len(), 5, "{text}");
+        assert_eq!(hints.len(), 6, "{text}");
         for hint in &hints[2..4] {
             let output = sh(&shell, &format!("{}\n{hint}", hints[1])).await;
             assert!(output.contains(&format!("hello-{}", shell.host)), "{hint}\n{output}");

@@ -20,7 +20,7 @@ fn invite_and_doctor_name_what_differs_from_a_new_balancer() {
                 "listeners:\n  - { address: '127.0.0.1:5432', tcp: { service: db } }",
                 "listeners",
             ),
-            ("trustedProxies:", "    proxyProtocol: true\ntrustedProxies:", "listeners"),
+            ("  # For calls", "    proxyProtocol: true\n  # For calls", "listeners"),
             ("registryRoutes: true", "", "registryRoutes"),
             ("{ exact: /metrics }", "/metrics", "routes"),
         ] {
@@ -45,12 +45,13 @@ fn init_and_install_name_unused_flags_and_open_ports() {
                 "install web --image shop --container-port 80 -- --network host",
                 "--container-port has no effect",
             ),
+            ("install web --image shop --version v1", "every version starts the same program"),
             ("install web --image shop --host 203.0.113.7", "published on all addresses"),
         ] {
             let done = machine.ctl(line).await.ok();
             assert!(done.err.contains(warning), "{line}: {done:?}");
         }
-        let done = machine.ctl("install web --image shop --version v1").await.ok();
+        let done = machine.ctl("install web --image shop:{version} --version v1").await.ok();
         assert!(!done.err.contains("warning"), "{done:?}");
         machine.ctl("install web --image shop -- --detach").await.fails(2, "--detach cannot be used");
     });
