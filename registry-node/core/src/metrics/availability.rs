@@ -4,8 +4,10 @@ use flux_records::Placement;
 use prometheus::{IntGaugeVec, Opts, Registry as Exposition, proto::MetricFamily};
 use registry_catalog::barriers::UnservedRoutes;
 
+pub type Gauges = Vec<MetricFamily>;
+
 /// Returns the metrics of `placements`, and of the services that are `routed`.
-pub fn gather(placements: &[Placement], routed: &[UnservedRoutes]) -> Vec<MetricFamily> {
+pub fn gather(placements: &[Placement], routed: &[UnservedRoutes]) -> Gauges {
     let exposition = Exposition::new();
     let gauges = |name: &str, help: &str, labels: &[&str]| {
         let gauges = IntGaugeVec::new(Opts::new(name, help), labels).expect("valid names");

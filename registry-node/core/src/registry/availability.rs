@@ -1,6 +1,5 @@
 //! Routes without an instance, and the metrics of those and of placements, for the services that the caller may read.
 
-use prometheus::proto::MetricFamily;
 use registry_catalog::{Role, barriers::UnservedRoutes, tables::Table};
 use tokio::time::Instant;
 
@@ -26,7 +25,7 @@ impl Registry {
     }
 
     /// Returns `None` unless this node is the leader.
-    pub fn availability_metrics(&self) -> Option<Vec<MetricFamily>> {
+    pub fn availability_metrics(&self) -> Option<availability::Gauges> {
         let core = self.authorize("metrics", Need::Monitor).ok()?;
         let (mut placements, mut routed) = core.deploys.coordinator.own_availability()?;
         placements.retain(|placement| self.may_read_row(Table::Placements, &placement.service));
