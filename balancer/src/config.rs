@@ -38,6 +38,7 @@ mod security;
 mod source;
 mod summary;
 mod tcp;
+mod traces;
 mod values;
 
 pub use flux_input::duration;

@@ -197,6 +197,8 @@ fn restart_only_settings(config: &Config) -> Vec<(&'static str, String)> {
     // This field is configured under `outlierDetection`, so it is reported with that key.
     let gateway_failures = config.limits.gateway_failures;
     let limits = Limits { gateway_failures: false, ..config.limits.clone() };
+    let tracing_secrets: Vec<&[u8]> =
+        config.tracing.iter().flat_map(|it| it.headers.values()).map(|value| value.as_bytes()).collect();
     vec![
         ("name", config.name.clone()),
         ("admin", config.admin.to_string()),
@@ -226,6 +228,6 @@ fn restart_only_settings(config: &Config) -> Vec<(&'static str, String)> {
         ("upgradeTimeout", format!("{:?}", config.upgrade_timeout)),
         ("accessLog", format!("{:?}", config.access_log)),
         ("debugHeaders or serverTiming", format!("{:?}", config.debug_config)),
-        ("tracing", format!("{:?}", config.tracing)),
+        ("tracing", format!("{:?}{tracing_secrets:?}", config.tracing)),
     ]
 }
