@@ -4,6 +4,7 @@ use flux_records::Placement;
 use prometheus::{IntGaugeVec, Opts, Registry as Exposition, proto::MetricFamily};
 use registry_catalog::barriers::UnservedRoutes;
 
+/// The result of [`gather`].
 pub type Gauges = Vec<MetricFamily>;
 
 /// Returns the metrics of `placements`, and of the services that are `routed`.
