@@ -169,6 +169,8 @@ impl StreamTask {
                     self.last_error = Some(failure.error);
                 }
             }
+            // Otherwise the next node would be blamed for a deadline that passed together with this attempt.
+            self.expire_overdue();
             if self.pending.is_empty() {
                 return None;
             }
