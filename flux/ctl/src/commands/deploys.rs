@@ -120,16 +120,20 @@ pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
     };
     let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
     if !change.changed && deploy.phase == DeployPhase::Done {
-        // After a return, the previous version is the one that was left.
-        let known = read(session, Some(service)).await?.pop().map(|it| it.previous_version);
-        let earlier = known.filter(|it| !it.is_empty() && deploy.undoes == 0);
+        let history = read(session, Some(service)).await?.into_iter().flat_map(|it| it.deploys);
+        let earlier = history
+            .filter(|it| it.outcome == Some(DeployOutcome::Promoted) && it.undoes == 0)
+            .filter(|it| it.to_version == change.current_version)
+            .map(|it| it.from_version)
+            .find(|it| !it.is_empty() && *it != change.current_version);
         let text = format!(
             "{service}: nothing changed: its last deploy has been undone already, and it stays on {}; `registryctl \
              rollback {service} --to {}` goes further back",
             change.current_version,
             earlier.as_deref().unwrap_or("VERSION")
         );
-        if !session.output.json {
+        // A repeated return prints its result again.
+        if !session.output.json && deploy.undoes == 0 {
             return session.print(&format!("{}\n", printable(&text)));
         }
         session.log(&text);
