@@ -6,8 +6,8 @@ import { Cluster } from "../cluster.js";
 import { HOSTILE, checkAccessibility, escaped, expect, follow, open, region, row, test } from "../fixtures.js";
 
 test("a service that passes its health checks but fails requests is red, and its charts name the version", async ({ page }) => {
-  // Failures stay visible for a minute, so this test does not share its cluster.
-  const cluster = await Cluster.start(["--nodes", "1", "--balancers", "1", "--backends", "0"]);
+  // Failures stay visible for a minute, so this test does not share its cluster. Round robin makes the counts exact.
+  const cluster = await Cluster.start(["--nodes", "1", "--balancers", "1", "--backends", "0", "--strategy", "round_robin"]);
   const servers = [];
   try {
     const register = async (id, version, status) => {
