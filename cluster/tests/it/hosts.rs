@@ -13,6 +13,7 @@ mod repeats;
 mod restores;
 mod revocation;
 mod services;
+mod upkeep;
 mod warnings;
 
 use std::{net::Ipv4Addr, time::Duration};

@@ -5,6 +5,8 @@
 //! | `init`, `join`, `invite`, `service`, `list`, `remove`, `refresh`, `ports`, `internal` | The commands |
 //! | `layout`, `record`, `checks` | A host's paths, what it has become, and what it needs first |
 //! | `files`, `shared`, `service_files`, `run_flags`, `unit_syntax` | The contents of its files |
+//! | `upgrade`, `running`, `turn` | The upgrade, the units that need it, and the order among hosts |
+//! | `recover`, `address`, `reset`, `confirm` | The commands that repair, move and empty a host, and their question |
 //! | `differences` | How a host differs from a new one |
 //! | `service_routes` | The routes of an installed service |
 //! | `changes`, `units`, `query`, `journal`, `start` | Changes that can be undone, and systemd |
@@ -13,8 +15,10 @@
 //! `init` and `join` first write their secrets to the record, and derive every other file from those. A repetition after
 //! a kill therefore writes the same files.
 
+mod address;
 mod changes;
 mod checks;
+mod confirm;
 mod differences;
 mod files;
 mod init;
@@ -29,9 +33,12 @@ mod pin;
 mod ports;
 mod query;
 mod record;
+mod recover;
 mod refresh;
 mod remove;
+mod reset;
 mod run_flags;
+mod running;
 mod secret;
 mod service;
 mod service_files;
@@ -40,8 +47,10 @@ mod shared;
 mod start;
 #[cfg(test)]
 mod tests;
+mod turn;
 mod unit_syntax;
 mod units;
+mod upgrade;
 
 use clap::Subcommand;
 
@@ -62,6 +71,10 @@ pub(crate) enum Command {
     Invite(Box<invite::Invite>),
     /// Add this host to a cluster, with an invitation from `init` or `invite`.
     Join(Box<join::Join>),
+    /// Make this host's node the cluster, after a majority of the nodes is permanently lost. Writes that it missed are lost.
+    Recover(recover::Recover),
+    /// Undo `init` or `join`: uninstall the services, leave the cluster, and delete this host's keys and registry data.
+    Reset(reset::Reset),
     /// List the hosts and the unused invitations.
     Hosts {
         #[command(subcommand)]
@@ -75,6 +88,9 @@ pub(crate) enum Command {
     /// Run a command on this host with a service's user, directory, version and variables, or in its image.
     #[command(after_help = service::exec::HELP)]
     Exec(service::exec::Exec),
+    /// Move this host's node, balancer and services to the installed package, in turns with the other hosts.
+    #[command(after_help = upgrade::HELP)]
+    Upgrade(upgrade::Upgrade),
 }
 
 #[derive(Debug, Subcommand)]
@@ -88,6 +104,8 @@ pub(crate) enum HostsCommand {
     },
     /// Write the current addresses of the nodes to this host's files. A timer does this every minute.
     Refresh,
+    /// Move this host to another IP address, and restart its node, balancer and services.
+    Address(address::Address),
     /// Move this host's balancer to other ports, and restart it. It stops listening on the old ones.
     Ports(ports::Ports),
     /// Serve one connection of flux-prepare.socket on standard input.
@@ -117,6 +135,11 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         Command::Init(flags) => Box::pin(init::run(session, layout, flags)).await,
         Command::Invite(flags) => Box::pin(invite::run(session, layout, flags)).await,
         Command::Join(flags) => Box::pin(join::run(session, layout, flags)).await,
+        Command::Recover(flags) => Box::pin(recover::run(session, layout, flags)).await,
+        Command::Reset(flags) => Box::pin(reset::run(session, layout, flags)).await,
+        Command::Hosts { command: Some(HostsCommand::Address(flags)) } => {
+            Box::pin(address::run(session, layout, flags)).await
+        }
         Command::Hosts { command: None } => Box::pin(list::run(session)).await,
         Command::Hosts { command: Some(HostsCommand::Remove(flags)) } => {
             Box::pin(remove::run(session, flags)).await
@@ -138,6 +161,7 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         }
         Command::Install(flags) => Box::pin(service::install::run(session, layout, flags)).await,
         Command::Uninstall(flags) => Box::pin(service::uninstall::run(session, layout, flags)).await,
+        Command::Upgrade(flags) => Box::pin(upgrade::run(session, layout, flags)).await,
         Command::Exec(flags) => Box::pin(service::exec::run(session, layout, flags)).await,
     }
 }

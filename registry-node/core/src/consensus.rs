@@ -225,6 +225,11 @@ impl Consensus {
         leadership::followers::has_caught_up(&self.0.node, id).is_ok()
     }
 
+    /// Sets the peer URLs, by node id, at which members are sought if their recorded addresses do not respond.
+    pub(crate) fn set_host_urls(&self, urls: impl Iterator<Item = (u64, String)>) {
+        self.0.members.monitor().set_host_urls(urls.collect());
+    }
+
     /// Returns node `id`, if it responds at the URL `peer` and has stored the id of this cluster.
     pub(crate) async fn find_new_node(&self, id: u64, peer: &str) -> Option<Member> {
         let address = self.0.members.monitor().identify_at(id, peer).await.ok()?;

@@ -20,7 +20,7 @@ use crate::{CliError, Session};
 const CLOCK_MS_MIN: u64 = 1_735_689_600_000;
 
 /// The configuration files that the package installs.
-const PACKAGED: [(&str, &str); 3] = [
+pub(super) const PACKAGED: [(&str, &str); 3] = [
     (layout::NODE_CONFIG, include_str!("../../../../cluster/deploy/etc/registry-node.yaml")),
     (layout::BALANCER_CONFIG, include_str!("../../../../cluster/deploy/etc/balancer.yaml")),
     (layout::CLIENT_ENV, include_str!("../../../../cluster/deploy/etc/client.env")),
@@ -98,6 +98,9 @@ pub(super) fn no_installation(layout: &Layout) -> Result<(), CliError> {
 
 /// Says how to empty a host.
 pub(super) fn start_over(layout: &Layout) -> String {
+    if layout.has(layout::RECORD) {
+        return "To start over, run `registryctl reset`".to_owned();
+    }
     let [etc, node, balancer] =
         [layout::ETC, layout::NODE_STATE, layout::BALANCER_STATE].map(|path| layout.shown(path));
     format!("To start over, stop the flux units, and move {etc}, {node} and {balancer} away")

@@ -132,6 +132,33 @@ impl Layout {
             .map_err(|error| CliError::Other(format!("cannot load this host's credentials: {error}")))
     }
 
+    /// Returns the sorted names in a directory, which may be missing.
+    pub(super) fn file_names(&self, relative: &str) -> Result<Vec<String>, CliError> {
+        let list = || -> io::Result<Vec<String>> {
+            let entries = fs::read_dir(self.path(relative))?;
+            entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        };
+        let mut names = match list() {
+            Ok(names) => names,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            Err(error) => {
+                return Err(CliError::Other(format!("cannot read {}: {error}", self.shown(relative))));
+            }
+        };
+        names.sort();
+        Ok(names)
+    }
+
+    /// Makes the session use the root token, or this host's own if it has no node.
+    pub(super) fn connect_as_root(
+        &self,
+        session: &mut Session<'_>,
+        endpoints: &[String],
+    ) -> Result<(), CliError> {
+        let (_, sources) = self.credentials()?.ok_or_else(|| self.not_set_up())?;
+        connect(session, endpoints, &self.path(CA), sources.token)
+    }
+
     /// Makes the session act as this host.
     pub(super) fn connect(&self, session: &mut Session<'_>, endpoints: &[String]) -> Result<(), CliError> {
         connect(session, endpoints, &self.path(CA), Some(TokenSource::File(self.path(HOST_TOKEN))))

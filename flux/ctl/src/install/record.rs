@@ -284,7 +284,7 @@ fn name(text: &str) -> Result<String, &'static str> {
     }
 }
 
-fn address(text: &str) -> Result<IpAddr, &'static str> {
+pub(super) fn address(text: &str) -> Result<IpAddr, &'static str> {
     match text.trim().trim_matches(['[', ']']).parse::<IpAddr>().map(|address| address.to_canonical()) {
         Ok(address) if address.is_unspecified() || address.is_multicast() => {
             Err("give one of this host's own addresses")

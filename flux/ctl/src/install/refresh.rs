@@ -35,7 +35,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout) -> Result<()
     if session.output.json { session.print(&line(&json!({"endpoints": endpoints}))) } else { Ok(()) }
 }
 
-fn update(
+pub(super) fn update(
     layout: &Layout,
     changes: &mut Changes<'_>,
     record: &Record,

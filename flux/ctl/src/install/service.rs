@@ -3,7 +3,9 @@
 //! | Module | Job |
 //! |---|---|
 //! | `install`, `uninstall`, `exec` | The commands |
+//! | `upkeep` | Its part in `reset` and `hosts address` |
 //! | `prepare` | What its supervisor needs root for |
+//! | `restart` | Its part of `upgrade` |
 //! | `unit`, `hints` | Applying its files, and explaining a failed start |
 //! | `tokens`, `variables` | Its secrets |
 //! | `sandbox`, `account`, `writable`, `acl` | Its user, and what that may use |
@@ -14,10 +16,12 @@ pub(super) mod exec;
 mod hints;
 pub(super) mod install;
 pub(super) mod prepare;
+pub(super) mod restart;
 mod sandbox;
 mod tokens;
 pub(super) mod uninstall;
 mod unit;
+pub(super) mod upkeep;
 mod variables;
 mod writable;
 

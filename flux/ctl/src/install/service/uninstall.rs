@@ -65,36 +65,13 @@ impl Service<'_> {
         let is_installed = self.layout.read(&self.env)?.is_some_and(|text| user_part(&text).is_some());
         if self.layout.is_system && is_installed {
             changes.are_kept = true;
-            units::control(session, "stop", &self.unit).await?;
-            units::control(session, "disable", &self.unit).await?;
-            let _ = units::systemctl(&["reset-failed", &self.unit]).await; // fails if the unit had not failed
+            self.disable(session).await?;
         }
         if let Some(host) = self.host().await {
             self.end_placement(session, &host).await?;
         }
         let revoked = self.revoke_tokens(session, changes, "").await?;
-        self.write_drop_ins(changes, &[None, None, None])?;
-        // A later installation must not inherit a drain or an image. The files may be missing.
-        for ending in ["slots", "images"] {
-            let _ = std::fs::remove_file(self.layout.path(&format!("{}/{}.{ending}", self.state, self.name)));
-        }
-        for path in
-            [&self.marker, &self.token].into_iter().chain(deletes_variables.then_some(&self.variables))
-        {
-            changes.remove(path)?;
-        }
-        // The environment file goes last, because it is what a repetition looks for.
-        match deletes_variables || own_lines.trim().is_empty() {
-            true => changes.remove(&self.env)?,
-            false => changes.write(&self.env, &own_lines, 0o600, None)?,
-        };
-        for path in [&self.variables, &self.env].into_iter().filter(|path| self.layout.has(path)) {
-            changes.restrict(path, None)?;
-            session.log(&format!(
-                "the variables in {} stay; --delete-variables deletes them",
-                self.layout.shown(path)
-            ));
-        }
+        self.remove_files(session, changes, &own_lines, deletes_variables)?;
         if !is_installed && revoked == 0 {
             return Ok("not installed");
         }
@@ -109,6 +86,47 @@ impl Service<'_> {
             ));
         }
         Ok("removed")
+    }
+
+    /// Drains and stops the unit, also for later boots.
+    pub(super) async fn disable(&self, session: &Session<'_>) -> Result<(), CliError> {
+        units::control(session, "stop", &self.unit).await?;
+        units::control(session, "disable", &self.unit).await?;
+        let _ = units::systemctl(&["reset-failed", &self.unit]).await; // fails if the unit had not failed
+        Ok(())
+    }
+
+    /// Removes what `install` has written. `own_lines` is the user's part of the environment file.
+    pub(super) fn remove_files(
+        &self,
+        session: &Session<'_>,
+        changes: &mut Changes<'_>,
+        own_lines: &str,
+        deletes_variables: bool,
+    ) -> Result<(), CliError> {
+        self.write_drop_ins(changes, &[None, None, None])?;
+        // A later installation must not inherit a drain or an image. The files may be missing.
+        for ending in ["slots", "images"] {
+            let _ = std::fs::remove_file(self.layout.path(&format!("{}/{}.{ending}", self.state, self.name)));
+        }
+        for path in
+            [&self.marker, &self.token].into_iter().chain(deletes_variables.then_some(&self.variables))
+        {
+            changes.remove(path)?;
+        }
+        // The environment file goes last, because it is what a repetition looks for.
+        match deletes_variables || own_lines.trim().is_empty() {
+            true => changes.remove(&self.env)?,
+            false => changes.write(&self.env, own_lines, 0o600, None)?,
+        };
+        for path in [&self.variables, &self.env].into_iter().filter(|path| self.layout.has(path)) {
+            changes.restrict(path, None)?;
+            session.log(&format!(
+                "the variables in {} stay; `uninstall --delete-variables` deletes them",
+                self.layout.shown(path)
+            ));
+        }
+        Ok(())
     }
 
     /// Tells the registry that the service no longer runs as `host`. A refusal is only logged, so that it blocks no clean-up.

@@ -1,7 +1,7 @@
 //! The background task that checks who responds at each member's address, and follows members that have moved.
 //!
-//! A member is sought at its `--peer-override` address, or else at its recorded address and then at its `--members`
-//! address. The leader records the addresses that a member advertises there. A node never announces a new address by
+//! A member is sought at its `--peer-override` address, or else at its recorded address, its `--members` address and its
+//! host's. The leader records the addresses that a member advertises there. A node never announces a new address by
 //! itself: a copy of its data directory could otherwise take over its votes.
 
 use std::{
@@ -53,6 +53,8 @@ pub struct PeerMonitor {
     unreachable: Mutex<Vec<String>>,
     /// The cluster id of the node at the `--join` address, once it has responded.
     join_cluster: OnceLock<String>,
+    /// The peer URLs according to the hosts' records, which only an administrator can change.
+    host_urls: Mutex<BTreeMap<u64, String>>,
 }
 
 impl PeerMonitor {
@@ -63,7 +65,12 @@ impl PeerMonitor {
             reads,
             unreachable: Mutex::default(),
             join_cluster: OnceLock::new(),
+            host_urls: Mutex::default(),
         })
+    }
+
+    pub fn set_host_urls(&self, urls: BTreeMap<u64, String>) {
+        *self.host_urls.lock().expect("the lock is not poisoned") = urls;
     }
 
     /// Describes the flags that disagree with the stored membership, if any do.
@@ -162,7 +169,10 @@ impl PeerMonitor {
             Origin::Bootstrap(members) => members.get(&id).map(|address| format!("http://{address}")),
             Origin::Join(_) => None,
         };
-        for url in [Some(recorded.to_owned()), listed].into_iter().flatten() {
+        let of_host = self.host_urls.lock().expect("the lock is not poisoned").get(&id).cloned();
+        // The scheme does not decide whether a call uses TLS.
+        let of_host = of_host.filter(|url| url.rsplit("://").next() != recorded.rsplit("://").next());
+        for url in [Some(recorded.to_owned()), listed, of_host].into_iter().flatten() {
             if url != current
                 && !peers.has_override(id)
                 && let Ok(advertised) = self.identify_at(id, &url).await

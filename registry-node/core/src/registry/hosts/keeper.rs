@@ -53,11 +53,13 @@ impl Gate {
             let mut view = View::default();
             loop {
                 sleep(INTERVAL).await;
-                if core.consensus.confirmed_term().is_some() {
-                    core.watchable.read(|catalog| view.update(catalog));
-                    if let Err(error) = Box::pin(registry.keep_hosts(&core, &view)).await {
-                        debug!(%error, "cannot update the hosts; the next round tries again");
-                    }
+                core.watchable.read(|catalog| view.update(catalog));
+                // Followers need them too, because an election may depend on a node that has moved.
+                core.consensus.set_host_urls(view.nodes.iter().map(|(id, _, peer)| (*id, peer.clone())));
+                if core.consensus.confirmed_term().is_some()
+                    && let Err(error) = Box::pin(registry.keep_hosts(&core, &view)).await
+                {
+                    debug!(%error, "cannot update the hosts; the next round tries again");
                 }
             }
         }
