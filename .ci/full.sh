@@ -18,6 +18,7 @@ long_cpu_bound_steps() {
     for release in "${releases[@]}"; do
         step "build of $release" build_release "$release"
     done
+    step "package of 063d211" cluster/tests/acceptance/released-package.sh 063d211
     # The suite `simulation` runs seeds 1 to 1,000.
     simulation 1001 1000
     simulation "$sim_from" "$sim_seeds"
@@ -125,6 +126,7 @@ for release in "${releases[@]}"; do
     step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"
 done
 RELEASED_CLUSTER=$cache/flux-063d211/cluster step "deploys during an upgrade from 063d211" ignored_tests mixed_versions
+step "upgrade of three hosts from the package of 063d211" cluster/tests/acceptance/run.sh "$logs/package" --upgrade-from 063d211
 # These check figures, so they have the machine to themselves.
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
 step "2,000 certificates" "$bin/cluster" bench certificates --check

@@ -2,6 +2,7 @@
 # Runs a Django site, a Celery worker and an Express service on three Debian machines with the package.
 #
 #   cluster/tests/acceptance/run.sh PACKAGE_DIRECTORY [SCENARIO | SCENARIO.STEP]...
+#   cluster/tests/acceptance/run.sh PACKAGE_DIRECTORY --upgrade-from COMMIT
 #
 # The packages of `cluster/deploy/package --debug` are enough. `main.py` lists the steps.
 # Needs root. The machines and the test itself are on a private network.
@@ -12,8 +13,13 @@ cd "$(dirname "$0")"
 ../../testkit/scripts/pebble.sh --install
 system=$(./system.sh)
 python=$(../../../.ci/python-env acceptance requirements.txt)
+script=main.py arguments=("${@:2}")
+if [[ ${2:-} == --upgrade-from ]]; then
+    released=$(./released-package.sh "${3:?--upgrade-from needs a commit}")
+    script=upgrade.py arguments=("$released")
+fi
 
 work=$(mktemp -d)
 trap 'rm -rf --one-file-system "$work"' EXIT
 unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
-PYTHONPATH=$PWD/../install timeout --signal INT 3600 unshare --net "$python" -Bu main.py "$system" "$work" "$packages" "${@:2}"
+PYTHONPATH=$PWD/../install timeout --signal INT 3600 unshare --net "$python" -Bu "$script" "$system" "$work" "$packages" "${arguments[@]}"

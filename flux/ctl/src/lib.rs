@@ -365,7 +365,7 @@ async fn dispatch(
         }
         Command::Register(register) if register.keeps() => write::keep(session, register).await,
         Command::Run(flags) => Box::pin(supervisor::run(session, flags)).await,
-        Command::Host(command @ (install::Command::Exec(_) | install::Command::Install(_))) => {
+        Command::Host(command @ (install::Command::Exec(_) | install::Command::Install(_) | install::Command::Upgrade(_))) => {
             Box::pin(install::run(session, command)).await
         }
         command => stop

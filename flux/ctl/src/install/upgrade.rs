@@ -1,0 +1,178 @@
+//! The `upgrade` command. It keeps no state: the running processes and the registry show what is left to do.
+
+mod balancer;
+mod node;
+
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fs, io};
+
+use clap::Args;
+use flux_client::Client;
+use flux_client::internal::TokenSource;
+use proto::registry::v1 as wire;
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::changes::Changes;
+use super::layout::{self, Layout};
+use super::record::{NODE, Record, is_name};
+use super::running::State;
+use super::service::restart::Restarts;
+use super::turn::{self, Obstacle, Turns, wait};
+use super::{backup, checks, secret, start};
+use crate::output::{line, table};
+use crate::values::duration;
+use crate::{CliError, Session, client};
+
+pub(super) const HELP: &str = "Example:
+  apt-get install ./flux_*.deb && registryctl upgrade
+
+Run it on every host, at once or in any order. The hosts take turns, and a repetition skips what is done.
+Each service restarts. If no other host serves it, the balancers hold its requests meanwhile.";
+
+#[derive(Debug, Args)]
+pub(crate) struct Upgrade {
+    /// How long to wait at each step, as for another node or a deploy, before exiting with 4.
+    #[arg(long, default_value = "10m", value_parser = duration)]
+    deadline: Duration,
+    /// For a host without a node: a token with `register:flux-upgrade`, and `operate` for the services that only this
+    /// host runs.
+    #[arg(long, value_name = "FILE")]
+    operator_token_file: Option<PathBuf>,
+    /// Restart a service even if its requests cannot be held, it is drained here, or it fails on all other hosts.
+    #[arg(long)]
+    force: bool,
+}
+
+pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgrade) -> Result<(), CliError> {
+    if !layout.is_system {
+        return Err(CliError::Usage {
+            what: "`upgrade` restarts systemd units, and --root has none".to_owned(),
+            hint: "see \"Upgrading by hand\" in /usr/share/doc/flux/docs/reference/upgrades.md".to_owned(),
+        });
+    }
+    checks::system(layout)?;
+    let (record, mut changes) = (Record::complete(layout)?, Changes::new(layout));
+    session.stop.run_until_cancelled(changes.lock(session)).await.unwrap_or(Err(CliError::Interrupted))?;
+    let (endpoints, mut sources) = layout.credentials()?.ok_or_else(|| layout.not_set_up())?;
+    layout::connect(session, &endpoints, &layout.path(layout::CA), sources.token.take())?;
+    let operator = match &flags.operator_token_file {
+        Some(file) => {
+            sources.token = Some(TokenSource::File(file.clone()));
+            let operator = client(&endpoints, &sources, session.timeout);
+            Some(operator.map_err(|error| CliError::call("cannot use --operator-token-file", error))?)
+        }
+        None => record.has(NODE).then(|| session.client.clone()),
+    };
+    // A closed terminal must not leave a service paused.
+    let _hangups = signal(SignalKind::hangup());
+    start::reload_units().await?;
+
+    let services = services(layout)?;
+    let needs_token = operator.is_none() && !services.is_empty();
+    let client = match needs_token {
+        true => Box::pin(client_for_turns(session, layout, flags.deadline)).await?,
+        false => operator.as_ref().unwrap_or(&session.client).clone(),
+    };
+    let turns = Turns { client, host: &record, limit: flags.deadline };
+    let restarts = Restarts { layout, turns: &turns, operator, force: flags.force };
+    let units = Box::pin(upgrade_units(session, &restarts, &services)).await;
+    if needs_token {
+        let mut request = wire::RevokeServiceTokensRequest::default();
+        request.service = turn::SERVICE.to_owned();
+        // Its secret ends with this process, and the next upgrade revokes it too.
+        let _ = Box::pin(session.call(request)).await;
+    }
+    let units = units?;
+    let result = Box::pin(backup::enable(session, layout, &mut changes)).await;
+    changes.end(session, result).await?;
+    report(session, &units)
+}
+
+async fn upgrade_units(
+    session: &Session<'_>,
+    restarts: &Restarts<'_>,
+    services: &[String],
+) -> Result<Vec<(String, State)>, CliError> {
+    let (turns, mut units) = (restarts.turns, Vec::new());
+    for name in services {
+        Box::pin(restarts.finish_interrupted(session, name)).await?;
+    }
+    if turns.host.has(NODE) {
+        units.push((node::UNIT.to_owned(), Box::pin(node::upgrade(session, restarts.layout, turns)).await?));
+    }
+    if turns.host.has_balancer() {
+        units.push((balancer::UNIT.to_owned(), Box::pin(balancer::upgrade(session, turns.limit)).await?));
+    }
+    for name in services {
+        let state = match Box::pin(restarts.upgrade(session, name)).await {
+            Err(refusal @ CliError::Refused { .. }) => {
+                session.log_error(refusal);
+                State::Outdated
+            }
+            result => result?,
+        };
+        units.push((format!("flux-run@{name}.service"), state));
+    }
+    if turns.host.has_balancer() {
+        Box::pin(balancer::await_old(session, turns.limit)).await?;
+    }
+    Ok(units)
+}
+
+/// Returns the names of the installed services, in order.
+fn services(layout: &Layout) -> Result<Vec<String>, CliError> {
+    let entries =
+        fs::read_dir(layout.path(layout::SERVICES)).and_then(|all| all.collect::<io::Result<Vec<_>>>());
+    let entries = match entries {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        Err(error) => {
+            return Err(CliError::Other(format!("cannot read {}: {error}", layout.shown(layout::SERVICES))));
+        }
+    };
+    let name = |entry: &fs::DirEntry| Some(entry.file_name().to_str()?.strip_suffix(".token")?.to_owned());
+    let mut names: Vec<String> = entries.iter().filter_map(name).filter(|name| is_name(name)).collect();
+    names.sort();
+    Ok(names)
+}
+
+/// A host's own token cannot register, but can obtain one that does.
+async fn client_for_turns(
+    session: &Session<'_>,
+    layout: &Layout,
+    limit: Duration,
+) -> Result<Client, CliError> {
+    let (token, mut request) = (secret::token()?, wire::AddServiceTokenRequest::default());
+    (request.service, request.token_sha256) = (turn::SERVICE.to_owned(), secret::hash(&token));
+    match wait(session, limit, async || session.call(request.clone()).await.map_err(Obstacle::from)).await {
+        Ok(_) => layout.client(session, &token),
+        Err(CliError::Refused { what, hint }) if hint.is_empty() => {
+            let hint = "a host that is limited to some services needs --operator-token-file".to_owned();
+            Err(CliError::Refused { what, hint })
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn report(session: &mut Session<'_>, units: &[(String, State)]) -> Result<(), CliError> {
+    let text = if session.output.json {
+        let units: Vec<_> =
+            units.iter().map(|(unit, state)| json!({"unit": unit, "state": state.as_str()})).collect();
+        line(&json!({ "units": units }))
+    } else {
+        let rows: Vec<_> =
+            units.iter().map(|(unit, state)| vec![unit.clone(), state.as_str().to_owned()]).collect();
+        table(&["UNIT", "STATE"], rows)
+    };
+    session.console.end_progress();
+    session.print(&text)?;
+    if units.iter().any(|(_, state)| *state == State::Outdated) {
+        return Err(CliError::Refused {
+            what: "some services still run under the old program".to_owned(),
+            hint: "follow the messages above, and repeat the command".to_owned(),
+        });
+    }
+    Ok(())
+}
