@@ -5,6 +5,7 @@
 mod api;
 mod auth;
 mod examples;
+pub(crate) mod metrics_port;
 mod openapi;
 mod origin;
 mod page;

@@ -75,6 +75,8 @@ pub struct Config {
     pub acme: Option<acme::Settings>,
     /// The address of the admin server.
     pub admin: SocketAddr,
+    /// The address of the metrics port, if there is one.
+    pub metrics: Option<SocketAddr>,
     /// The file with the tokens of the admin API, if it requires one.
     pub admin_token_file: Option<PathBuf>,
     /// Registry nodes, as full URLs.

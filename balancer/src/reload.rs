@@ -65,6 +65,7 @@ pub struct Reloader {
     files: Files,
     /// Kept apart from `state`, which is locked during a reload.
     strategy: Mutex<Strategy>,
+    latest: watch::Sender<Arc<Config>>,
     state: Mutex<State>,
 }
 
@@ -93,12 +94,28 @@ impl Reloader {
         let state = Mutex::new(State { text, sections, inode, config: config.clone(), outcome });
         let startup_settings = restart_only_settings(config);
         let (files, strategy) = (loaded.files.clone(), Mutex::new(config.load_balancing.strategy));
-        Reloader { source, routes, apply_listeners, metrics, startup_settings, files, strategy, state }
+        let latest = watch::Sender::new(Arc::new(config.clone()));
+        Reloader {
+            source,
+            routes,
+            apply_listeners,
+            metrics,
+            startup_settings,
+            files,
+            strategy,
+            latest,
+            state,
+        }
     }
 
     /// Returns the current default strategy, which applies to routes that set none.
     pub fn strategy(&self) -> Strategy {
         *self.strategy.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Follows the configuration as it was last read, including the keys that need a restart.
+    pub fn latest(&self) -> watch::Receiver<Arc<Config>> {
+        self.latest.subscribe()
     }
 
     /// Returns the routes of the latest configuration.
@@ -153,6 +170,7 @@ impl Reloader {
         let needs_restart: Vec<&'static str> = changed.map(|(old, _)| old.0).collect();
         let generation = state.outcome.generation + 1;
         self.routes.send_replace(config.routes.clone());
+        self.latest.send_replace(Arc::new(config.clone()));
         *self.strategy.lock().unwrap_or_else(PoisonError::into_inner) = config.load_balancing.strategy;
         self.metrics.config_generation.set(generation as i64);
         info!(generation, routes = config.route_lines.len(), "configuration reloaded");

@@ -16,6 +16,7 @@ mod certificates;
 mod inherited;
 mod listeners;
 mod pid_file;
+mod roster;
 mod shutdown;
 mod signals;
 mod sockets;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use http::header::{AUTHORIZATION, HeaderMap, WWW_AUTHENTICATE};
 
 use super::problem::Problem;
 use super::state::Admin;
@@ -17,11 +17,7 @@ pub const MISSING: &str =
 /// Middleware that responds with 401 unless the request has a valid token or none is required.
 pub async fn require_token(State(admin): State<Arc<Admin>>, request: Request, next: Next) -> Response {
     let Some(tokens) = &admin.tokens else { return next.run(request).await };
-    let value = request.headers().get(AUTHORIZATION).map(|value| value.as_bytes());
-    let parts = value.and_then(|value| value.split_at_checked("Bearer ".len()));
-    let token = parts
-        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
-        .map(|(_, token)| token.trim_ascii());
+    let token = bearer(request.headers());
     let (challenge, detail) = match token.map(|token| tokens.accepts(token)) {
         Some(true) => return next.run(request).await,
         Some(false) => (
@@ -31,4 +27,10 @@ pub async fn require_token(State(admin): State<Arc<Admin>>, request: Request, ne
         None => ("Bearer", MISSING),
     };
     ([(WWW_AUTHENTICATE, challenge)], Problem::unauthenticated(detail.to_owned())).into_response()
+}
+
+/// Returns the token of a request.
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.as_bytes().split_at_checked("Bearer ".len())?;
+    scheme.eq_ignore_ascii_case(b"Bearer ").then(|| token.trim_ascii())
 }

@@ -44,8 +44,13 @@ const CLOSE_GRACE: Duration = Duration::from_secs(5);
 
 /// Serves the admin API on `listener`, with one task in `tasks` per connection. Never returns.
 pub async fn serve(admin: Arc<Admin>, listener: TcpListener, tasks: Tasks) {
+    serve_router(api::router(admin.clone()), &admin, listener, tasks).await;
+}
+
+/// Like [`serve`], for any routes.
+pub(super) async fn serve_router(router: Router, admin: &Admin, listener: TcpListener, tasks: Tasks) {
     let replaced = admin.replaced.clone();
-    let router = api::router(admin).layer(map_response(move |mut response: Response| {
+    let router = router.layer(map_response(move |mut response: Response| {
         // The client's next connection reaches the new process.
         if replaced.is_cancelled() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

@@ -49,6 +49,8 @@ pub struct File {
     pub acme: Option<super::acme::AcmeFile>,
     /// Address of the [admin API](balancer.md#admin-api). Default: `127.0.0.1:8060`.
     pub admin: Option<SocketAddr>,
+    /// Address of the [metrics port](prometheus.md#the-metrics-port). Default: none.
+    pub metrics: Option<SocketAddr>,
     /// Identifies this balancer in logs and to the registry. Default: `balancer`.
     pub name: Option<String>,
     /// Worker threads, 1 to 1024. Default: CPU cores, at least 2.

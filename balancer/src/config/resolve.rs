@@ -117,6 +117,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         listeners,
         acme,
         admin,
+        metrics: file.metrics,
         admin_token_file,
         registry,
         credentials,

@@ -20,7 +20,7 @@ use super::signals::on_hangup;
 use super::telemetry::Exporters;
 use super::upgrade::{self, Upgrader};
 use super::workers::Workers;
-use super::{certificates, sockets, systemd};
+use super::{certificates, roster, sockets, systemd};
 use crate::acme::{self, Acme};
 use crate::admin::{self, Admin};
 use crate::admin_tokens::AdminTokens;
@@ -105,7 +105,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks);
     let upstream_tls = UpstreamTls::load(&config.upstream_tls).context("upstreamTls")?;
     let tls_clients = upstream_tls.clients().chain(registry_tls(config)?).collect();
-    let (control, reporter) = build_control(config, routes, upstream_tls, &common)?;
+    let (control, reporter) = build_control(config, routes, upstream_tls, &common, &tasks)?;
     let acme = Acme::new(acme::Parts {
         config,
         participant: control.participant(),
@@ -137,6 +137,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     report_listeners(&participant, &listeners.urls());
     let control = tasks.spawn(control.run(stop_control.clone()));
     tasks.spawn(serve_admin(admin.clone(), admin_listener, is_upgrade, tasks.clone()));
+    tasks.spawn(admin::metrics_port::run(admin.clone(), shared.exposition.clone(), tasks.clone()));
     tasks.spawn(certificates::watch(listeners.clone(), tls_clients, common.metrics));
     tasks.spawn(systemd::feed_watchdog(admin.clone(), liveness));
     info!(
@@ -209,6 +210,7 @@ fn build_control(
     routes: watch::Receiver<Arc<Routes>>,
     tls: UpstreamTls,
     common: &Common,
+    tasks: &Tasks,
 ) -> anyhow::Result<(Control, Reporter)> {
     let (reporter, reports) = report::channel(common.metrics.reports_dropped.clone());
     let client = config
@@ -237,6 +239,9 @@ fn build_control(
         pending_queue: common.pending_queue.clone(),
         metrics: common.metrics.clone(),
     });
+    if let Some(dir) = &config.state_dir {
+        tasks.spawn(Box::pin(roster::remove_predecessors(dir.join("roster"), client, control.participant())));
+    }
     Ok((control, reporter))
 }
 
