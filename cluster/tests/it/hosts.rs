@@ -7,6 +7,7 @@ mod certificates;
 mod invitations;
 mod login;
 mod machine;
+mod monitoring;
 mod recovery;
 mod released;
 mod repeats;

@@ -10,6 +10,7 @@ pub(crate) mod doctor;
 pub(crate) mod leases;
 pub(crate) mod logs;
 pub(crate) mod pause;
+pub(crate) mod prometheus;
 pub(crate) mod read;
 pub(crate) mod routes;
 pub(crate) mod service;

@@ -1,5 +1,6 @@
 //! The commands `login`, `logout` and `contexts`. `target` chooses the cluster of every command.
 
+mod members;
 mod store;
 mod target;
 
@@ -8,9 +9,10 @@ use std::fs;
 use clap::Subcommand;
 use serde_json::json;
 
+pub(crate) use self::members::refresh;
 use self::store::{Store, name, no_context};
+use self::target::context_in_use;
 pub(crate) use self::target::{Choice, Place, Target};
-use self::target::{context_in_use, is_same};
 use crate::install::{fetch_ca, parse_hash};
 use crate::output::{line, table};
 use crate::{CliError, Session, client};
@@ -111,19 +113,11 @@ async fn login(
         .map_err(|error| CliError::call("cannot load the credentials", error))?;
     let identity = client.whoami().await.map_err(|error| CliError::call("cannot log in", error))?.value;
 
-    // The other members serve the context when these endpoints are down. A tunnel or a proxy keeps them out of reach.
+    // The other members serve the context when these endpoints are down.
     let members = client.members().await.map(|answer| answer.value).unwrap_or_default();
-    let (mut all, others) = (endpoints.clone(), members.iter().map(|member| &member.rest));
-    if others.clone().any(|url| endpoints.iter().any(|own| is_same(own, url)))
-        && endpoints.iter().all(|url| url.starts_with("https://"))
-    {
-        all.extend(
-            others
-                .filter(|url| url.starts_with("https://") && !endpoints.iter().any(|own| is_same(own, url)))
-                .cloned(),
-        );
-    }
-    store.write(name, &all, &sources)?;
+    store.write(name, &endpoints, &sources)?;
+    let all = members::update(&store.directory(name), &endpoints, &members)
+        .map_err(|error| store.failed(&error))?;
     if session.output.json {
         return session.print(&line(
             &json!({"context": name, "endpoints": all, "name": identity.name, "grants": identity.grants}),

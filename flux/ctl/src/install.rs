@@ -7,6 +7,7 @@
 //! | `files`, `shared`, `service_files`, `run_flags`, `unit_syntax` | The contents of its files |
 //! | `upgrade`, `running`, `turn` | The upgrade, the units that need it, and the order among hosts |
 //! | `recover`, `address`, `reset`, `confirm` | The commands that repair, move and empty a host, and their question |
+//! | `backup`, `failpoint` | Backups and restores, and the places at which tests kill them |
 //! | `differences` | How a host differs from a new one |
 //! | `service_routes` | The routes of an installed service |
 //! | `changes`, `units`, `query`, `journal`, `start` | Changes that can be undone, and systemd |
@@ -16,10 +17,12 @@
 //! a kill therefore writes the same files.
 
 mod address;
+mod backup;
 mod changes;
 mod checks;
 mod confirm;
 mod differences;
+mod failpoint;
 mod files;
 mod init;
 mod internal;
@@ -54,11 +57,9 @@ mod upgrade;
 
 use clap::Subcommand;
 
-pub(crate) use self::changes::write_file;
 pub(crate) use self::differences::outdated;
 pub(crate) use self::layout::Layout;
 pub(crate) use self::pin::{fetch_ca, parse_hash};
-pub(crate) use self::record::is_name;
 use crate::{CliError, Session};
 
 #[derive(Debug, Subcommand)]
@@ -75,6 +76,9 @@ pub(crate) enum Command {
     Recover(recover::Recover),
     /// Undo `init` or `join`: uninstall the services, leave the cluster, and delete this host's keys and registry data.
     Reset(reset::Reset),
+    /// Save this host's settings and services, and on a node the registry and the CA, to an encrypted file.
+    #[command(after_help = backup::HELP)]
+    Backup(backup::Backup),
     /// List the hosts and the unused invitations.
     Hosts {
         #[command(subcommand)]
@@ -134,6 +138,7 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
     match command {
         Command::Init(flags) => Box::pin(init::run(session, layout, flags)).await,
         Command::Invite(flags) => Box::pin(invite::run(session, layout, flags)).await,
+        Command::Backup(flags) => Box::pin(backup::run(session, layout, flags)).await,
         Command::Join(flags) => Box::pin(join::run(session, layout, flags)).await,
         Command::Recover(flags) => Box::pin(recover::run(session, layout, flags)).await,
         Command::Reset(flags) => Box::pin(reset::run(session, layout, flags)).await,

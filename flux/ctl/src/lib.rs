@@ -3,6 +3,9 @@
 //! [`run`] takes the arguments and output streams as parameters, so that programs and tests can embed it. The commands
 //! and the JSON output are described in `docs/reference/registryctl.md`.
 
+// Helpers that only the Linux commands use stay in their modules.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
+
 // `commands` call the registry, `supervisor` runs a program as an instance, and `install` sets up hosts and their
 // services. The other modules hold the flags and the output that those share.
 
@@ -13,6 +16,7 @@ mod credential_flags;
 mod dotenv;
 mod error;
 mod health_flags;
+#[cfg_attr(not(target_os = "linux"), path = "install/portable.rs")]
 mod install;
 mod instance_flags;
 mod internal_listener;
@@ -22,6 +26,7 @@ mod output;
 mod process;
 mod repeat;
 mod seal_keys;
+#[cfg(target_os = "linux")]
 mod supervisor;
 mod values;
 
@@ -39,8 +44,8 @@ use futures_util::future::LocalBoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use self::commands::{
-    balancers, barriers, certs, cluster, deploys, doctor, leases, logs, read, routes, service, snapshot, tls,
-    tokens, write,
+    balancers, barriers, certs, cluster, deploys, doctor, leases, logs, prometheus, read, routes, service,
+    snapshot, tls, tokens, write,
 };
 use self::console::{Console, printable};
 use self::contexts::{Choice, Target};
@@ -113,8 +118,10 @@ enum Command {
     Register(Box<write::Register>),
     /// Run a program as an instance, and start, replace and stop it without dropping a request.
     #[command(after_help = supervisor::HELP)]
+    #[cfg(target_os = "linux")]
     Run(Box<supervisor::Run>),
     /// Replace the program of a `registryctl run` on this machine, and wait for the result. Exits with 1 if it fails.
+    #[cfg(target_os = "linux")]
     Reload(supervisor::Reload),
     /// Deploy a version of a service step by step, and roll it back if it fails.
     #[command(after_help = deploys::DEPLOY_HELP)]
@@ -168,6 +175,8 @@ enum Command {
     Snapshot(snapshot::Command),
     /// Check a live cluster, and print each finding with its remedy. Exits with 1 on a problem.
     Doctor(doctor::Doctor),
+    /// Write a Prometheus configuration for this cluster, with its tokens and alert rules.
+    Prometheus(prometheus::Prometheus),
     /// Create, list and revoke tokens.
     #[command(subcommand)]
     Token(tokens::Command),
@@ -177,9 +186,20 @@ enum Command {
     #[command(subcommand, after_help = tls::HELP)]
     Tls(tls::Command),
     #[command(flatten)]
+    #[cfg(target_os = "linux")]
     Host(install::Command),
     #[command(flatten)]
     Context(contexts::Command),
+}
+
+impl Command {
+    fn is_supervisor(&self) -> bool {
+        #[cfg(target_os = "linux")]
+        if let Command::Run(_) = self {
+            return true;
+        }
+        false
+    }
 }
 
 const AFTER_HELP: &str = "Exit codes: 0 success, 1 other error, 2 invalid usage, 3 not found, 4 unavailable or timed out, 5 access denied, 6 conflict or refused, 7 deploy rolled back, 8 deploy waiting for promotion, 130 interrupted.";
@@ -312,10 +332,13 @@ impl Args {
         };
         let Target { endpoints, credentials } = match &mut self.command {
             // These commands must work while a variable names a file that does not exist yet.
-            Command::Tls(_) | Command::Reload(_) | Command::Snapshot(snapshot::Command::Inspect { .. }) => {
+            Command::Tls(_) | Command::Snapshot(snapshot::Command::Inspect { .. }) => {
                 choice.without_cluster(&[])
             }
+            #[cfg(target_os = "linux")]
             Command::Host(command) if command.uses_own_credentials() => choice.as_host()?,
+            #[cfg(target_os = "linux")]
+            Command::Reload(_) => choice.without_cluster(&[]),
             Command::Context(command) => command.resolve(&mut choice)?,
             _ => choice.for_call()?,
         };
@@ -344,7 +367,7 @@ async fn dispatch(
         client(&args.endpoints, &credentials, timeout).map_err(|error| CliError::call(what, error))?;
     let output = Output { json: matches!(args.output, Format::Json) };
     // A child of `run` shares the terminal, and its output would break a line that is being overwritten.
-    let console = Console::new(err, io::stderr().is_terminal() && !matches!(args.command, Command::Run(_)));
+    let console = Console::new(err, io::stderr().is_terminal() && !args.command.is_supervisor());
     let mut session = Session {
         client,
         endpoints: &args.endpoints,
@@ -364,17 +387,24 @@ async fn dispatch(
             stop.run_until_cancelled(Box::pin(logs::run(session, what))).await.unwrap_or(Ok(()))
         }
         Command::Register(register) if register.keeps() => write::keep(session, register).await,
+        #[cfg(target_os = "linux")]
         Command::Run(flags) => Box::pin(supervisor::run(session, flags)).await,
-        Command::Host(command @ (install::Command::Exec(_) | install::Command::Install(_) | install::Command::Upgrade(_))) => {
-            Box::pin(install::run(session, command)).await
-        }
+        #[cfg(target_os = "linux")]
+        Command::Host(
+            command @ (install::Command::Exec(_)
+            | install::Command::Install(_)
+            | install::Command::Upgrade(_)),
+        ) => Box::pin(install::run(session, command)).await,
         command => stop
             .run_until_cancelled(Box::pin(run_command(session, command)))
             .await
             .unwrap_or(Err(CliError::Interrupted)),
     };
     session.console.end_progress();
-    let Err(error) = result else { return Ok(()) };
+    let Err(error) = result else {
+        stop.run_until_cancelled(Box::pin(contexts::refresh(session))).await;
+        return Ok(());
+    };
     let explained = stop.run_until_cancelled(Box::pin(mix_up::explain(session, &error))).await;
     Err(explained.flatten().unwrap_or(error))
 }
@@ -391,7 +421,9 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Register(register) => write::register(session, register).await,
         Command::Deregister(what) => write::deregister(session, what).await,
         Command::Status(what) => write::set_status(session, &what.target, what.status.into()).await,
+        #[cfg(target_os = "linux")]
         Command::Run(flags) => Box::pin(supervisor::run(session, flags)).await,
+        #[cfg(target_os = "linux")]
         Command::Reload(what) => supervisor::reload(session, what).await,
         Command::Deploy(what) => deploys::start(session, what).await,
         Command::Deploys(what) => deploys::list(session, what).await,
@@ -410,13 +442,18 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Leases(command) => leases::run(session, command).await,
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Snapshot(command) => snapshot::run(session, command).await,
+        #[cfg(not(target_os = "linux"))]
+        Command::Doctor(what) => doctor::run(session, what, Vec::new()).await,
+        #[cfg(target_os = "linux")]
         Command::Doctor(what) => {
             let outdated = Box::pin(install::outdated(&install::Layout::new(session.root)?)).await;
             doctor::run(session, what, outdated).await
         }
         Command::Token(command) => tokens::run(session, command).await,
+        Command::Prometheus(flags) => Box::pin(prometheus::run(session, flags)).await,
         Command::Whoami => tokens::whoami(session).await,
         Command::Tls(command) => tls::run(session, command),
+        #[cfg(target_os = "linux")]
         Command::Host(command) => Box::pin(install::run(session, command)).await,
         Command::Context(command) => Box::pin(contexts::run(session, command)).await,
     }

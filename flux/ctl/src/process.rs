@@ -7,14 +7,14 @@ use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Command, parse, run, supervisor};
+use crate::{parse, run};
 
 /// The exit code after a second signal. Shells use the same code for SIGINT.
 const INTERRUPTED: i32 = 130;
 
 /// Runs `registryctl` with `args`, which start with the program name.
 pub fn main(args: Vec<OsString>) -> ExitCode {
-    let is_supervisor = parse(&args).is_ok_and(|args| matches!(args.command, Command::Run(_)));
+    let is_supervisor = parse(&args).is_ok_and(|args| args.command.is_supervisor());
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -31,7 +31,8 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
         }
         let mut err: Box<dyn Write> = Box::new(io::stderr());
         if is_supervisor {
-            supervisor::take_over_process();
+            #[cfg(target_os = "linux")]
+            crate::supervisor::take_over_process();
             // A log reader that stalls must not stop the heartbeats.
             err = Box::new(flux_runtime::Lines::new(io::stderr()));
         }

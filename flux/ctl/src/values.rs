@@ -34,3 +34,9 @@ pub(crate) fn seconds<const MAX: u64>(text: &str) -> Result<u64, String> {
         Err(error) => Err(error.to_string()),
     }
 }
+
+/// Returns whether `text` can name a host, a unit or a directory.
+pub(crate) fn is_name(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+}

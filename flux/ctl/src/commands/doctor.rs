@@ -100,11 +100,12 @@ async fn observe(session: &Session<'_>, cluster_id: String, members: Vec<Member>
         (url.clone(), cluster_id.await)
     });
     let nodes = members.iter().map(|member| observe_node(client, member.clone(), timeout));
-    let (nodes, endpoints, balancers, tokens) = tokio::join!(
+    let (nodes, endpoints, balancers, tokens, hosts) = tokio::join!(
         join_all(nodes),
         join_all(endpoints),
         Box::pin(client.participants()),
         Box::pin(client.tokens()),
+        Box::pin(session.call(wire::ListHostsRequest::default())),
     );
     let tls = internal::tls(client).into_iter();
     let own_certificates = tls.flat_map(|tls| tls.expiries());
@@ -116,6 +117,7 @@ async fn observe(session: &Session<'_>, cluster_id: String, members: Vec<Member>
         balancers: balancers.map(|answer| answer.value),
         // Only an administrator may list them.
         tokens: tokens.map(|answer| answer.value).unwrap_or_default(),
+        has_hosts: hosts.ok().map(|answer| !answer.value.hosts.is_empty()),
         own_certificates: own_certificates
             .map(|expiry| (expiry.path.display().to_string(), unix_ms(expiry.not_after)))
             .collect(),

@@ -1,6 +1,6 @@
 //! The files of the contexts.
 //!
-//! A context is a directory with the files `endpoints`, `token`, `ca.pem`, `cert.pem` and `key.pem`. All but the first are
+//! A context is a directory with the files `endpoints`, `members`, `token`, `ca.pem`, `cert.pem` and `key.pem`. All but the first are
 //! optional. The file `current` beside the contexts names the one in use.
 
 use std::fs::{self, DirBuilder};
@@ -9,9 +9,10 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use flux_client::internal::{Sources, TokenSource};
+use flux_input::output::Replacement;
 
 use crate::CliError;
-use crate::install::{is_name, write_file};
+use crate::values::is_name;
 
 /// The user's directory of contexts.
 pub(super) struct Store(pub(super) PathBuf);
@@ -77,6 +78,7 @@ impl Store {
         let endpoints = Some(format!("{}\n", endpoints.join("\n")).into_bytes());
         let files = [
             ("endpoints", None),
+            ("members", None),
             ("token", token),
             ("ca.pem", ca?),
             ("cert.pem", cert?),
@@ -88,12 +90,12 @@ impl Store {
             DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
             for (file, contents) in files {
                 match contents {
-                    Some(contents) => write_file(&directory.join(file), &contents, 0o600, None)?,
+                    Some(contents) => write_file(&directory.join(file), &contents)?,
                     None if directory.join(file).exists() => fs::remove_file(directory.join(file))?,
                     None => {}
                 }
             }
-            write_file(&self.0.join("current"), format!("{name}\n").as_bytes(), 0o600, None)
+            write_file(&self.0.join("current"), format!("{name}\n").as_bytes())
         };
         write().map_err(|error| self.failed(&error))
     }
@@ -108,6 +110,10 @@ impl Store {
     pub(super) fn failed(&self, error: &io::Error) -> CliError {
         CliError::Other(format!("cannot use the contexts in {}: {error}", self.0.display()))
     }
+}
+
+pub(super) fn write_file(path: &Path, contents: &[u8]) -> io::Result<()> {
+    Replacement::prepare(path, 0o600)?.with_access(0o600, None)?.commit(contents)
 }
 
 pub(super) fn no_context(name: &str) -> CliError {

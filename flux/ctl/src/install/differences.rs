@@ -14,7 +14,7 @@ use super::units;
 use crate::internal_listener::{NOT_LISTENING_REMEDY, is_listening, parse_url, url_in};
 
 /// The keys of `balancer.yaml` whose values belong to one host.
-const OWN_KEYS: [&str; 7] = [
+const OWN_KEYS: [&str; 8] = [
     "name",
     "serviceRegistryURL",
     "registryCaFile",
@@ -22,6 +22,7 @@ const OWN_KEYS: [&str; 7] = [
     "stateDir",
     "adminTokenFile",
     "admin",
+    "metrics",
 ];
 
 /// The keys that an invitation passes on.

@@ -13,6 +13,7 @@ use super::record::{BALANCER, Cluster, GRPC_PORT, NODE, PEER_PORT, Pending, REST
 use super::service_files::env_value;
 use super::shared::{SEALING_KEY_FILE, replace_files};
 use crate::CliError;
+use crate::commands::prometheus::METRICS_PORT;
 use crate::internal_listener::URL_VARIABLE;
 
 /// The starts of the lines that `hosts refresh` replaces.
@@ -169,6 +170,7 @@ impl Files<'_> {
         ];
         self.add_paths(&mut text, &paths);
         add(&mut text, "admin", &scalar(&record.admin().to_string()));
+        add(&mut text, "metrics", &scalar(&record.at(METRICS_PORT).to_string()));
         text += &listeners_section(&listeners);
         if let Some(address) = record.internal() {
             text.extend(is_public.then(|| {

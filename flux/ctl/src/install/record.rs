@@ -10,6 +10,7 @@ use super::changes::Changes;
 use super::layout::{Layout, RECORD};
 use super::secret;
 use super::shared::Shared;
+pub(super) use crate::values::is_name;
 use crate::{CliError, Session};
 
 pub(super) const NODE: &str = "node";
@@ -108,12 +109,13 @@ pub(super) struct Cluster {
 }
 
 impl HostFlags {
-    /// Returns the record of a host without roles, with new secrets.
+    /// Returns the record of a host without roles, with new secrets. The ports default to those of the `former` host.
     pub(super) fn record(
         &self,
         layout: &Layout,
         address: IpAddr,
         origin: Origin,
+        former: Option<&Record>,
     ) -> Result<Record, CliError> {
         let pending = Pending {
             host_token: secret::token()?,
@@ -125,9 +127,9 @@ impl HostFlags {
         Ok(Record {
             name: self.name.clone().unwrap_or_else(|| default_name(layout, address)),
             address,
-            http_port: self.http_port.unwrap_or(80),
-            https_port: self.https_port.unwrap_or(443),
-            internal_port: self.internal_port.or(Some(INTERNAL_PORT)),
+            http_port: self.http_port.or(former.map(|it| it.http_port)).unwrap_or(80),
+            https_port: self.https_port.or(former.map(|it| it.https_port)).unwrap_or(443),
+            internal_port: self.internal_port.or(former.map_or(Some(INTERNAL_PORT), |it| it.internal_port)),
             roles: Vec::new(),
             node_id: 0,
             origin,
@@ -269,12 +271,6 @@ fn default_name(layout: &Layout, address: IpAddr) -> String {
     let text = layout.read(file).ok().flatten().unwrap_or_default();
     let own = name(text.trim().split('.').next().unwrap_or_default()).ok().filter(|name| name != "localhost");
     own.unwrap_or_else(|| format!("host-{}", address.to_string().replace(['.', ':'], "-")))
-}
-
-/// Returns whether `text` can name a host, a unit or a directory.
-pub(crate) fn is_name(text: &str) -> bool {
-    text.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
 fn name(text: &str) -> Result<String, &'static str> {

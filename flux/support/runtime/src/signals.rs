@@ -39,13 +39,14 @@ impl ShutdownSignals {
 /// Also unblocks all signals in this thread, because a process inherits its parent's mask. Must be called within a tokio
 /// runtime.
 pub fn survive_signals() -> io::Result<()> {
-    use libc::{SIGALRM, SIGHUP, SIGIO, SIGPROF, SIGPWR, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXFSZ};
+    use libc::{SIGALRM, SIGHUP, SIGIO, SIGPROF, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXFSZ};
     // With SIGXFSZ handled, a write beyond the file size limit fails as on a full disk.
-    for number in [SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGPWR, SIGXFSZ] {
+    for number in [SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXFSZ] {
         // The handler stays installed. Unlike an ignored signal, it is not passed on to a child.
         drop(signal(SignalKind::from_raw(number))?);
     }
-    for number in libc::SIGRTMIN()..=libc::SIGRTMAX() {
+    #[cfg(target_os = "linux")]
+    for number in (libc::SIGRTMIN()..=libc::SIGRTMAX()).chain([libc::SIGPWR]) {
         // Emulators and debuggers reserve some of these.
         let _ = signal(SignalKind::from_raw(number));
     }

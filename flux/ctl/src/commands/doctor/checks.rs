@@ -42,6 +42,8 @@ pub(super) struct Observations {
     pub(super) endpoints: Vec<(String, Result<String, Error>)>,
     pub(super) balancers: Result<Vec<ParticipantInfo>, Error>,
     pub(super) tokens: Vec<TokenInfo>,
+    /// Whether `init` made the cluster, which decides the remedies. `None` if the hosts cannot be listed.
+    pub(super) has_hosts: Option<bool>,
     /// The path and expiry of each of this client's certificate files.
     pub(super) own_certificates: Vec<(String, u64)>,
 }
@@ -133,6 +135,15 @@ impl Report {
 }
 
 impl Observations {
+    /// Returns the remedy that suits the way in which the cluster was set up.
+    fn remedy(&self, after_init: &str, by_hand: &str) -> String {
+        match self.has_hosts {
+            Some(true) => after_init.to_owned(),
+            Some(false) => by_hand.to_owned(),
+            None => format!("{after_init}. In a cluster that was set up by hand, {by_hand}"),
+        }
+    }
+
     fn responding(&self) -> impl Iterator<Item = (&Member, &NodeFacts)> {
         self.nodes.iter().filter_map(|(member, facts)| Some((member, facts.as_ref().ok()?)))
     }
@@ -145,7 +156,10 @@ impl NodeFacts {
 }
 
 fn reachability(cluster: &Observations, report: &mut Report) -> String {
-    for (Member { id, rest, .. }, facts) in &cluster.nodes {
+    for (Member { id, name, rest, .. }, facts) in &cluster.nodes {
+        let replace = format!(
+            "replace the host: `registryctl hosts remove {name}`, `registryctl invite`, and `join` on the new one"
+        );
         match facts {
             Ok(facts) if facts.cluster_id != cluster.cluster_id => report.add(
                 Problem,
@@ -153,7 +167,8 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
                     "the node at {rest} belongs to cluster {}, not to {}",
                     facts.cluster_id, cluster.cluster_id
                 ),
-                &format!("start node {id} with its own data directory, or replace it"),
+                &cluster
+                    .remedy(&replace, &format!("start node {id} with its own data directory, or replace it")),
             ),
             Ok(_) => {}
             Err(error) => {
@@ -164,16 +179,28 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
                     ErrorKind::PermissionDenied => {
                         "run doctor with a token that has the grant read".to_owned()
                     }
-                    ErrorKind::Certificate => "renew its certificate, or correct --ca-file".to_owned(),
+                    ErrorKind::Certificate => cluster.remedy(
+                        &format!(
+                            "check the clock of {name}, and that its /etc/flux/ca.pem is this client's CA"
+                        ),
+                        "renew its certificate, or correct --ca-file",
+                    ),
                     _ if error.code() == Code::InvalidArgument => "add the node to --endpoints".to_owned(),
-                    _ => format!("start the node, or replace it with `registryctl cluster replace {id} URL`"),
+                    _ => cluster.remedy(
+                        &format!("run `systemctl start flux-registry` on {name}, or {replace}"),
+                        &format!("start the node, or replace it with `registryctl cluster replace {id} URL`"),
+                    ),
                 };
                 report.add(Problem, format!("node {id} does not report its status: {error}"), &remedy);
             }
         }
     }
     for (url, cluster_id) in &cluster.endpoints {
-        let remedy = "correct --endpoints or REGISTRY_ENDPOINTS";
+        let remedy = &cluster.remedy(
+            "on a host, run `registryctl hosts refresh`; elsewhere, repeat `registryctl login` with a \
+                 current node in --endpoints",
+            "correct --endpoints or REGISTRY_ENDPOINTS",
+        );
         match cluster_id {
             Ok(id) if *id != cluster.cluster_id => {
                 report.add(Problem, format!("the endpoint {url} belongs to another cluster, {id}"), remedy);
@@ -199,12 +226,20 @@ fn quorum(cluster: &Observations, report: &mut Report) -> String {
         None => report.add(
             Problem,
             format!("the cluster cannot accept writes: {ready} of {voters} voters are ready, and it needs {majority}"),
-            "start the missing nodes; if a majority is lost for good, see `registry-node recover --help`",
+            &cluster.remedy(
+                "run `systemctl start flux-registry` on the missing nodes; if a majority is lost for good, run \
+                 `registryctl recover` on a survivor",
+                "start the missing nodes; if a majority is lost for good, see `registry-node recover --help`",
+            ),
         ),
         Some(_) if voters == 1 => report.add(
             Warning,
             "the cluster has one voter, so it tolerates no failure".to_owned(),
-            "add two nodes with `registryctl cluster join` and `registryctl cluster promote`",
+            &cluster.remedy(
+                "grow to three nodes: run `registryctl invite --uses 2`, and the `join` command that it prints \
+                 on the new hosts",
+                "add two nodes with `registryctl cluster join` and `registryctl cluster promote`",
+            ),
         ),
         Some(_) if ready <= majority => report.add(
             Warning,
@@ -214,13 +249,19 @@ fn quorum(cluster: &Observations, report: &mut Report) -> String {
         Some(_) if voters % 2 == 0 => report.add(
             Warning,
             format!("{voters} voters tolerate no more failures than {}", voters - 1),
-            "add or remove one node",
+            &cluster.remedy(
+                "add a node with `registryctl invite --roles node,balancer,services` and `join`",
+                "add or remove one node",
+            ),
         ),
         Some(_) => {}
     }
-    for (Member { id, .. }, facts) in cluster.responding() {
+    for (Member { id, name, .. }, facts) in cluster.responding() {
         let NodeStatus { alarm, ready, not_ready_reason, .. } = &facts.status;
-        let remedy = format!("see the log of node {id}, and its /readyz?verbose");
+        let remedy = cluster.remedy(
+            &format!("see `journalctl -u flux-registry` on {name}"),
+            &format!("see the log of node {id}, and its /readyz?verbose"),
+        );
         if !alarm.is_empty() && facts.metric("registry_disk_full") != Some(1.0) {
             report.add(Problem, format!("node {id} has an alarm: {alarm}"), &remedy);
         } else if !ready && leader.is_some() {
@@ -245,7 +286,10 @@ fn versions(cluster: &Observations, report: &mut Report) -> String {
     let all: Vec<String> =
         by_version.iter().map(|(version, ids)| format!("{version} on {}", nodes(ids))).collect();
     if all.len() > 1 {
-        let remedy = "finish the upgrade, one node at a time; new features stay off until then";
+        let remedy = &cluster.remedy(
+            "install the same package on every host, and run `registryctl upgrade` there",
+            "finish the upgrade, one node at a time; new features stay off until then",
+        );
         report.add(Warning, format!("the versions differ: {}", all.join("; ")), remedy);
     }
     all.concat()
@@ -307,8 +351,12 @@ fn certificates(cluster: &Observations, report: &mut Report) -> String {
             report.add(
                 if days < EXPIRY_PROBLEM_DAYS { Problem } else { Warning },
                 format!("{name} {}", expires(*at_ms, cluster.now_ms)),
+                &cluster.remedy(
+                "nodes renew their own certificates, and `journalctl -u flux-registry` says why one has not; for \
+                 a CA, follow \"Rotate the CA\" in /usr/share/doc/flux/docs/reference/hosts.md",
                 "renew a certificate with `registryctl tls issue NAME --node-id ID --host HOST --force`, or rotate a CA; \
                  no restart is needed",
+            ),
             );
         }
     }
@@ -327,11 +375,16 @@ fn balancers(cluster: &Observations, report: &mut Report) -> String {
             return String::new();
         }
     };
-    for ParticipantInfo { id, state, lag, silent, .. } in roster {
+    for ParticipantInfo { id, name, state, lag, silent, .. } in roster {
         let message = format!("{id} is {}, and has been silent for {} s", state.as_str(), silent.as_secs());
         let remedy = format!(
             "it may be serving a stale catalog, so check its log; if it is gone, run `registryctl balancers remove {id}`"
         );
+        let after_init = format!(
+            "it may be serving a stale catalog, so see `journalctl -u flux-balancer` on {name}; if that host is gone, run \
+             `registryctl hosts remove {name}`, and if only this process is, `registryctl balancers remove {id}`"
+        );
+        let remedy = cluster.remedy(&after_init, &remedy);
         match state {
             ParticipantState::Lost => report.add(Problem, message, &remedy),
             ParticipantState::Unreachable => report.add(Warning, message, &remedy),
@@ -370,6 +423,9 @@ fn access(cluster: &Observations, report: &mut Report) -> String {
             _ => open.push(member),
         }
     }
+    let set = |keys: &str| {
+        format!("set {keys} in /etc/flux/registry-node.yaml, remove any tlsMode, and restart flux-registry")
+    };
     // A weakness of nodes that advertise only loopback addresses is a warning.
     let mut add = |members: &[&Member], severity, flaw: &str, remedy: &str| {
         let is_local = members.iter().all(|member| is_loopback(&member.rest) && is_loopback(&member.peer));
@@ -382,19 +438,28 @@ fn access(cluster: &Observations, report: &mut Report) -> String {
         &open,
         Problem,
         "authentication is off, so every client may change anything",
-        "set --root-token-file",
+        &cluster.remedy(&set("rootTokenFile"), "set --root-token-file"),
     );
-    add(&plain_peer, Problem, "the peer port has no mutual TLS, which bypasses tokens", "set --tls-ca");
+    add(
+        &plain_peer,
+        Problem,
+        "the peer port has no mutual TLS, which bypasses tokens",
+        &cluster.remedy(&set("tlsCa"), "set --tls-ca"),
+    );
     add(
         &plain,
         Warning,
         "the client ports have no TLS, so tokens travel unencrypted",
-        "set --tls-cert and --tls-key",
+        &cluster.remedy(&set("tlsCert and tlsKey"), "set --tls-cert and --tls-key"),
     );
     for (grants, members) in anonymous {
         let severity = if grants.iter().any(|grant| grant == "admin") { Problem } else { Warning };
         let flaw = format!("this machine has the grants {} without a token", grants.join(", "));
-        add(&members, severity, &flaw, "narrow or remove --anonymous once the clients have tokens");
+        add(&members, severity, &flaw, &cluster.remedy(
+                "once the clients have tokens, narrow or remove `anonymous` in /etc/flux/registry-node.yaml, and \
+                 run `systemctl reload flux-registry`",
+                "narrow or remove --anonymous once the clients have tokens",
+            ));
     }
     for (name, at_ms) in expiries {
         if at_ms < cluster.now_ms + EXPIRY_WARNING_DAYS * DAY_MS {

@@ -52,6 +52,7 @@ fn healthy() -> Observations {
         endpoints: Vec::new(),
         balancers: Ok(vec![balancer]),
         tokens: Vec::new(),
+        has_hosts: Some(false),
         own_certificates: Vec::new(),
     }
 }
@@ -115,5 +116,29 @@ fn each_fault_gives_its_finding_with_a_remedy() {
         let found: Vec<String> = findings.iter().map(|f| format!("{} {:?}", f.check, f.severity)).collect();
         assert_eq!(found.join(", "), expected, "case {number}: {findings:?}");
         assert!(findings.iter().all(|finding| !finding.remedy.is_empty()), "{findings:?}");
+    }
+}
+
+#[test]
+fn remedies_suit_the_way_the_cluster_was_set_up() {
+    type Fault = fn(&mut Observations);
+    let cases: [(Fault, [&str; 2]); 4] = [
+        (|c| c.nodes.truncate(1), ["registryctl invite", "cluster join"]),
+        (
+            |c| c.nodes[1].1 = Err(Error::new(Code::Unavailable, "down")),
+            ["hosts remove 2", "cluster replace 2"],
+        ),
+        (|c| second(c).status.version = "1.1".into(), ["registryctl upgrade", "one node at a time"]),
+        (|c| set_metric(c, CERTIFICATE, in_days(20) / 1_000), ["renew their own", "tls issue"]),
+    ];
+    for (fault, phrases) in cases {
+        for (has_hosts, expected) in
+            [(Some(true), [true, false]), (Some(false), [false, true]), (None, [true, true])]
+        {
+            let mut cluster = Observations { has_hosts, ..healthy() };
+            fault(&mut cluster);
+            let remedies: String = judge(&cluster).into_iter().map(|finding| finding.remedy).collect();
+            assert_eq!(phrases.map(|phrase| remedies.contains(phrase)), expected, "{remedies}");
+        }
     }
 }
