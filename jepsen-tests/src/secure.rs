@@ -1,5 +1,5 @@
 //! The security migration test: secures a running cluster node by node, and then rotates its CA and tokens, under load.
-//! No request may fail and no acknowledged write may be lost. The steps are those of `docs/guides/secure.md`.
+//! No request may fail and no acknowledged write may be lost. The steps are those of `docs/reference/manual-operation.md`.
 
 mod files;
 #[cfg(test)]
