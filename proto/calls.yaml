@@ -689,6 +689,14 @@ Hosts.RevokeServiceTokens:
     DELETE /v1/service-tokens/{service}:
       { id: revokeServiceTokens, summary: Revoke the tokens of a host's service, errors: [409] }
 
+Backups.ReportBackup:
+  label: report_backup
+  grant: any # It refuses every token but a host's.
+  limit: none
+  sdk: { label: tables, retry: safe }
+  rest:
+    POST /v1/host-backups: { id: reportBackup, summary: Report a host's backup, tag: Hosts, errors: [409] }
+
 Admission.JoinHost:
   label: join_host
   grant: none # It takes an invitation instead.

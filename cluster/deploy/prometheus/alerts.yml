@@ -34,6 +34,22 @@ groups:
           summary: Registry node {{ $labels.instance }} needs an operator.
           runbook: docs/reference/alerts.md#alarm
 
+      - alert: BackupFailed
+        expr: min by (job, host) (registry_host_backup_failed{job="registry"}) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The last backup of host {{ $labels.host }} failed.
+          runbook: docs/reference/alerts.md#old-or-failed-backup
+
+      - alert: BackupOld
+        expr: time() - max by (job, host) (registry_host_backup_timestamp_seconds{job="registry"}) > 36 * 3600
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.host }} has made no backup for 36 hours.
+          runbook: docs/reference/alerts.md#old-or-failed-backup
+
       - alert: RegistryDiskFull
         expr: registry_disk_full{job="registry"} == 1
         for: 1m

@@ -288,3 +288,26 @@ tests:
             exp_annotations:
               summary: The balancers cannot obtain or renew a certificate.
               runbook: docs/reference/alerts.md#failing-automatic-certificate
+
+  - name: the backups of a host keep failing
+    interval: 4m
+    input_series:
+      - { series: 'registry_host_backup_failed{job="registry", instance="n1", host="h1"}', values: '1x600' }
+      - { series: 'registry_host_backup_timestamp_seconds{job="registry", instance="n1", host="h1"}', values: '0x600' }
+    alert_rule_test:
+      - { alertname: BackupFailed, eval_time: 30m, exp_alerts: [] }
+      - alertname: BackupFailed
+        eval_time: 2h
+        exp_alerts:
+          - exp_labels: { job: registry, host: h1, severity: warning }
+            exp_annotations:
+              summary: The last backup of host h1 failed.
+              runbook: docs/reference/alerts.md#old-or-failed-backup
+      - { alertname: BackupOld, eval_time: 36h, exp_alerts: [] }
+      - alertname: BackupOld
+        eval_time: 38h
+        exp_alerts:
+          - exp_labels: { job: registry, host: h1, severity: warning }
+            exp_annotations:
+              summary: Host h1 has made no backup for 36 hours.
+              runbook: docs/reference/alerts.md#old-or-failed-backup

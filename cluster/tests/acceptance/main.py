@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 
 from machines import Site
 from scenarios import (
+    backups,
     calls,
     containers,
     deploys,
@@ -44,7 +45,9 @@ SEQUENCES = (
     (containers.run_image,),
 )
 # These need the machines to themselves.
-LAST = (footprint.heavy_output, calls.django_calls_express, recovery.no_problem_remains)
+LAST = (footprint.heavy_output, calls.django_calls_express, recovery.no_problem_remains, backups.full_disk, backups.rebuild)
+# These run only if they are named in full.
+SLOW = (backups.large_catalog,)
 JOURNAL_LINES = 40
 
 
@@ -72,7 +75,7 @@ def attempt(step: Step, world: World, failures: dict[str, str]) -> bool:
 
 
 def main(system: str, work: str, packages: str, *wanted: str) -> None:
-    known = [step for steps in (SETUP, *SEQUENCES, LAST) for step in steps]
+    known = [step for steps in (SETUP, *SEQUENCES, LAST, SLOW) for step in steps]
     if unknown := [pattern for pattern in wanted if not any(matches(step, pattern) for step in known)]:
         sys.exit(f"no such scenario or step: {', '.join(unknown)}; choose from {', '.join(sorted(map(name, known)))}")
     failures: dict[str, str] = {}
@@ -92,6 +95,7 @@ def main(system: str, work: str, packages: str, *wanted: str) -> None:
             for thread in threads:
                 thread.join()
             run(LAST)
+            run(step for step in SLOW if name(step) in wanted)
     for step, error in failures.items():
         print(f"--- {step}\n{error}")
     if failures:

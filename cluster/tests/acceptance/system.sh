@@ -11,7 +11,7 @@ inside() { systemd-nspawn --quiet --register=no --keep-unit --console=pipe --res
 
 install_packages() {
     local apt=(apt-get -qq -o "Dir=$root" -o APT::Sandbox::User=root)
-    local install=(install -y --no-install-recommends postgresql redis-server docker.io docker-registry nodejs npm python3-venv rsync)
+    local install=(install -y --no-install-recommends postgresql redis-server docker.io docker-registry nodejs npm python3-venv rsync age time)
     "${apt[@]}" update
     "${apt[@]}" -o "Dir::Cache::archives=$root/var/cache/apt/archives" "${install[@]}" --download-only
     inside -E DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Options::=--force-unsafe-io "${install[@]}"

@@ -88,7 +88,7 @@ class World:
     """What the guide requires. This process joins the machines' network, so it needs a network namespace of its own."""
 
     def __init__(self, site: Site, packages: str) -> None:
-        self.site = site
+        self.site, self.packages = site, packages
         run("ip", "-n", site.switch, "link", "add", "visitors", "up", "master", "bridge0", "type", "veth", "peer", "eth0", "netns", os.getpid())
         run("sh", "-ec", "ip address add 10.0.0.100/24 dev eth0; ip link set eth0 up; ip link set lo up")
         self.internet = Internet(site)

@@ -33,7 +33,7 @@ mkdir -p "$root/usr/lib/systemd"
 cp -r /lib/systemd/system "$root/usr/lib/systemd/"
 cp $deploy/systemd/*.{service,socket,timer} "$root/usr/lib/systemd/system/"
 findings=$(systemd-analyze verify --root "$root" --man=no flux-{registry,balancer,run@web,prepare@1,refresh}.service \
-    flux-{balancer,prepare}.socket flux-internal@7090.socket flux-refresh.timer 2>&1) ||
+    flux-{balancer,prepare}.socket flux-internal@7090.socket flux-{refresh,backup}.timer 2>&1) ||
     findings+=" (failed)"
 [[ -z $findings ]] || { echo "systemd-analyze verify: $findings" && exit 1; }
 echo "The units, alert rules and compose file are valid."

@@ -13,6 +13,7 @@ mod rest;
 mod admin;
 mod admission;
 mod auth;
+mod backups;
 mod catalog;
 mod deploys;
 mod discovery;

@@ -26,6 +26,7 @@ pub async fn exposition(api: &Api, registry: &Registry) -> Result<String, Error>
             }
             write_count_gauges(records.len(), &mut text);
         }
+        write_backup_gauges(&reader.host_backups(), &mut text);
         let counted = reader.own_traffic().map(|list| traffic::gather(&list));
         for families in counted.into_iter().chain(reader.availability_metrics()) {
             let encoded = TextEncoder::new().encode_utf8(&families, &mut text);
@@ -74,6 +75,18 @@ fn node_gauges(registry: &Registry) -> Result<NodeGauges, Error> {
 
 fn gauge(out: &mut String, name: &str, help: &str) {
     out.extend(["# HELP ", name, " ", help, "\n# TYPE ", name, " gauge\n"]);
+}
+
+/// Writes the result of [`Registry::host_backups`]. The name of a host needs no escaping.
+fn write_backup_gauges(hosts: &[(String, u64, bool)], out: &mut String) {
+    let name = "registry_host_backup_timestamp_seconds";
+    gauge(out, name, "When the host last made a daily backup, or else joined, in Unix seconds");
+    out.extend(hosts.iter().map(|(host, at_ms, _)| format!("{name}{{host=\"{host}\"}} {}\n", at_ms / 1000)));
+    let name = "registry_host_backup_failed";
+    gauge(out, name, "1 if the host's last daily backup failed");
+    out.extend(
+        hosts.iter().map(|(host, _, failed)| format!("{name}{{host=\"{host}\"}} {}\n", u8::from(*failed))),
+    );
 }
 
 /// Writes the legacy gauge that has one series per instance.

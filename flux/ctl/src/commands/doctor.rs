@@ -1,6 +1,7 @@
 //! The `doctor` command, which examines a live cluster and prints its findings. `checks` judges what this module reads.
 
 mod acme;
+mod backups;
 mod checks;
 mod copies;
 mod routes;
@@ -51,6 +52,7 @@ pub(crate) async fn run(
                 Box::pin(Overview::read(&session.client)),
             );
             let mut findings = checks::judge(&cluster);
+            findings.extend(backups::judge(&cluster));
             findings.extend(copies::judge(&services));
             // If the leader cannot be asked, the check of the balancers says so.
             findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));

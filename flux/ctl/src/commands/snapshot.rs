@@ -32,6 +32,9 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
+pub(crate) use self::file::BackupFile;
+pub(crate) use self::restore::rebuild;
+pub(crate) use self::save::download;
 use crate::{CliError, Session, repeat};
 
 #[derive(Debug, Subcommand)]

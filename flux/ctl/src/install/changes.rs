@@ -107,8 +107,18 @@ impl<'a> Changes<'a> {
         mode: u32,
         user: Option<&str>,
     ) -> Result<bool, CliError> {
+        self.write_bytes(relative, text.as_bytes(), mode, user)
+    }
+
+    pub(super) fn write_bytes(
+        &mut self,
+        relative: &str,
+        bytes: &[u8],
+        mode: u32,
+        user: Option<&str>,
+    ) -> Result<bool, CliError> {
         let owner = self.owner(user)?;
-        self.replace(self.layout.path(relative), text, mode, owner)
+        self.replace(self.layout.path(relative), bytes, mode, owner)
     }
 
     /// Replaces the text of a file that exists, and keeps its owner, its mode and any link to it.
@@ -116,21 +126,21 @@ impl<'a> Changes<'a> {
         let path = self.layout.path(relative);
         let found = fs::canonicalize(&path).and_then(|path| Ok((fs::metadata(&path)?, path)));
         let (old, path) = found.map_err(|error| failed("read", &path, &error))?;
-        self.replace(path, text, old.mode() & 0o7777, Some((old.uid(), old.gid())))
+        self.replace(path, text.as_bytes(), old.mode() & 0o7777, Some((old.uid(), old.gid())))
     }
 
     fn replace(
         &mut self,
         path: PathBuf,
-        text: &str,
+        bytes: &[u8],
         mode: u32,
         owner: Option<Owner>,
     ) -> Result<bool, CliError> {
         let undo = saved(&path).map_err(|error| failed("read", &path, &error))?;
-        if matches!(&undo, Undo::Restore { contents, .. } if contents == text.as_bytes()) {
+        if matches!(&undo, Undo::Restore { contents, .. } if contents == bytes) {
             return Ok(false);
         }
-        write_file(&path, text.as_bytes(), mode, owner).map_err(|error| failed("write", &path, &error))?;
+        write_file(&path, bytes, mode, owner).map_err(|error| failed("write", &path, &error))?;
         self.undo.push(undo);
         if !self.written.contains(&path) {
             self.written.push(path);

@@ -11,6 +11,8 @@ use flux_tls::rustls::pki_types::pem::PemObject;
 use proto::registry::v1 as wire;
 use serde_json::{Map, json};
 
+use super::backup::key;
+use super::backup::restore::{self, Restore, RestoreFlags};
 use super::changes::Changes;
 use super::files::Files;
 use super::invitation::Invitation;
@@ -22,8 +24,9 @@ use super::{checks, start};
 use crate::output::{line, time, unix_ms};
 use crate::{CliError, Session};
 
-pub(super) const HELP: &str = "Example:
+pub(super) const HELP: &str = "Examples:
   registryctl init --address 10.0.0.1 --acme-email ops@example.com
+  registryctl init --address 10.0.0.1 --restore host.tar.age --backup-key backup.key
 
 The command is safe to repeat. It refuses to overwrite an installation that was set up by hand.
 Afterwards, root's registryctl on this host needs no flags or variables.";
@@ -36,9 +39,11 @@ const INVITATION_TTL_MS: u64 = 3_600_000;
 pub(crate) struct Init {
     #[command(flatten)]
     host: HostFlags,
+    #[command(flatten)]
+    backup: RestoreFlags,
     /// Turn on HTTPS with automatic certificates, and give the authority this contact address. This accepts the
     /// authority's terms of service.
-    #[arg(long, value_name = "ADDRESS", value_parser = email)]
+    #[arg(long, value_name = "ADDRESS", value_parser = email, conflicts_with = "restore")]
     acme_email: Option<String>,
     /// The ACME directory of the certificate authority [default: Let's Encrypt].
     #[arg(long, value_name = "URL", requires = "acme_email", value_parser = directory)]
@@ -51,13 +56,20 @@ pub(crate) struct Init {
 pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Init) -> Result<(), CliError> {
     checks::system(layout)?;
     checks::clock(session, layout).await?;
+    let backup = flags.backup.open().await?;
     let mut changes = Changes::new(layout);
-    let result = Box::pin(set_up(session, layout, &mut changes, flags)).await;
+    let result = Box::pin(set_up(session, layout, &mut changes, flags, backup.as_ref())).await;
     let record = changes.end(session, result).await?;
     let has_tls = matches!(record.origin, Origin::Init { acme_email: Some(_), .. });
     flags.host.warn_about_ports(session, &record, has_tls);
     start::describe(session, layout, &record);
-    report(session, layout, &record).await
+    report(session, layout, &record).await?;
+    let Some(backup) = backup else {
+        key::remind(session, layout);
+        return Ok(());
+    };
+    // This follows the invitation, because a service may need one on another host.
+    Box::pin(backup.install_services(session, layout)).await
 }
 
 async fn set_up(
@@ -65,12 +77,14 @@ async fn set_up(
     layout: &Layout,
     changes: &mut Changes<'_>,
     flags: &Init,
+    backup: Option<&Restore>,
 ) -> Result<Record, CliError> {
     changes.lock(session).await?;
+    restore::begin(layout, changes, backup, true)?;
     let mut record = match Record::read(layout)? {
         None => {
             checks::no_installation(layout)?;
-            found(layout, flags)?
+            found(layout, changes, flags, backup)?
         }
         Some(old) => match flags.conflict(&old) {
             None => {
@@ -85,7 +99,9 @@ async fn set_up(
                 old
             }
             // Nothing has used the files of the interrupted command.
-            Some(_) if old.pending.is_some() && !layout.has(layout::NODE_DATA) => found(layout, flags)?,
+            Some(_) if old.pending.is_some() && !layout.has(layout::NODE_DATA) => {
+                found(layout, changes, flags, backup)?
+            }
             Some(what) => {
                 let hint = format!(
                     "change its settings in {}. {}",
@@ -105,6 +121,12 @@ async fn set_up(
         };
         record.write(changes)?;
         Files { layout, record: &record, pending, cluster }.write(changes)?;
+        if let Some(backup) = backup {
+            backup.write_settings(session, layout, changes, &record)?;
+        }
+    }
+    if let Some(backup) = backup {
+        Box::pin(backup.fill_registry(session, layout, changes, &record)).await?;
     }
     start::start(session, layout, changes, &record).await?;
     if layout.is_system {
@@ -151,20 +173,42 @@ impl Init {
 }
 
 /// Checks the host, and generates everything that a new cluster starts with.
-fn found(layout: &Layout, flags: &Init) -> Result<Record, CliError> {
+fn found(
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    flags: &Init,
+    backup: Option<&Restore>,
+) -> Result<Record, CliError> {
     let address = flags.host.address.map_or_else(checks::only_address, Ok)?;
-    let (shared, now_ms) = (flags.shared()?, unix_ms(SystemTime::now()));
-    let ca = Authority::generate(CA_LIFETIME).map_err(|error| CliError::Other(error.to_string()))?;
+    let (shared, now_ms) =
+        (backup.and_then(Restore::shared).map_or_else(|| flags.shared(), Ok)?, unix_ms(SystemTime::now()));
+    shared.dns_hook().map_or(Ok(()), |program| checks::dns_hook(layout, program))?;
+    let (ca_pem, ca_key_pem) = match backup {
+        Some(backup) => backup.authority()?,
+        None => {
+            let ca = Authority::generate(CA_LIFETIME).map_err(|error| CliError::Other(error.to_string()))?;
+            (ca.cert_pem, ca.key_pem)
+        }
+    };
     let mut invitation = Invitation::generate()?;
-    let mut record = flags.host.record(layout, address, Origin::Join { invitation_id: String::new() })?;
-    invitation.ca_sha256 =
-        sha256(CertificateDer::from_pem_slice(ca.cert_pem.as_bytes()).expect("the CA is valid PEM"));
+    let mut record = flags.host.record(
+        layout,
+        address,
+        Origin::Join { invitation_id: String::new() },
+        backup.map(Restore::host),
+    )?;
+    invitation.ca_sha256 = sha256(
+        CertificateDer::from_pem_slice(ca_pem.as_bytes())
+            .map_err(|error| CliError::Other(format!("invalid CA: {error}")))?,
+    );
+    invitation.dns_hook = shared.dns_hook().map(str::to_owned);
+    let acme = |key: &str| shared.acme.as_ref()?.get(key)?.as_str().map(str::to_owned);
     invitation.endpoints = vec![record.endpoint()];
     record.origin = Origin::Init {
         invitation: invitation.text(),
         expires_at_ms: now_ms + INVITATION_TTL_MS,
-        acme_email: flags.acme_email.clone(),
-        acme_directory: flags.acme_directory.clone(),
+        acme_email: shared.acme.as_ref().map(|_| acme("email").unwrap_or_default()),
+        acme_directory: acme("directory"),
     };
     (record.roles, record.node_id) = ([NODE, BALANCER, SERVICES].map(str::to_owned).into(), 1);
     checks::ports(layout, &record, shared.acme.is_some())?;
@@ -173,11 +217,15 @@ fn found(layout: &Layout, flags: &Init) -> Result<Record, CliError> {
     let (mut seed, mut request) = (wire::HostSeed::default(), invitation.request(Some(&shared))?);
     (request.uses, request.ttl_ms) = (INVITATION_USES, INVITATION_TTL_MS);
     (seed.host, seed.invitation) = (Some(pending.request(&record, now_ms)), Some(request));
+    seed.backup_public_key = match backup {
+        Some(backup) => backup.public_key(),
+        None => key::found(layout, changes)?,
+    };
     let cluster = Cluster {
         endpoints: invitation.endpoints,
         peer: None,
-        ca_pem: ca.cert_pem,
-        ca_key_pem: ca.key_pem,
+        ca_pem,
+        ca_key_pem,
         root_token: secret::token()?,
         shared: Some(shared),
     };

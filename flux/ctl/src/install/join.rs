@@ -13,6 +13,8 @@ use flux_input::file::{self, Streams};
 use proto::registry::v1 as wire;
 use serde_json::json;
 
+use super::backup::key;
+use super::backup::restore::{self, Restore, RestoreFlags};
 use super::changes::Changes;
 use super::files::Files;
 use super::invitation::Invitation;
@@ -32,6 +34,8 @@ pub(crate) struct Join {
     invitation: Vec<Secret>,
     #[command(flatten)]
     host: HostFlags,
+    #[command(flatten)]
+    backup: RestoreFlags,
 }
 
 /// One run of the command.
@@ -40,6 +44,7 @@ struct Joining<'a> {
     flags: &'a HostFlags,
     invitation: Invitation,
     node: Pinned,
+    backup: Option<&'a Restore>,
 }
 
 pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Join) -> Result<(), CliError> {
@@ -54,11 +59,18 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Join
     let invitation = Invitation::parse(&text)?;
     checks::system(layout)?;
     checks::clock(session, layout).await?;
+    let backup = flags.backup.open().await?;
     let node = fetch_ca(&invitation.endpoints, invitation.ca_sha256, session.timeout).await?;
-    let (joining, mut changes) =
-        (Joining { layout, flags: &flags.host, invitation, node }, Changes::new(layout));
+    let (joining, mut changes) = (
+        Joining { layout, flags: &flags.host, invitation, node, backup: backup.as_ref() },
+        Changes::new(layout),
+    );
     let result = Box::pin(joining.run(session, &mut changes)).await;
     let record = changes.end(session, result).await?;
+    Box::pin(key::try_fetch(session, layout)).await;
+    if let Some(backup) = &backup {
+        Box::pin(backup.install_services(session, layout)).await?;
+    }
     start::describe(session, layout, &record);
     if session.output.json {
         let Record { name, address, roles, node_id, .. } = &record;
@@ -82,6 +94,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Join
 impl Joining<'_> {
     async fn run(&self, session: &mut Session<'_>, changes: &mut Changes<'_>) -> Result<Record, CliError> {
         changes.lock(session).await?;
+        restore::begin(self.layout, changes, self.backup, false)?;
         let Some(old) = Record::read(self.layout)? else {
             checks::no_installation(self.layout)?;
             return self.join_anew(session, changes, None).await;
@@ -147,11 +160,20 @@ impl Joining<'_> {
         old: Option<&Record>,
     ) -> Result<Record, CliError> {
         let origin = Origin::Join { invitation_id: self.invitation.id() };
-        let mut record =
-            self.flags.record(self.layout, self.flags.address.unwrap_or(self.node.local), origin)?;
+        let mut record = self.flags.record(
+            self.layout,
+            self.flags.address.unwrap_or(self.node.local),
+            origin,
+            self.backup.map(Restore::host),
+        )?;
         let checked =
             self.call(session, &record, true).await?.map_err(|error| failed("cannot join", &error))?;
         record.roles = checked.host.unwrap_or_default().roles;
+        self.backup.map_or(Ok(()), |backup| backup.check_roles(&record))?;
+        if old.is_none_or(|old| old.pending.is_some()) {
+            // It would be another cluster's.
+            changes.remove(layout::BACKUP_RECIPIENTS)?;
+        }
         if record.has(BALANCER)
             && let Some(program) = &self.invitation.dns_hook
         {
@@ -236,6 +258,9 @@ impl Joining<'_> {
             Box::pin(self.check_sealing_key(session, &shared.sealing_key, pending(record))).await?;
         }
         Files { layout: self.layout, record, pending: pending(record), cluster: &cluster }.write(changes)?;
+        if let Some(backup) = self.backup {
+            backup.write_settings(session, self.layout, changes, record)?;
+        }
         start::start(session, self.layout, changes, record).await
     }
 

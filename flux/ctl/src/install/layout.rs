@@ -39,6 +39,12 @@ pub(super) const VARIABLES: &str = "etc/flux/variables";
 pub(super) const SERVICE_STATE: &str = "var/lib/flux-run";
 pub(super) const UNITS: &str = "etc/systemd/system";
 
+pub(super) const BACKUPS: &str = "var/backups/flux";
+pub(super) const BACKUP_CONFIG: &str = "etc/flux/backup.yaml";
+pub(super) const BACKUP_KEY: &str = "etc/flux/registry/backup.key";
+pub(super) const BACKUP_RECIPIENTS: &str = "etc/flux/backup.pub";
+pub(super) const RESTORE_PROGRESS: &str = "etc/flux/restore.json";
+
 /// The users of the package's servers.
 pub(super) const NODE_USER: &str = "flux-registry";
 pub(super) const BALANCER_USER: &str = "flux-balancer";

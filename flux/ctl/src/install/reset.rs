@@ -36,8 +36,8 @@ const DELETED: &[&str] = &[
     INTERNAL_SOCKETS,
     "etc/systemd/system/flux-balancer.service.d/10-host.conf",
     "etc/systemd/system/flux-balancer.socket.d/10-host.conf",
-    "etc/flux/backup.pub",
-    "etc/flux/restore.pending",
+    layout::BACKUP_RECIPIENTS,
+    layout::RESTORE_PROGRESS,
     address::MARKER,
     recover::MARKER,
 ];

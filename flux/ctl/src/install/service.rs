@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `install`, `uninstall`, `exec` | The commands |
 //! | `upkeep` | Its part in `reset` and `hosts address` |
+//! | `restore` | Installing it again from a backup |
 //! | `prepare` | What its supervisor needs root for |
 //! | `restart` | Its part of `upgrade` |
 //! | `unit`, `hints` | Applying its files, and explaining a failed start |
@@ -17,6 +18,7 @@ mod hints;
 pub(super) mod install;
 pub(super) mod prepare;
 pub(super) mod restart;
+pub(super) mod restore;
 mod sandbox;
 mod tokens;
 pub(super) mod uninstall;

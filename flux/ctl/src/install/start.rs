@@ -15,6 +15,7 @@ const NODE_UNIT: &str = "flux-registry";
 const BALANCER_UNIT: &str = "flux-balancer";
 const SOCKET_UNIT: &str = "flux-balancer.socket";
 const TIMER_UNIT: &str = "flux-refresh.timer";
+pub(super) const BACKUP_TIMER: &str = "flux-backup.timer";
 
 /// How long a running server may take to appear in the cluster.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
@@ -45,6 +46,7 @@ pub(super) async fn start(
         Box::pin(start_balancer(session, changes, record)).await?;
     }
     enable(session, changes, TIMER_UNIT).await?;
+    enable(session, changes, BACKUP_TIMER).await?;
     if record.has(NODE) && is_joining {
         Box::pin(start_node(session, changes, record)).await?;
     }

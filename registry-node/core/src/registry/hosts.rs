@@ -6,6 +6,7 @@
 //! | `tokens` | The tokens of a host, its balancer and its services |
 //! | `invitations`, `admission` | Creating invitations, and using them |
 //! | `nodes` | Which hosts count as nodes, and which are lost |
+//! | `backups` | The key and the results of the hosts' backups |
 //! | `removal` | Removing a host |
 //! | `keeper` | The leader's task that adds and promotes the nodes of new hosts |
 //!
@@ -13,6 +14,7 @@
 //! steps so that a repetition completes it.
 
 mod admission;
+mod backups;
 mod invitations;
 mod keeper;
 mod nodes;

@@ -19,7 +19,7 @@ trait Source: Read + Seek + Send {}
 
 impl<T: Read + Seek + Send> Source for T {}
 
-pub(super) struct BackupFile {
+pub(crate) struct BackupFile {
     pub name: String,
     pub summary: Summary,
     /// The settings, the tokens and the names of the tables. It has no rows.
@@ -32,7 +32,7 @@ impl BackupFile {
     pub async fn open(path: &Path) -> Result<BackupFile, CliError> {
         let (path, name) = (path.to_owned(), path.display().to_string());
         blocking(move || match flux_input::file::open(&path) {
-            Ok(input) => BackupFile::read(&name, input).map_err(|error| unusable(&name, error)),
+            Ok(input) => BackupFile::verify(&name, input),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(CliError::NotFound {
                 what: format!("{name}: {error}"),
                 hint: "create a backup with `registryctl snapshot save FILE`".to_owned(),
@@ -40,6 +40,10 @@ impl BackupFile {
             Err(error) => Err(unusable(&name, backup::Error::Io(error))),
         })
         .await
+    }
+
+    pub fn verify(name: &str, input: std::fs::File) -> Result<BackupFile, CliError> {
+        BackupFile::read(name, input).map_err(|error| unusable(name, error))
     }
 
     fn read(name: &str, mut input: std::fs::File) -> Result<BackupFile, backup::Error> {

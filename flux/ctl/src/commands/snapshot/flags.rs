@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Restore {
     /// Backup file, pipe, or - for standard input.
     pub(super) file: PathBuf,
@@ -28,6 +28,9 @@ pub(crate) struct Restore {
     /// Do not restore the tokens in the file. A cluster without authentication needs this.
     #[arg(long)]
     pub(super) skip_tokens: bool,
+    /// Whether this is a step of `init --restore`, which has none of these flags.
+    #[arg(skip)]
+    pub(super) rebuilds: bool,
 }
 
 /// A change to a running cluster that the user must ask for.
@@ -43,6 +46,11 @@ pub(super) enum Revert {
 }
 
 impl Restore {
+    /// No host has outlived the registry, so the versions are the backup's.
+    pub(super) fn for_rebuild() -> Restore {
+        Restore { keep: true, revert: vec![Revert::Versions], rebuilds: true, ..Restore::default() }
+    }
+
     /// Returns whether the flags ask for this kind of change.
     pub(super) fn reverts(&self, kind: Revert) -> bool {
         self.revert.contains(&kind)

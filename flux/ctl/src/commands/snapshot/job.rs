@@ -74,6 +74,9 @@ impl<'a, 's> Job<'a, 's> {
             return listing.add(self.session, &item);
         }
         let is_routine = match (*kind, action) {
+            ("instance", _) | ("host" | "placement" | "token", Action::Skip(_)) if self.flags.rebuilds => {
+                true
+            }
             ("instance", Action::Add | Action::Remove) if self.flags.keep || self.flags.replace => {
                 self.named += 1;
                 self.named > NAMED_MAX
@@ -103,10 +106,16 @@ impl<'a, 's> Job<'a, 's> {
     }
 
     pub fn resume_hint(&self) -> String {
-        format!("run the command again{}", if self.flags.replace { "" } else { " with --keep" })
+        format!(
+            "run the command again{}",
+            if self.flags.replace || self.flags.rebuilds { "" } else { " with --keep" }
+        )
     }
 
     pub fn finish(self) -> Result<(), CliError> {
+        if self.flags.rebuilds {
+            return Ok(());
+        }
         let Job { session, revision, restored, kept, removed, mut tally, policies, named, listing, .. } =
             self;
         if named > NAMED_MAX {

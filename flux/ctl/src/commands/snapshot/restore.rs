@@ -40,6 +40,15 @@ fn stage(table: Table) -> Stage {
 
 pub(super) async fn run(session: &mut Session<'_>, flags: &Restore) -> Result<(), CliError> {
     let file = &mut BackupFile::open(&flags.file).await?;
+    Box::pin(restore(session, flags, file)).await
+}
+
+/// Fills the new cluster of `init --restore`. It can be repeated.
+pub(crate) async fn rebuild(session: &mut Session<'_>, file: &mut BackupFile) -> Result<(), CliError> {
+    Box::pin(restore(session, &Restore::for_rebuild(), file)).await
+}
+
+async fn restore(session: &mut Session<'_>, flags: &Restore, file: &mut BackupFile) -> Result<(), CliError> {
     if flags.replace && !flags.yes && !flags.dry_run {
         return Err(CliError::Usage {
             what: "--replace removes every instance, setting, route and pause that is not in the file"

@@ -104,7 +104,7 @@ impl<'a> Rules<'a> {
         if self.both.supervised.has_successor(instance) {
             return Action::Skip("`registryctl run` has registered a newer one".to_owned());
         }
-        if is_supervised(instance) && self.both.is_same_cluster() {
+        if is_supervised(instance) && (self.both.is_same_cluster() || self.flags.rebuilds) {
             return Action::Skip("its `registryctl run` no longer registers it".to_owned());
         }
         let url = instance.url.parse::<http::Uri>().ok();
@@ -274,6 +274,9 @@ impl<'a> Rules<'a> {
 
     /// Returns the objection `why` with its remedy, unless the flags overrule it.
     fn unless(&self, kind: Revert, why: &str) -> Option<String> {
+        if self.flags.rebuilds {
+            return (!self.flags.reverts(kind)).then(|| why.to_owned());
+        }
         let value = kind.to_possible_value().expect("no kind is hidden");
         (!self.flags.reverts(kind))
             .then(|| format!("{why}; to follow the backup, add --revert {}", value.get_name()))

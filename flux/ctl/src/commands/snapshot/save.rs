@@ -55,7 +55,7 @@ pub(super) async fn run(session: &mut Session<'_>, path: &Path, force: bool) -> 
 }
 
 /// Downloads a backup into the empty `file`, and verifies it.
-async fn download(
+pub(crate) async fn download(
     session: &Session<'_>,
     file: &mut (impl Read + Write + Seek),
     failed: impl Fn(io::Error) -> CliError,

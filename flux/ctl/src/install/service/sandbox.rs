@@ -17,7 +17,7 @@ use crate::{CliError, Session};
 const MEMORY_BYTES_MIN: u64 = 16 << 20;
 
 /// The package's group by which a container writes to its volumes, whichever user its image has.
-const VOLUME_GROUP: &str = "flux-volumes";
+pub(super) const VOLUME_GROUP: &str = "flux-volumes";
 
 /// The drop-ins that `install` writes. Only the limit of memory changes without a restart.
 pub(super) const DROP_INS: [&str; 3] = ["10-image.conf", SANDBOX_DROP_IN, MEMORY_DROP_IN];

@@ -83,6 +83,21 @@ impl Writable {
         }
     }
 
+    /// Returns all paths in the text of a drop-in, as `--writable` takes them.
+    pub fn all_in(drop_in: &str) -> Vec<String> {
+        let mut paths = Vec::new();
+        for line in drop_in.lines() {
+            if let Some(versioned) = line.strip_prefix(VERSIONED_KEY) {
+                // The previous line has the directory of all releases.
+                paths.pop();
+                paths.push(versioned.to_owned());
+            } else if let Some(("BindPaths" | "ReadWritePaths", path)) = line.split_once("=\"-") {
+                paths.push(path.trim_end_matches('"').replace("%%", "%"));
+            }
+        }
+        paths
+    }
+
     /// Returns the paths with `{version}` in the text of a drop-in.
     pub fn versioned_in(drop_in: &str) -> Vec<&Path> {
         drop_in.lines().filter_map(|line| line.strip_prefix(VERSIONED_KEY)).map(Path::new).collect()

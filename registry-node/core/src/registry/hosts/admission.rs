@@ -144,6 +144,9 @@ impl Gate {
             writes.extend(invitation_writes(&first, &request.sealed));
             cluster.automatic_certificates = request.automatic_certificates;
         }
+        if !seed.backup_public_key.is_empty() {
+            writes.push(rows::put(rows::BACKUP_KEY, &seed.backup_public_key, 0));
+        }
         writes.push(rows::put(CLUSTER, &cluster, 0));
         registry.write_rows(core, "seed_hosts", Table::Hosts, writes, caller).await?;
         info!(host = row.host.name, "stored the seed file");

@@ -80,7 +80,10 @@ impl Registry {
         else {
             return Ok(revoked);
         };
-        let delete = vec![RowWrite::delete(key).expecting(mod_rev)];
+        let delete = vec![
+            RowWrite::delete(key).expecting(mod_rev),
+            RowWrite::delete(format!("{}{}", rows::BACKUP, row.host.name)),
+        ];
         match self
             .write_rows(core, "remove_host", Table::Hosts, delete, Caller { repeats: false, ..repeating })
             .await

@@ -15,6 +15,10 @@ pub const HOST: &str = "host/";
 pub const INVITATION: &str = "invitation/";
 /// The prefix of an invitation's encrypted settings, which are stored as they are.
 pub const SEALED: &str = "sealed/";
+/// The key of the public key for backups, which is a string.
+pub const BACKUP_KEY: &str = "backup-key";
+/// The prefix of a [`BackupRow`], which the host's name follows.
+pub const BACKUP: &str = "backup/";
 
 pub const NODE: &str = "node";
 pub const BALANCER: &str = "balancer";
@@ -77,6 +81,15 @@ impl InvitationRow {
             (now_ms >= self.invitation.expires_at_ms).then_some("has expired")
         }
     }
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct BackupRow {
+    /// The Unix time of the last success, or 0.
+    pub saved_at_ms: u64,
+    /// Whether an attempt has failed since then.
+    pub failed: bool,
 }
 
 /// Returns whether `roles` include `role`.

@@ -1,0 +1,132 @@
+"""The daily backups, the key and the release files rebuild the site. `rebuild` replaces the hosts, so it runs last."""
+
+import http.client
+import json
+import shutil
+import socket
+import ssl
+
+from hosts import invitation_in
+from machines import run
+from visitors import Visitor, visits
+from world import Machine, World, domain, in_parallel
+
+from scenarios.tutorial import customers
+
+KEY = "etc/flux/registry/backup.key"
+RESTORE = "--restore backup --backup-key backup.key"
+INSTANCES = 100_000
+MEMORY_KIB_MAX = 100 * 1024
+
+
+def new_host(world: World, number: int) -> Machine:
+    host = Machine(world.site, number, world.packages, f"--bind={world.site.work}/uploads:/srv/uploads")
+    host.run("apt-get install -y ./flux_*.deb")
+    return host
+
+
+def hand_over(old: Machine, new: Machine, first: Machine) -> None:
+    shutil.copy(max((old.root / "var/backups/flux").iterdir()), new.root / "root/backup")
+    shutil.copy(first.root / KEY, new.root / "root")
+
+
+def destroy(world: World, host: Machine) -> None:
+    world.site.set_link(host.address, "down")
+    host.output("systemctl poweroff --force --force")
+
+
+def certificate(world: World, host: Machine) -> bytes | None:
+    with world.tls.wrap_socket(socket.create_connection((host.address, 443), 30), server_hostname=domain("web")) as connection:
+        return connection.getpeercert(binary_form=True)
+
+
+def full_disk(world: World) -> None:
+    host = world.hosts[1]
+    host.run("mkdir -p /var/backups/flux; mount -t tmpfs -o size=4m none /var/backups/flux")
+    try:
+        host.run("registryctl backup; cat /dev/zero >/var/backups/flux/filler || true")
+        before = host.run("sha256sum /var/backups/flux/*")
+        assert "No space left" in host.run("registryctl backup", (1,))
+        assert host.run("sha256sum /var/backups/flux/*") == before
+        assert f"the last backup of {host.name} failed" in world.hosts[0].run("registryctl doctor", (0, 1))
+    finally:
+        host.run("umount /var/backups/flux; registryctl backup")
+
+
+def refusals(host: Machine) -> None:
+    """Debian's tools open the backup. A newer format and a full disk change nothing."""
+    state = "find /etc/flux /var/lib/flux* -type f -exec sha256sum {} + 2>/dev/null | sort"
+    before = host.run(state)
+    host.run("""
+        mkdir unpacked small; age -d -i backup.key backup | tar -xC unpacked
+        registryctl snapshot inspect unpacked/registry.snapshot
+        sed -i 's/"format": 1/"format": 2/' unpacked/manifest.json
+        tar -cC unpacked manifest.json files registry.snapshot | age -e -i backup.key -o newer
+        mount -t tmpfs -o size=4k none small; cat /dev/zero >small/filler || true
+    """)
+    init = f"registryctl init --address {host.address}"
+    assert "newer format" in host.run(f"{init} --restore newer --backup-key backup.key", (6,))
+    assert "No space left" in host.run(f"TMPDIR=small {init} {RESTORE}", (1,))
+    assert host.run(state) == before
+
+
+def rebuild(world: World) -> None:
+    old = world.hosts
+    token = old[0].run("registryctl token create rebuild-ci --grant deploy:web --out ci.token >/dev/null 2>&1; cat ci.token")
+    signatures, served = Visitor(world, "web").sample("signature"), certificate(world, old[0])
+    with customers(world):
+        in_parallel(lambda host: host.run("systemctl is-active flux-backup.timer; systemctl start flux-backup"), old)
+    new = [new_host(world, number) for number in (21, 22, 23)]
+    for lost, host in zip(old, new, strict=True):
+        destroy(world, lost)
+        hand_over(lost, host, old[0])
+        run("cp", "-r", lost.root / "srv/web", host.root / "srv")
+        host.run("cp -a /srv/web/v1 /srv/web/rebuilt")
+    world.hosts = new
+    refusals(new[0])
+
+    output = new[0].run(f"registryctl init --address {new[0].address} {RESTORE}")
+    assert "token rebuild-ci" in output and "version of web" in output, output
+    for host in new[1:]:
+        host.run(f"registryctl join {invitation_in(output)} {RESTORE}")
+    site = Visitor(world, "web")
+    assert site.sample("host") == {host.name for host in new}
+    assert site.sample("signature") == signatures
+    assert {certificate(world, host) for host in new} == {served}
+    with customers(world):
+        new[2].run(f"registryctl --token {token} deploy web rebuilt")
+    assert site.sample("version") == {"rebuilt"}
+
+
+def large_catalog(world: World) -> None:
+    """It has a cluster of its own, and runs only if it is named."""
+    old, new = new_host(world, 31), new_host(world, 32)
+    # A balancer would check the instances.
+    old.run(f"registryctl init --address {old.address}; systemctl stop flux-balancer.socket flux-balancer")
+    tls = ssl.create_default_context(cafile=old.root / "etc/flux/ca.pem")
+    headers = {"Authorization": f"Bearer {old.run('cat /etc/flux/registry/root.token')}", "Content-Type": "application/json"}
+
+    def register(numbers: range) -> None:
+        connection = http.client.HTTPSConnection(old.address, 8081, timeout=60, context=tls)
+        for number in numbers:
+            instance = {"service": f"s{number // 100}", "url": "http://127.0.0.1:1", "ttlMs": 3_600_000}
+            connection.request("PUT", f"/v1/instances/i{number}", json.dumps(instance), headers)
+            response = connection.getresponse()
+            body = response.read()
+            assert response.status < 300, body
+        connection.close()
+
+    def measure(host: Machine, arguments: str) -> None:
+        host.run(f"/usr/bin/time -f %M -o peak registryctl {arguments}")
+        peak = int(host.run("cat peak"))
+        print(f"registryctl {arguments}: {peak} KiB")
+        assert peak < MEMORY_KIB_MAX
+
+    in_parallel(register, [range(start, INSTANCES, 32) for start in range(32)])
+    with visits(lambda: register(range(1))):
+        measure(old, "backup")
+    destroy(world, old)
+    hand_over(old, new, old)
+    measure(new, f"init --address {new.address} {RESTORE}")
+    assert len(new.query("instances")["instances"]) == INSTANCES
+    destroy(world, new)

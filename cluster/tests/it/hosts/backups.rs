@@ -1,0 +1,126 @@
+//! `backup`, `init --restore` and `join --restore`. The acceptance test covers systemd, `age`, `tar` and a full disk.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use tokio::process::Command;
+
+use super::machine::{Machine, Outcome, files, get, text};
+use crate::support::{TIMEOUT, eventually, run};
+
+const KEY: &str = "etc/flux/registry/backup.key";
+
+async fn back_up(machine: &Machine) -> PathBuf {
+    text(&machine.json("backup").await["file"]).into()
+}
+
+fn restore(machine: &Machine, verb: &str, file: &Path, key: &Path) -> Command {
+    let mut command =
+        machine.command(&format!("-o json {verb} --name {} --address {}", machine.name, machine.address));
+    command.arg("--restore").arg(file).arg("--backup-key").arg(key);
+    command
+}
+
+async fn kill_at(failpoint: &str, mut command: Command) {
+    let outcome = Outcome::of(command.env("FLUX_FAILPOINT", failpoint)).await;
+    assert_eq!(outcome.code, -1, "{failpoint}: {outcome:#?}");
+}
+
+#[test]
+fn killed_restores_rebuild_the_site_at_other_addresses() {
+    run(async {
+        let ((mut old, _), old_second) =
+            (Machine::first("rebuild_old", "").await, Machine::new("rebuild_old", "second"));
+        old_second.join(&old.invite("--service jobs").await).await.ok();
+        old_second.ctl("install jobs --port none --env SECRET=tea --grant read:jobs -- sleep 60").await.ok();
+        old.install().await;
+        old.ctl("token create ci --grant deploy:web").await.ok();
+        let settings = "etc/flux/balancer.yaml";
+        fs::write(old.path(settings), old.read(settings).replace("size: 100", "size: 77")).expect("writable");
+        let (file, second_file, key) = (back_up(&old).await, back_up(&old_second).await, old.path(KEY));
+        old.kill().await;
+
+        let (mut new, second) = (Machine::new("rebuild_new", "one"), Machine::new("rebuild_new", "two"));
+        Outcome::of(&mut restore(&new, "init", &second_file, &key)).await.fails(6, "was not a node");
+        kill_at("restore-settings", restore(&new, "init", &file, &key)).await;
+        new.ctl("init").await.fails(6, "has not finished");
+        Outcome::of(&mut restore(&new, "init", &file, &key)).await.ok();
+        new.start_node();
+        new.await_voters(1).await;
+        for failpoint in ["restore-registry", "restore-service"] {
+            kill_at(failpoint, restore(&new, "init", &file, &key)).await;
+            new.ctl("backup").await.fails(6, "has not finished");
+        }
+        Outcome::of(&mut restore(&new, "init", &file, &key)).await.ok();
+        new.start_balancer();
+        new.start_service();
+        eventually("the site is back", TIMEOUT, async || get(new.address).await).await;
+        for same in ["etc/flux/ca.pem", "etc/flux/balancer/seal.key", "etc/flux/backup.pub"] {
+            assert_eq!(new.read(same), old.read(same));
+        }
+        assert!(new.read(settings).contains("size: 77"));
+        for token in ["registry/root.token", "host.token", "services/web.token"] {
+            let mut command = new.command("whoami --token-file");
+            assert_eq!(Outcome::of(command.arg(old.path("etc/flux").join(token))).await.code, 5, "{token}");
+        }
+
+        let join = format!("join {}", new.invite("--role services").await);
+        for failpoint in ["restore-settings", "restore-service"] {
+            kill_at(failpoint, restore(&second, &join, &second_file, &key)).await;
+        }
+        Outcome::of(&mut restore(&second, &join, &second_file, &key)).await.ok();
+        assert_eq!(
+            second.read("etc/flux/variables/jobs.env"),
+            old_second.read("etc/flux/variables/jobs.env")
+        );
+        let tokens = new.json("token list").await.to_string();
+        assert!(tokens.contains("deploy:web") && tokens.contains("read:jobs"), "{tokens}");
+        assert_eq!(tokens.matches("register:jobs").count(), 1, "{tokens}");
+    });
+}
+
+#[test]
+fn unusable_backup_changes_nothing() {
+    run(async {
+        let (old, _) = Machine::first("unusable", "").await;
+        let (new, other) = (Machine::new("unusable", "new"), Machine::new("unusable", "other"));
+        other.init("").await;
+        let (file, key, damaged) = (back_up(&old).await, old.path(KEY), new.home.join("damaged"));
+        Outcome::of(&mut restore(&other, "init", &file, &key)).await.fails(6, "needs an empty host");
+        Outcome::of(&mut restore(&new, "init", &file, &other.path(KEY))).await.fails(6, "not encrypted for");
+        let whole = fs::read(&file).expect("readable");
+        let mut altered = whole.clone();
+        altered[whole.len() / 2] ^= 1;
+        for bytes in [whole[..whole.len() - 1].to_vec(), altered, [whole, vec![0]].concat()] {
+            fs::write(&damaged, bytes).expect("writable");
+            Outcome::of(&mut restore(&new, "init", &damaged, &key)).await.fails(6, "truncated or altered");
+        }
+        assert!(!new.root.exists());
+    });
+}
+
+#[test]
+fn daily_backups_are_pruned_copied_and_reported() {
+    run(async {
+        let (host, _) = Machine::first("daily", "").await;
+        let first = back_up(&host).await.display().to_string();
+        let of_day = |day: u8| PathBuf::from(format!("{}2020-01-0{day}.tar.age", &first[..first.len() - 18]));
+        (1..=9).for_each(|day| fs::write(of_day(day), "").expect("writable"));
+        for failpoint in ["backup-collected", "backup-stored", "backup-written"] {
+            kill_at(failpoint, host.command("backup")).await;
+        }
+        let set = |text: &str| fs::write(host.path("etc/flux/backup.yaml"), text).expect("writable");
+        for (text, error) in [("copyComand: cp", "unknown field"), ("copyCommand: exit 3", "not copied")] {
+            set(text);
+            host.ctl("backup").await.fails(1, error);
+        }
+        let is_reported = async || host.ctl("doctor").await.out.contains("the last backup of first failed");
+        assert!(is_reported().await);
+        set("copyCommand: cp \"$1\" ~/copy");
+        let last = fs::read(back_up(&host).await).expect("readable");
+        assert_eq!(fs::read(host.home.join("copy")).expect("copied"), last);
+        assert!(!is_reported().await);
+        assert_eq!(files(&host.path("var/backups/flux")).len(), 7);
+        assert!(of_day(9).exists() && !of_day(3).exists());
+    });
+}

@@ -1,0 +1,155 @@
+//! Gathers what a backup holds.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+use std::time::SystemTime;
+use std::{fs, io};
+
+use nix::unistd::User;
+use serde_json::Value;
+
+use super::archive::{Access, Archive, FILES_BYTES_MAX, FILES_MAX, FORMAT, Manifest, no_room, unreadable};
+use crate::commands::snapshot;
+use crate::install::differences::parse;
+use crate::install::invitation::Invitation;
+use crate::install::layout::{self, BALANCER_USER, Layout, NODE_USER};
+use crate::install::record::{NODE, Origin, Record};
+use crate::install::service;
+use crate::install::shared::Shared;
+use crate::output::unix_ms;
+use crate::{CliError, Session};
+
+/// The private key, and what a restore makes anew. Copies with a longer name are left out too.
+const LEFT_OUT: [&str; 10] = [
+    layout::BACKUP_KEY,
+    layout::RESTORE_PROGRESS,
+    layout::RECORD,
+    layout::HOST_TOKEN,
+    layout::NODE_KEY,
+    layout::NODE_CERTIFICATE,
+    layout::ROOT_TOKEN,
+    layout::SEED,
+    layout::BALANCER_TOKEN,
+    layout::ADMIN_TOKEN,
+];
+
+struct Collector<'a> {
+    layout: &'a Layout,
+    access: BTreeMap<String, Access>,
+    contents: BTreeMap<String, Vec<u8>>,
+    bytes: u64,
+}
+
+pub(super) async fn collect(
+    session: &mut Session<'_>,
+    layout: &Layout,
+    record: &Record,
+) -> Result<Archive, CliError> {
+    let mut files = Collector { layout, access: BTreeMap::new(), contents: BTreeMap::new(), bytes: 0 };
+    files.add(&layout.path(layout::ETC))?;
+    for name in layout.file_names(layout::UNITS)? {
+        if name.starts_with("flux-") && name.ends_with(".d") {
+            files.add(&layout.path(layout::UNITS).join(name))?;
+        }
+    }
+    for (_, config) in
+        [(record.has_balancer(), layout::BALANCER_CONFIG), (record.has(NODE), layout::NODE_CONFIG)]
+            .into_iter()
+            .filter(|it| it.0)
+    {
+        files.add_named("", &parse(&layout.read(config)?.unwrap_or_default()))?;
+    }
+    let mut shared = Shared::read(layout)?;
+    if let Some(shared) = shared.as_mut().filter(|shared| !Invitation::can_carry(shared)) {
+        // They still come back with each host's balancer.yaml.
+        shared.policies.clear();
+    }
+    let manifest = Manifest {
+        format: FORMAT,
+        created_at_ms: unix_ms(SystemTime::now()),
+        root: layout.shown(""),
+        // The first host's origin has an invitation's secret.
+        host: Record { origin: Origin::Join { invitation_id: String::new() }, ..record.clone() },
+        shared,
+        services: Box::pin(service::restore::installed(session, layout)).await?,
+        files: files.access,
+    };
+    let mut snapshot = record.has(NODE).then(tempfile::tempfile).transpose().map_err(no_room)?;
+    if let Some(file) = &mut snapshot {
+        layout.connect_as_root(session, &layout.endpoints()?)?;
+        Box::pin(snapshot::download(session, file, no_room)).await?;
+    }
+    Ok(Archive { manifest, contents: files.contents, snapshot })
+}
+
+impl Collector<'_> {
+    /// Adds a file or a directory. It follows links, and the system's limit on those ends a loop with an error.
+    fn add(&mut self, path: &Path) -> Result<(), CliError> {
+        let relative = path.strip_prefix(self.layout.path("")).ok().and_then(Path::to_str);
+        let Some(relative) = relative.filter(|it| is_wanted(it) && !self.access.contains_key(*it)) else {
+            return Ok(());
+        };
+        let found = match fs::metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            found => found.map_err(|error| unreadable(path, &error))?,
+        };
+        if found.is_dir() {
+            return self.layout.file_names(relative)?.iter().try_for_each(|name| self.add(&path.join(name)));
+        } else if !found.is_file() {
+            return Ok(());
+        }
+        self.bytes += found.len();
+        if self.bytes > FILES_BYTES_MAX || self.access.len() == FILES_MAX {
+            return Err(CliError::Refused {
+                what: format!(
+                    "with {}, the settings exceed {} MiB or {FILES_MAX} files",
+                    path.display(),
+                    FILES_BYTES_MAX >> 20
+                ),
+                hint: format!("move other files out of {}", self.layout.shown(layout::ETC)),
+            });
+        }
+        let is_owner = |name: &&str| {
+            User::from_name(name)
+                .ok()
+                .flatten()
+                .is_some_and(|it| it.uid.as_raw() == found.uid() || it.gid.as_raw() == found.gid())
+        };
+        let user = [BALANCER_USER, NODE_USER].into_iter().find(is_owner).map(str::to_owned);
+        self.access.insert(relative.to_owned(), Access { mode: found.mode() & 0o777, user });
+        self.contents.insert(relative.to_owned(), fs::read(path).map_err(|error| unreadable(path, &error))?);
+        Ok(())
+    }
+
+    /// Adds the files that a server's setting names, such as certificates.
+    fn add_named(&mut self, key: &str, value: &Value) -> Result<(), CliError> {
+        let names_file = matches!(key, "cert" | "key" | "ca")
+            || key.ends_with("Ca")
+            || (key.ends_with("File") && key != "pidFile");
+        match value {
+            Value::Object(all) => all.iter().try_for_each(|(key, value)| self.add_named(key, value)),
+            Value::Array(all) => all.iter().try_for_each(|value| self.add_named(key, value)),
+            Value::String(name) if names_file => {
+                let path = without_dots(&self.layout.path(layout::ETC).join(name));
+                if path.is_file() { self.add(&path) } else { Ok(()) }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn is_wanted(path: &str) -> bool {
+    let is_token = path.starts_with(layout::SERVICES) && path.ends_with(".token");
+    !(LEFT_OUT.iter().any(|start| path.starts_with(start))
+        || is_token
+        || path.ends_with(".pending")
+        || path.ends_with(".partial"))
+}
+
+fn without_dots(path: &Path) -> PathBuf {
+    path.components().fold(PathBuf::new(), |plain, part| match part {
+        Component::ParentDir => plain.parent().unwrap_or(&plain).to_owned(),
+        _ => plain.join(part),
+    })
+}

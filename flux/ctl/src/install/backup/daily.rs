@@ -1,0 +1,109 @@
+//! The daily backups. There is one file for each day, so that repeated attempts do not displace older backups.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, SystemTime};
+
+use age::x25519::Recipient;
+use flux_config::yaml;
+use flux_input::output::Replacement;
+use serde::Deserialize;
+use tokio::process::Command;
+
+use crate::CliError;
+use crate::install::changes::Changes;
+use crate::install::failpoint;
+use crate::install::layout::{BACKUP_CONFIG, BACKUPS, Layout};
+use crate::install::shared::to_json;
+
+const KEPT: usize = 7;
+const ENDING: &str = ".tar.age";
+const COPY_TIMEOUT: Duration = Duration::from_mins(30);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct Settings {
+    copy_command: String,
+}
+
+/// Returns the start of the files' names. It has the end of the key, so that a new cluster leaves a former one's backups.
+pub(super) fn prefix(host: &str, key: &Recipient) -> String {
+    let key = key.to_string();
+    format!("{host}-{}-", &key[key.len() - 6..])
+}
+
+/// Stores today's backup, and then deletes the oldest.
+pub(super) fn store(
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    prefix: &str,
+    mut backup: File,
+) -> Result<PathBuf, CliError> {
+    changes.directory(BACKUPS, 0o700, None, None)?;
+    let (directory, now) =
+        (layout.path(BACKUPS), humantime::format_rfc3339_seconds(SystemTime::now()).to_string());
+    let path = directory.join(format!("{prefix}{now:.10}{ENDING}"));
+    let written = Replacement::prepare_exclusive(&path, 0o600).and_then(|mut new| {
+        io::copy(&mut backup, new.file())?;
+        failpoint::reach("backup-written");
+        new.commit(&[])
+    });
+    written.map_err(|error| {
+        CliError::Other(format!(
+            "cannot write {}: {error}; the earlier backups are unchanged",
+            path.display()
+        ))
+    })?;
+    failpoint::reach("backup-stored");
+    prune(&directory, prefix, &path).map_err(|error| {
+        CliError::Other(format!("cannot delete old backups in {}: {error}", directory.display()))
+    })?;
+    Ok(path)
+}
+
+fn prune(directory: &Path, prefix: &str, newest: &Path) -> io::Result<()> {
+    let mut older = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let parts = name.strip_prefix(prefix).and_then(|rest| rest.split_once(ENDING));
+        match parts.filter(|(day, _)| humantime::parse_rfc3339(&format!("{day}T00:00:00Z")).is_ok()) {
+            Some((_, "")) if path != newest => older.push(path),
+            Some((_, ".partial")) => fs::remove_file(path)?,
+            _ => {}
+        }
+    }
+    older.sort();
+    older.iter().rev().skip(KEPT - 1).try_for_each(fs::remove_file)
+}
+
+/// Runs `copyCommand`, if it is set.
+pub(super) async fn copy_off_host(layout: &Layout, path: &Path) -> Result<(), CliError> {
+    let failed = |why: String| {
+        CliError::Other(format!(
+            "{} is saved, but not copied: {}: {why}",
+            path.display(),
+            layout.shown(BACKUP_CONFIG)
+        ))
+    };
+    let text = layout.read(BACKUP_CONFIG)?.unwrap_or_default();
+    let root = yaml::parse(&text).map_err(|problem| failed(problem.message))?;
+    let Some(value) = root.as_ref().map(to_json).filter(|value| !value.is_null()) else { return Ok(()) };
+    let settings: Settings = serde_json::from_value(value).map_err(|error| failed(error.to_string()))?;
+    if settings.copy_command.trim().is_empty() {
+        return Err(failed("copyCommand is empty".to_owned()));
+    }
+    let mut command = Command::new("sh");
+    command.args(["-ec", settings.copy_command.as_str(), "copyCommand"]).arg(path);
+    let status = command.stdin(Stdio::null()).stdout(io::stderr()).kill_on_drop(true).status();
+    match tokio::time::timeout(COPY_TIMEOUT, status).await {
+        Ok(Ok(status)) if status.success() => Ok(()),
+        Ok(Ok(status)) => Err(failed(format!("copyCommand ended with {status}"))),
+        Ok(Err(error)) => Err(failed(format!("cannot run copyCommand: {error}"))),
+        Err(_) => {
+            Err(failed(format!("copyCommand did not end within {} minutes", COPY_TIMEOUT.as_secs() / 60)))
+        }
+    }
+}

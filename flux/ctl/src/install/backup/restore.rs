@@ -1,0 +1,202 @@
+//! The steps that `--restore` adds to `init` and `join`.
+
+use std::io::Seek;
+use std::path::PathBuf;
+
+use age::x25519::Recipient;
+use clap::Args;
+use flux_client::internal::TokenSource;
+
+use super::archive::{Archive, no_room};
+use super::key;
+use super::progress::{Progress, Step};
+use super::settings::Move;
+use crate::commands::snapshot::{self, BackupFile};
+use crate::install::changes::Changes;
+use crate::install::layout::{self, Layout};
+use crate::install::record::{NODE, Record, SERVICES};
+use crate::install::shared::Shared;
+use crate::install::{checks, failpoint, service, start};
+use crate::out_file::blocking;
+use crate::output::time;
+use crate::{CliError, Session};
+
+#[derive(Debug, Args)]
+pub(in crate::install) struct RestoreFlags {
+    /// Bring back the settings and services in a file of `registryctl backup`. `init` also rebuilds the cluster from it.
+    #[arg(long, value_name = "FILE", requires = "backup_key")]
+    restore: Option<PathBuf>,
+    /// The file with the private key of the backups.
+    #[arg(long, value_name = "KEY", requires = "restore")]
+    backup_key: Option<PathBuf>,
+}
+
+/// A backup that has been verified whole.
+pub(in crate::install) struct Restore {
+    archive: Box<Archive>,
+    name: String,
+}
+
+impl RestoreFlags {
+    pub async fn open(&self) -> Result<Option<Restore>, CliError> {
+        let Some((path, key)) = self.restore.clone().zip(self.backup_key.clone()) else { return Ok(None) };
+        if key.to_string_lossy().contains("AGE-SECRET-KEY-") {
+            let hint = "give the name of a file that has the key, or - for standard input".to_owned();
+            return Err(CliError::Usage {
+                what: "--backup-key does not take the key itself".to_owned(),
+                hint,
+            });
+        }
+        let archive = blocking(move || Archive::open(&path, &key::read_private(&key)?).map(Box::new)).await?;
+        let name = format!(
+            "the backup of {} from {}",
+            archive.manifest.host.name,
+            time(archive.manifest.created_at_ms)
+        );
+        let restore = Restore { archive, name };
+        restore.snapshot()?;
+        Ok(Some(restore))
+    }
+}
+
+/// Fails unless the host is empty, or the command repeats the one that has set it up. `first` is true for `init`.
+pub(in crate::install) fn begin(
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    restore: Option<&Restore>,
+    first: bool,
+) -> Result<(), CliError> {
+    match (Record::read(layout)?, restore) {
+        (None, None) => changes.remove(layout::RESTORE_PROGRESS).map(drop),
+        (None, Some(restore)) => {
+            restore.advance(changes, if first { Step::Registry } else { Step::Services })
+        }
+        (Some(record), None) => Progress::require_finished(layout, &record),
+        (Some(_), Some(restore)) if Progress::read(layout)?.is_some_and(|it| it.backup == restore.name) => {
+            Ok(())
+        }
+        (Some(record), Some(_)) => Err(CliError::Refused {
+            what: format!("--restore needs an empty host, and this one is set up as {}", record.name),
+            hint: checks::start_over(layout),
+        }),
+    }
+}
+
+impl Restore {
+    /// Returns the host that made the backup.
+    pub fn host(&self) -> &Record {
+        &self.archive.manifest.host
+    }
+
+    pub fn shared(&self) -> Option<Shared> {
+        self.archive.manifest.shared.clone()
+    }
+
+    /// Returns the CA's certificate and key.
+    pub fn authority(&self) -> Result<(String, String), CliError> {
+        let both = self.archive.text(layout::CA).zip(self.archive.text(layout::CA_KEY));
+        both.filter(|_| self.host().has(NODE)).ok_or_else(|| CliError::Refused {
+            what: format!("{} has no registry, because that host was not a node", self.name),
+            hint: "give `init` the backup of a node, and this one to `join --restore`".to_owned(),
+        })
+    }
+
+    pub fn public_key(&self) -> String {
+        let keys = key::parse::<Recipient>(&self.archive.text(layout::BACKUP_RECIPIENTS).unwrap_or_default());
+        keys.map(|keys| keys[0].to_string()).unwrap_or_default()
+    }
+
+    /// Fails if a host with the roles of `record` cannot take the services.
+    pub fn check_roles(&self, record: &Record) -> Result<(), CliError> {
+        if record.has(SERVICES) || self.archive.manifest.services.is_empty() {
+            return Ok(());
+        }
+        Err(CliError::Refused {
+            what: format!("{} has services, and the invitation lacks that role", self.name),
+            hint: format!("use `registryctl invite --roles {}`", self.host().roles.join(",")),
+        })
+    }
+
+    /// Lays the saved files over those of a new host, before its servers start.
+    pub fn write_settings(
+        &self,
+        session: &Session<'_>,
+        layout: &Layout,
+        changes: &mut Changes<'_>,
+        record: &Record,
+    ) -> Result<(), CliError> {
+        session.log(&format!("restoring {}", self.name));
+        Move { archive: &self.archive, layout, record }.write(session, changes)?;
+        failpoint::reach("restore-settings");
+        Ok(())
+    }
+
+    /// Starts the node alone and fills it. A balancer would order the certificates that are about to come back.
+    pub async fn fill_registry(
+        &self,
+        session: &mut Session<'_>,
+        layout: &Layout,
+        changes: &mut Changes<'_>,
+        record: &Record,
+    ) -> Result<(), CliError> {
+        if !is_next(layout, Step::Registry)? {
+            return Ok(());
+        }
+        if !layout.is_system && !layout.has(layout::NODE_DATA) {
+            session.log("with --root, start only the node, and repeat this command to restore the registry and the services");
+            return Ok(());
+        }
+        let node = Record { roles: vec![NODE.to_owned()], ..record.clone() };
+        Box::pin(start::start(session, layout, changes, &node)).await?;
+        let token = TokenSource::File(layout.path(layout::ROOT_TOKEN));
+        layout::connect(session, &[record.endpoint()], &layout.path(layout::CA), Some(token))?;
+        if let Some(mut file) = self.snapshot()? {
+            Box::pin(snapshot::rebuild(session, &mut file)).await?;
+        }
+        failpoint::reach("restore-registry");
+        session.log("users' tokens are valid again, so revoke any that you revoked after the backup; the root token is new");
+        if self.archive.manifest.shared.is_none() {
+            session.log("warning: that host had no public balancer, so its backup lacks the HTTPS settings and the certificates' key");
+        }
+        self.advance(changes, Step::Services)
+    }
+
+    /// Installs the services on a host that is set up. One that fails does not hold up the others, and nothing is undone.
+    pub async fn install_services(&self, session: &mut Session<'_>, layout: &Layout) -> Result<(), CliError> {
+        let changes = &mut Changes::new(layout);
+        changes.lock(session).await?;
+        if !is_next(layout, Step::Services)? {
+            return Ok(());
+        }
+        let mut failed = Vec::new();
+        for saved in &self.archive.manifest.services {
+            if let Err(error) = Box::pin(service::restore::reinstall(session, layout, changes, saved)).await {
+                session.log_error(error);
+                failed.push(saved.name.as_str());
+            }
+        }
+        session.log("the backup has neither the applications' data nor their release files");
+        if !failed.is_empty() {
+            return Err(CliError::Other(format!(
+                "this host is set up, but these services do not run: {}; bring back their files or uninstall them, and repeat the command",
+                failed.join(", ")
+            )));
+        }
+        self.advance(changes, Step::Done)
+    }
+
+    fn snapshot(&self) -> Result<Option<BackupFile>, CliError> {
+        let Some(file) = &self.archive.snapshot else { return Ok(None) };
+        let mut file = file.try_clone().map_err(no_room)?;
+        file.rewind().map_err(no_room)?;
+        BackupFile::verify(&self.name, file).map(Some)
+    }
+
+    fn advance(&self, changes: &mut Changes<'_>, next: Step) -> Result<(), CliError> {
+        Progress { backup: self.name.clone(), next }.write(changes)
+    }
+}
+
+fn is_next(layout: &Layout, step: Step) -> Result<bool, CliError> {
+    Ok(Progress::read(layout)?.is_some_and(|it| it.next == step))
+}

@@ -1,0 +1,157 @@
+//! What a backup records of a service besides its files, and installing it again from those.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::SystemTime;
+
+use flux_client::ErrorKind;
+use nix::unistd::Group;
+use serde::{Deserialize, Serialize};
+
+use super::Service;
+use super::acl::Subject;
+use super::sandbox::{SANDBOX_DROP_IN, VOLUME_GROUP};
+use super::writable::Writable;
+use crate::install::changes::Changes;
+use crate::install::layout::{self, Layout, failed};
+use crate::install::unit_syntax::{assignments, words};
+use crate::install::{failpoint, journal, run_flags, secret, service_routes, start, units};
+use crate::supervisor::{FAILED, NOT_READY};
+use crate::{CliError, Session};
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::install) struct SavedService {
+    pub name: String,
+    /// Those of `--grant`, which only the registry has.
+    grants: Vec<String>,
+    is_enabled: bool,
+    /// The id of [`VOLUME_GROUP`], which differs between hosts.
+    volume_group: Option<u32>,
+}
+
+/// Returns the services of this host, in the order of their installation.
+pub(in crate::install) async fn installed(
+    session: &Session<'_>,
+    layout: &Layout,
+) -> Result<Vec<SavedService>, CliError> {
+    let (mut files, mut all) = (layout.file_names(layout::SERVICES)?, Vec::new());
+    files.sort_by_cached_key(|file| {
+        layout.path(layout::SERVICES).join(file).metadata().and_then(|it| it.modified()).ok()
+    });
+    for file in files {
+        let Some(Ok(service)) = file.strip_suffix(".token").map(|name| Service::new(layout, name)) else {
+            continue;
+        };
+        let client = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
+        let mut grants = match Box::pin(client.whoami()).await {
+            Ok(answer) => answer.value.grants,
+            Err(error) if error.kind() == ErrorKind::Unauthenticated => Vec::new(),
+            Err(error) => return Err(failed(&format!("cannot read the grants of {}", service.name), &error)),
+        };
+        grants.retain(|grant| grant.starts_with("read") || grant.starts_with("balance"));
+        let is_enabled = !matches!(service.property("UnitFileState").await.as_str(), "disabled" | "masked");
+        all.push(SavedService {
+            name: service.name.to_owned(),
+            grants,
+            is_enabled,
+            volume_group: volume_group(),
+        });
+    }
+    Ok(all)
+}
+
+/// Gives a service whose files are in place its token, user and paths, and starts it. It can be repeated.
+pub(in crate::install) async fn reinstall(
+    session: &mut Session<'_>,
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    saved: &SavedService,
+) -> Result<(), CliError> {
+    let service = Service::new(layout, &saved.name)?;
+    service.connect(session)?;
+    let env = layout.read(&service.env)?.unwrap_or_default();
+    let variables: BTreeMap<String, String> =
+        assignments(&env).into_iter().map(|it| (it.name, it.value)).collect();
+    // It may have been uninstalled since an earlier attempt.
+    let Some(command) = variables.get("COMMAND") else {
+        session.log(&format!(
+            "skipped {}, because {} has no COMMAND",
+            service.name,
+            layout.shown(&service.env)
+        ));
+        return Ok(());
+    };
+    if !layout.has(&service.token) {
+        let hosts =
+            service_routes::hosts(&run_flags::of_unit(service.name, &variables)?.routes.parse(service.name)?);
+        let token = secret::token()?;
+        service.add_token(session, changes, &token, &hosts, &saved.grants).await??;
+        failpoint::reach("restore-service");
+        service.revoke_tokens(session, changes, &secret::hash(&token)).await?;
+        changes.write(&service.token, &format!("{token}\n"), 0o600, None)?;
+    }
+    if !layout.is_system {
+        return Ok(());
+    }
+    start::reload_units().await?;
+    Box::pin(service.restore_access(session, changes, saved, &words(command))).await?;
+    if !saved.is_enabled {
+        session.log(&format!("{} is not started, because it was disabled", service.unit));
+        return Ok(());
+    }
+    let since = SystemTime::now();
+    if service.property("StatusText").await.starts_with(FAILED) {
+        units::control(session, "stop", &service.unit).await?;
+    }
+    start::enable(session, changes, &service.unit).await?;
+    let status = service.property("StatusText").await;
+    let Some(reason) = status.strip_prefix(FAILED).or(status.strip_prefix(NOT_READY)) else { return Ok(()) };
+    journal::show(session, &service.unit, since).await;
+    Err(CliError::Other(format!("{} is not ready: {reason}", service.unit)))
+}
+
+impl Service<'_> {
+    /// Creates the unit's user, and gives it the variables and the paths of `--writable`.
+    async fn restore_access(
+        &self,
+        session: &Session<'_>,
+        changes: &mut Changes<'_>,
+        saved: &SavedService,
+        command: &[String],
+    ) -> Result<(), CliError> {
+        let (layout, user) = (self.layout, self.account(&self.user_name().await?).await?);
+        if layout.has(&self.variables) {
+            changes.restrict(&self.variables, Some(&user))?;
+        }
+        let drop_in = layout.read(&format!("{}/{SANDBOX_DROP_IN}", self.drop_ins))?.unwrap_or_default();
+        let (mut paths, mut subject) = (Writable::all_in(&drop_in), Subject::user(user.uid.as_raw()));
+        let flag = |id: u32| format!("--group-add={id}");
+        // `install` puts its flags for the engine first.
+        if let Some((old, new)) = saved.volume_group.zip(volume_group())
+            && let [first, rest @ ..] = command
+            && [flag(old), flag(new)].contains(first)
+        {
+            let env = layout.read(&self.env)?.unwrap_or_default();
+            changes.edit(&self.env, &env.replacen(first.as_str(), &flag(new), 1))?;
+            let volumes =
+                rest.iter().skip_while(|word| word.starts_with("--user=") || word.starts_with("--memory="));
+            let volumes = volumes.map_while(|word| {
+                word.strip_prefix("--volume=")?.split_once(':').filter(|(from, to)| from == to)
+            });
+            (paths, subject) = (volumes.map(|(path, _)| path.to_owned()).collect(), Subject::group(new));
+        }
+        for path in paths {
+            for warning in
+                Writable::new(Path::new(&path), &layout.path(&self.state))?.grant(&user, subject, None)?
+            {
+                session.log(&format!("warning: {warning}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn volume_group() -> Option<u32> {
+    Group::from_name(VOLUME_GROUP).ok().flatten().map(|group| group.gid.as_raw())
+}
