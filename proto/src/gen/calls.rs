@@ -176,6 +176,17 @@ pub static AUTH_WHO_AM_I: Call = Call {
     compresses: false,
 };
 
+/// `Backups.ReportBackup`.
+pub static BACKUPS_REPORT_BACKUP: Call = Call {
+    grpc: Some("/registry.v1.Backups/ReportBackup"),
+    rest: &[Route { method: "POST", path: "/v1/host-backups" }],
+    label: Some("report_backup"),
+    is_legacy: false,
+    grant: Grant::Any,
+    limit: Limit::None,
+    compresses: false,
+};
+
 /// `Catalog.InstanceHistory`.
 pub static CATALOG_INSTANCE_HISTORY: Call = Call {
     grpc: Some("/registry.v1.Catalog/InstanceHistory"),
@@ -953,6 +964,7 @@ pub static ALL: &[&Call] = &[
     &AUTH_RESTORE_TOKENS,
     &AUTH_REVOKE_TOKEN,
     &AUTH_WHO_AM_I,
+    &BACKUPS_REPORT_BACKUP,
     &CATALOG_INSTANCE_HISTORY,
     &CATALOG_LIST_INSTANCES,
     &DEPLOYS_ACKNOWLEDGE,
@@ -1029,6 +1041,7 @@ pub static SERVICES: &[&str] = &[
     "registry.v1.Admin",
     "registry.v1.Admission",
     "registry.v1.Auth",
+    "registry.v1.Backups",
     "registry.v1.Catalog",
     "registry.v1.Deploys",
     "registry.v1.Hosts",

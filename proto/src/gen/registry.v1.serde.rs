@@ -10460,6 +10460,9 @@ impl serde::Serialize for HostSeed {
         if !self.services.is_empty() {
             len += 1;
         }
+        if !self.backup_public_key.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.HostSeed", len)?;
         if let Some(v) = self.host.as_ref() {
             struct_ser.serialize_field("host", v)?;
@@ -10469,6 +10472,9 @@ impl serde::Serialize for HostSeed {
         }
         if !self.services.is_empty() {
             struct_ser.serialize_field("services", &self.services)?;
+        }
+        if !self.backup_public_key.is_empty() {
+            struct_ser.serialize_field("backupPublicKey", &self.backup_public_key)?;
         }
         struct_ser.end()
     }
@@ -10483,6 +10489,8 @@ impl<'de> serde::Deserialize<'de> for HostSeed {
             "host",
             "invitation",
             "services",
+            "backup_public_key",
+            "backupPublicKey",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -10490,6 +10498,7 @@ impl<'de> serde::Deserialize<'de> for HostSeed {
             Host,
             Invitation,
             Services,
+            BackupPublicKey,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -10515,6 +10524,7 @@ impl<'de> serde::Deserialize<'de> for HostSeed {
                             "host" => Ok(GeneratedField::Host),
                             "invitation" => Ok(GeneratedField::Invitation),
                             "services" => Ok(GeneratedField::Services),
+                            "backupPublicKey" | "backup_public_key" => Ok(GeneratedField::BackupPublicKey),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -10537,6 +10547,7 @@ impl<'de> serde::Deserialize<'de> for HostSeed {
                 let mut host__ = None;
                 let mut invitation__ = None;
                 let mut services__ = None;
+                let mut backup_public_key__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Host => {
@@ -10557,6 +10568,12 @@ impl<'de> serde::Deserialize<'de> for HostSeed {
                             }
                             services__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::BackupPublicKey => {
+                            if backup_public_key__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("backupPublicKey"));
+                            }
+                            backup_public_key__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -10566,6 +10583,7 @@ impl<'de> serde::Deserialize<'de> for HostSeed {
                     host: host__,
                     invitation: invitation__,
                     services: services__.unwrap_or_default(),
+                    backup_public_key: backup_public_key__.unwrap_or_default(),
                 })
             }
         }
@@ -22050,6 +22068,232 @@ impl<'de> serde::Deserialize<'de> for RemovePlacementResponse {
             }
         }
         deserializer.deserialize_struct("registry.v1.RemovePlacementResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ReportBackupRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.public_key.is_empty() {
+            len += 1;
+        }
+        if self.succeeded.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ReportBackupRequest", len)?;
+        if !self.public_key.is_empty() {
+            struct_ser.serialize_field("publicKey", &self.public_key)?;
+        }
+        if let Some(v) = self.succeeded.as_ref() {
+            struct_ser.serialize_field("succeeded", v)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ReportBackupRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "public_key",
+            "publicKey",
+            "succeeded",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            PublicKey,
+            Succeeded,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "publicKey" | "public_key" => Ok(GeneratedField::PublicKey),
+                            "succeeded" => Ok(GeneratedField::Succeeded),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ReportBackupRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ReportBackupRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ReportBackupRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut public_key__ = None;
+                let mut succeeded__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::PublicKey => {
+                            if public_key__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("publicKey"));
+                            }
+                            public_key__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Succeeded => {
+                            if succeeded__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("succeeded"));
+                            }
+                            succeeded__ = map_.next_value()?;
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(ReportBackupRequest {
+                    public_key: public_key__.unwrap_or_default(),
+                    succeeded: succeeded__,
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ReportBackupRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ReportBackupResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.header.is_some() {
+            len += 1;
+        }
+        if !self.public_key.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ReportBackupResponse", len)?;
+        if let Some(v) = self.header.as_ref() {
+            struct_ser.serialize_field("header", v)?;
+        }
+        if !self.public_key.is_empty() {
+            struct_ser.serialize_field("publicKey", &self.public_key)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ReportBackupResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "header",
+            "public_key",
+            "publicKey",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Header,
+            PublicKey,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "header" => Ok(GeneratedField::Header),
+                            "publicKey" | "public_key" => Ok(GeneratedField::PublicKey),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ReportBackupResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ReportBackupResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ReportBackupResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut header__ = None;
+                let mut public_key__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Header => {
+                            if header__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("header"));
+                            }
+                            header__ = map_.next_value()?;
+                        }
+                        GeneratedField::PublicKey => {
+                            if public_key__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("publicKey"));
+                            }
+                            public_key__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(ReportBackupResponse {
+                    header: header__,
+                    public_key: public_key__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ReportBackupResponse", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for ReportRequest {

@@ -37,6 +37,8 @@ pub(super) fn bind(served: &mut Served) {
     served.rest::<v1::RevokeTokenRequest, v1::RevokeTokenResponse, _>(&calls::AUTH_REVOKE_TOKEN, auth::revoke_token, Reads::All);
     served.grpc::<v1::WhoAmIRequest, v1::WhoAmIResponse, _>(&calls::AUTH_WHO_AM_I, auth::who_am_i);
     served.rest::<v1::WhoAmIRequest, v1::WhoAmIResponse, _>(&calls::AUTH_WHO_AM_I, auth::who_am_i, Reads::All);
+    served.grpc::<v1::ReportBackupRequest, v1::ReportBackupResponse, _>(&calls::BACKUPS_REPORT_BACKUP, backups::report_backup);
+    served.rest::<v1::ReportBackupRequest, v1::ReportBackupResponse, _>(&calls::BACKUPS_REPORT_BACKUP, backups::report_backup, Reads::All);
     served.grpc::<v1::HistoryRequest, v1::InstanceHistoryResponse, _>(&calls::CATALOG_INSTANCE_HISTORY, catalog::instance_history);
     served.rest::<v1::HistoryRequest, v1::InstanceHistoryResponse, _>(&calls::CATALOG_INSTANCE_HISTORY, catalog::instance_history, Reads::Url);
     served.grpc::<v1::ListInstancesRequest, v1::ListInstancesResponse, _>(&calls::CATALOG_LIST_INSTANCES, catalog::list_instances);

@@ -414,6 +414,33 @@ impl Request for wire::WhoAmIRequest {
     }
 }
 
+impl Call for wire::ReportBackupRequest {
+    type Reply = wire::ReportBackupResponse;
+}
+
+impl Request for wire::ReportBackupRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::BACKUPS_REPORT_BACKUP,
+            label: "tables",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::BACKUPS_REPORT_BACKUP, &[]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ReportBackupResponse| &reply.header)
+    }
+}
+
 impl Call for HistoryWithIdentities {
     type Reply = wire::InstanceHistoryResponse;
 }
