@@ -106,7 +106,8 @@ public final class Service {
       String updates = call("GET", "/v1/watch?wait=1s&service=" + SERVICE + position, "");
       String versions = callableVersions();
       String header = lastMatch(updates, "\"header\":\\{(\"clusterId\"[^{}]*)");
-      position = "&clusterId=" + field(header, "clusterId") + "&since=" + field(header, "revision");
+      String revision = header.contains("\"revision\":") ? field(header, "revision") : "0";
+      position = "&clusterId=" + field(header, "clusterId") + "&since=" + revision;
       if (updates.contains("\"reset\":") || updates.contains("\"events\":")) {
         System.out.println("changed: " + updates);
         System.out.println("versions: " + versions);

@@ -122,8 +122,11 @@ func (r *registration) drain() (outcome string, err error) {
 }
 
 type update struct {
-	Header struct{ ClusterID, Revision string }
-	Reset  struct {
+	Header struct {
+		ClusterID string
+		Revision  uint64 `json:",string"` // omitted while it is 0
+	}
+	Reset struct {
 		First     bool
 		Instances []instance
 	}
@@ -179,7 +182,7 @@ func watch() {
 					delete(instances, event.Instance.ID)
 				}
 			}
-			position = "&clusterId=" + update.Header.ClusterID + "&since=" + update.Header.Revision
+			position = fmt.Sprintf("&clusterId=%s&since=%d", update.Header.ClusterID, update.Header.Revision)
 		}
 		if up := callable(instances, current.Settings); up != printed {
 			fmt.Println("up:", up)

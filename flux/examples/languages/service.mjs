@@ -69,7 +69,7 @@ async function watch() {
           if (kind === "PUT") instances.set(instance.id, instance);
           else instances.delete(instance.id);
         }
-        position = `&clusterId=${header.clusterId}&since=${header.revision}`;
+        position = `&clusterId=${header.clusterId}&since=${header.revision ?? 0}`;
       }
       const up = [...instances.values()].filter((instance) => isCallable(instance, settings));
       const line = ["up:", ...up.map(({ url }) => url).sort()].join(" ");

@@ -132,7 +132,7 @@ def watch() -> None:
                 if event["kind"] != "PUT":
                     del instances[event["instance"]["id"]]
             header = update["header"]
-            position = f"&clusterId={header['clusterId']}&since={header['revision']}"
+            position = f"&clusterId={header['clusterId']}&since={header.get('revision', 0)}"
         up = {one["url"] for one in instances.values() if is_callable(one, settings)}
         if up != printed:
             log("up:", *sorted(up))
