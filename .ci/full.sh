@@ -129,5 +129,6 @@ RELEASED_CLUSTER=$cache/flux-063d211/cluster step "deploys during an upgrade fro
 step "upgrade of three hosts from the package of 063d211" cluster/tests/acceptance/run.sh "$logs/package" --upgrade-from 063d211
 # These check figures, so they have the machine to themselves.
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
+step "backup and rebuild with 100,000 instances" cluster/tests/acceptance/run.sh "$logs/package" backups.large_catalog
 step "2,000 certificates" "$bin/cluster" bench certificates --check
 step "deploys without a failed request" "$bin/cluster" bench deploys --rate 1000 --seconds 10 --answers 20000 --check

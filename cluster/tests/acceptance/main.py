@@ -46,7 +46,7 @@ SEQUENCES = (
 )
 # These need the machines to themselves.
 LAST = (footprint.heavy_output, calls.django_calls_express, recovery.no_problem_remains, backups.full_disk, backups.rebuild)
-# These run only if they are named in full.
+# These have hosts of their own, and run only if they are named in full.
 SLOW = (backups.large_catalog,)
 JOURNAL_LINES = 40
 
@@ -87,7 +87,8 @@ def main(system: str, work: str, packages: str, *wanted: str) -> None:
                 if not wanted or any(matches(step, pattern) for pattern in wanted):
                     attempt(step, world, failures)
 
-        if all(attempt(step, world, failures) for step in SETUP):
+        needs_site = not wanted or set(wanted) - set(map(name, SLOW))
+        if needs_site and all(attempt(step, world, failures) for step in SETUP):
             # Daemon threads let an interrupt remove the machines at once.
             threads = [threading.Thread(target=run, args=(steps,), daemon=True) for steps in SEQUENCES]
             for thread in threads:
@@ -95,7 +96,7 @@ def main(system: str, work: str, packages: str, *wanted: str) -> None:
             for thread in threads:
                 thread.join()
             run(LAST)
-            run(step for step in SLOW if name(step) in wanted)
+        run(step for step in SLOW if name(step) in wanted)
     for step, error in failures.items():
         print(f"--- {step}\n{error}")
     if failures:

@@ -6907,7 +6907,8 @@ pub struct HostSeed {
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportBackupRequest {
-    /// A public key in the age format, which the cluster adopts if it has none. Only a host with a node may offer one.
+    /// A public key in the age format, which the cluster adopts if it has none, or if a backup with it succeeded. Only a host
+    /// with a node may offer one.
     #[prost(string, tag = "1")]
     pub public_key: ::prost::alloc::string::String,
     /// Whether the backup succeeded. If it is absent, no result is recorded.

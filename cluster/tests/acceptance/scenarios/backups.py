@@ -6,15 +6,28 @@ import shutil
 import socket
 import ssl
 
+from engine import Engine
 from hosts import invitation_in
+from images import Images
 from machines import run
 from visitors import Visitor, visits
-from world import Machine, World, domain, in_parallel
+from world import IMAGES, Machine, World, domain, in_parallel
 
 from scenarios.tutorial import customers
 
 KEY = "etc/flux/registry/backup.key"
 RESTORE = "--restore backup --backup-key backup.key"
+CONTAINER = f"""registryctl install crate --route {domain("crate")} --image {IMAGES}/api:kept --container-port 3000 \\
+    --health-path /users --user packer --uses web --env GREETING=kept"""
+# The balancer reads its page through a group. The log's directory will be missing on the next host.
+HAND_EDITS = """
+    install -d -m 750 -g www-data /srv/pages; echo 'our own page' >/srv/pages/404.html; usermod -aG www-data flux-balancer
+    install -d -o flux-balancer /var/log/flux-balancer/old
+    printf 'errorPages: /srv/pages\\naccessLog: /var/log/flux-balancer/old/access\\n' >>/etc/flux/balancer.yaml
+    mkdir -m 700 /etc/shop; echo EXTRA=1 >/etc/shop/web.env
+    printf '[Service]\\nEnvironmentFile=/etc/shop/%%i.env\\n' >/etc/systemd/system/flux-run@web.service.d/extra.conf
+    systemctl daemon-reload; systemctl restart flux-balancer
+"""
 INSTANCES = 100_000
 MEMORY_KIB_MAX = 100 * 1024
 
@@ -70,12 +83,36 @@ def refusals(host: Machine) -> None:
     assert host.run(state) == before
 
 
+def join_with_hand_edits(host: Machine, join: str) -> None:
+    """A setting that does not suit the host can be corrected, and a late release does not stop the backups."""
+    assert "/old/access" in host.run(f"mv /srv/web /srv/late; {join}", (1,))
+    assert "do not run: " in host.run(f"sed -i /^accessLog/d /etc/flux/balancer.yaml; {join}", (1,))
+    host.run(f"registryctl backup; mv -T /srv/late /srv/web; {join}")
+    assert host.run("stat -c '%a %U' /etc/shop/web.env /srv/pages/404.html") == "600 root\n600 flux-balancer"
+
+
+def join_with_container(world: World, host: Machine, join: str) -> None:
+    with Engine(world.site, host) as engine:
+        engine.start()
+        host.run(f"useradd -u 2002 packer; {join}")
+        assert json.loads(Visitor(world, "crate").request("/variables"))["GREETING"] == "kept"
+        assert host.run("registryctl exec crate -- node -p 'process.getuid()'") == "2002"
+        world.remove("crate", [host])
+
+
 def rebuild(world: World) -> None:
     old = world.hosts
     token = old[0].run("registryctl token create rebuild-ci --grant deploy:web --out ci.token >/dev/null 2>&1; cat ci.token")
     signatures, served = Visitor(world, "web").sample("signature"), certificate(world, old[0])
-    with customers(world):
-        in_parallel(lambda host: host.run("systemctl is-active flux-backup.timer; systemctl start flux-backup"), old)
+    old[1].run(HAND_EDITS)
+    Images(world.storage).push("kept", "kept")
+    world.add_name("crate")
+    with Engine(world.site, old[2]) as engine:
+        engine.start()
+        old[2].run(f"useradd -u 2001 packer; {CONTAINER}")
+        Visitor(world, "crate").await_version("kept")
+        with customers(world):
+            in_parallel(lambda host: host.run("systemctl is-active flux-backup.timer; systemctl start flux-backup"), old)
     new = [new_host(world, number) for number in (21, 22, 23)]
     for lost, host in zip(old, new, strict=True):
         destroy(world, lost)
@@ -87,8 +124,10 @@ def rebuild(world: World) -> None:
 
     output = new[0].run(f"registryctl init --address {new[0].address} {RESTORE}")
     assert "token rebuild-ci" in output and "version of web" in output, output
-    for host in new[1:]:
-        host.run(f"registryctl join {invitation_in(output)} {RESTORE}")
+    print(output)
+    join = f"registryctl join {invitation_in(output)} {RESTORE}"
+    join_with_hand_edits(new[1], join)
+    join_with_container(world, new[2], join)
     site = Visitor(world, "web")
     assert site.sample("host") == {host.name for host in new}
     assert site.sample("signature") == signatures

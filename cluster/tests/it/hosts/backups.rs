@@ -9,6 +9,7 @@ use super::machine::{Machine, Outcome, files, get, text};
 use crate::support::{TIMEOUT, eventually, run};
 
 const KEY: &str = "etc/flux/registry/backup.key";
+const PUBLIC_KEY: &str = "etc/flux/backup.pub";
 
 async fn back_up(machine: &Machine) -> PathBuf {
     text(&machine.json("backup").await["file"]).into()
@@ -55,7 +56,7 @@ fn killed_restores_rebuild_the_site_at_other_addresses() {
         new.start_balancer();
         new.start_service();
         eventually("the site is back", TIMEOUT, async || get(new.address).await).await;
-        for same in ["etc/flux/ca.pem", "etc/flux/balancer/seal.key", "etc/flux/backup.pub"] {
+        for same in ["etc/flux/ca.pem", "etc/flux/balancer/seal.key", PUBLIC_KEY] {
             assert_eq!(new.read(same), old.read(same));
         }
         assert!(new.read(settings).contains("size: 77"));
@@ -65,7 +66,7 @@ fn killed_restores_rebuild_the_site_at_other_addresses() {
         }
 
         let join = format!("join {}", new.invite("--role services").await);
-        for failpoint in ["restore-settings", "restore-service"] {
+        for failpoint in ["restore-record", "restore-settings", "restore-service"] {
             kill_at(failpoint, restore(&second, &join, &second_file, &key)).await;
         }
         Outcome::of(&mut restore(&second, &join, &second_file, &key)).await.ok();
@@ -122,5 +123,12 @@ fn daily_backups_are_pruned_copied_and_reported() {
         assert!(!is_reported().await);
         assert_eq!(files(&host.path("var/backups/flux")).len(), 7);
         assert!(of_day(9).exists() && !of_day(3).exists());
+
+        let (other, later) = (Machine::new("daily", "other"), Machine::new("daily", "later"));
+        other.init("").await;
+        fs::copy(other.path(PUBLIC_KEY), host.path(PUBLIC_KEY)).expect("writable");
+        back_up(&host).await;
+        later.join(&host.invite("--role services").await).await.ok();
+        assert_eq!(later.read(PUBLIC_KEY), other.read(PUBLIC_KEY), "a new host gets the replaced key");
     });
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `archive` | The file format |
 //! | `key` | The cluster's key, and reports to the registry |
-//! | `collect` | What a backup holds |
+//! | `collect`, `named` | What a backup holds |
 //! | `daily` | The names and the number of daily backups, and their copy off the host |
 //! | `restore`, `progress`, `settings` | A restore's steps, how far it has come, and the files at a new address |
 
@@ -14,6 +14,7 @@ mod archive;
 mod collect;
 mod daily;
 pub(super) mod key;
+mod named;
 mod progress;
 pub(super) mod restore;
 mod settings;
@@ -58,7 +59,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Back
         Some(path) => Box::pin(save_to(session, layout, &record, path, flags.force)).await?,
         None => {
             let result = Box::pin(save_daily(session, layout, &record)).await;
-            Box::pin(key::report(session, layout, result.is_ok())).await;
+            Box::pin(key::report(session, layout, &record, result.is_ok())).await;
             Some(result?)
         }
     };

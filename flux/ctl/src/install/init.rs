@@ -80,7 +80,7 @@ async fn set_up(
     backup: Option<&Restore>,
 ) -> Result<Record, CliError> {
     changes.lock(session).await?;
-    restore::begin(layout, changes, backup, true)?;
+    restore::begin(layout, changes, backup)?;
     let mut record = match Record::read(layout)? {
         None => {
             checks::no_installation(layout)?;
@@ -120,13 +120,12 @@ async fn set_up(
             )));
         };
         record.write(changes)?;
-        Files { layout, record: &record, pending, cluster }.write(changes)?;
-        if let Some(backup) = backup {
-            backup.write_settings(session, layout, changes, &record)?;
-        }
+        restore::write_files(session, changes, &Files { layout, record: &record, pending, cluster }, backup)?;
     }
     if let Some(backup) = backup {
         Box::pin(backup.fill_registry(session, layout, changes, &record)).await?;
+        // The user must be able to correct a saved setting that does not suit this host.
+        changes.are_kept = true;
     }
     start::start(session, layout, changes, &record).await?;
     if layout.is_system {
@@ -182,7 +181,7 @@ fn found(
     let address = flags.host.address.map_or_else(checks::only_address, Ok)?;
     let (shared, now_ms) =
         (backup.and_then(Restore::shared).map_or_else(|| flags.shared(), Ok)?, unix_ms(SystemTime::now()));
-    shared.dns_hook().map_or(Ok(()), |program| checks::dns_hook(layout, program))?;
+    shared.dns_hook().map_or(Ok(()), |program| restore::check_dns_hook(layout, backup, program))?;
     let (ca_pem, ca_key_pem) = match backup {
         Some(backup) => backup.authority()?,
         None => {
@@ -229,6 +228,7 @@ fn found(
         root_token: secret::token()?,
         shared: Some(shared),
     };
+    backup.map_or(Ok(()), |backup| backup.start_anew(changes))?;
     pending.founding = Some((cluster, seed));
     Ok(Record { pending: Some(pending), ..record })
 }

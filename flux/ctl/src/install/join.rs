@@ -94,7 +94,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Join
 impl Joining<'_> {
     async fn run(&self, session: &mut Session<'_>, changes: &mut Changes<'_>) -> Result<Record, CliError> {
         changes.lock(session).await?;
-        restore::begin(self.layout, changes, self.backup, false)?;
+        restore::begin(self.layout, changes, self.backup)?;
         let Some(old) = Record::read(self.layout)? else {
             checks::no_installation(self.layout)?;
             return self.join_anew(session, changes, None).await;
@@ -159,6 +159,9 @@ impl Joining<'_> {
         changes: &mut Changes<'_>,
         old: Option<&Record>,
     ) -> Result<Record, CliError> {
+        if let Some(old) = old.filter(|old| old.pending.is_none() && self.backup.is_some()) {
+            return Err(restore::not_empty(self.layout, old));
+        }
         let origin = Origin::Join { invitation_id: self.invitation.id() };
         let mut record = self.flags.record(
             self.layout,
@@ -177,7 +180,7 @@ impl Joining<'_> {
         if record.has(BALANCER)
             && let Some(program) = &self.invitation.dns_hook
         {
-            checks::dns_hook(self.layout, program)?;
+            restore::check_dns_hook(self.layout, self.backup, program)?;
         }
         if old.is_some() {
             start::stop(self.layout, changes).await?;
@@ -189,6 +192,7 @@ impl Joining<'_> {
             changes.rename(layout::NODE_DATA, &aside)?;
             session.log(&format!("moving the data of the former node to {}", self.layout.shown(&aside)));
         }
+        self.backup.map_or(Ok(()), |backup| backup.start_anew(changes))?;
         record.write(changes)?;
         let record = self.enter(session, changes, record).await?;
         if old.is_some_and(|old| old.pending.is_none()) {
@@ -257,10 +261,10 @@ impl Joining<'_> {
         if let Some(shared) = cluster.shared.as_ref().filter(|shared| shared.acme.is_some()) {
             Box::pin(self.check_sealing_key(session, &shared.sealing_key, pending(record))).await?;
         }
-        Files { layout: self.layout, record, pending: pending(record), cluster: &cluster }.write(changes)?;
-        if let Some(backup) = self.backup {
-            backup.write_settings(session, self.layout, changes, record)?;
-        }
+        let files = Files { layout: self.layout, record, pending: pending(record), cluster: &cluster };
+        restore::write_files(session, changes, &files, self.backup)?;
+        // The user must be able to correct a saved setting that does not suit this host.
+        changes.are_kept |= self.backup.is_some();
         start::start(session, self.layout, changes, record).await
     }
 

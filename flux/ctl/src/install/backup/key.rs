@@ -13,7 +13,7 @@ use proto::registry::v1 as wire;
 use super::archive::unreadable;
 use crate::install::changes::{Changes, write_file};
 use crate::install::layout::{self, BACKUP_KEY, BACKUP_RECIPIENTS, Layout, failed};
-use crate::install::record::Record;
+use crate::install::record::{NODE, Record};
 use crate::{CliError, Session, client};
 
 /// Writes the keys of a new cluster, and returns the public one. A private key is never replaced.
@@ -47,6 +47,11 @@ pub(super) async fn provide(session: &Session<'_>, layout: &Layout, record: &Rec
             remind(session, layout);
         } else if is_new {
             Changes::new(layout).remove(BACKUP_KEY)?;
+        } else {
+            session.log(&format!(
+                "warning: {} does not open this cluster's backups; another node has their key",
+                layout.shown(BACKUP_KEY)
+            ));
         }
     }
     store_public(layout, &public)
@@ -93,10 +98,13 @@ pub(super) fn read_private(path: &Path) -> Result<Vec<Identity>, CliError> {
     })
 }
 
-/// Tells the registry the result of a daily backup, for `doctor` and the alerts.
-pub(super) async fn report(session: &Session<'_>, layout: &Layout, succeeded: bool) {
+/// Tells the registry the result of a daily backup, for `doctor` and the alerts. A node adds its key, for new hosts.
+pub(super) async fn report(session: &Session<'_>, layout: &Layout, record: &Record, succeeded: bool) {
     let mut request = wire::ReportBackupRequest::default();
     request.succeeded = Some(succeeded);
+    if succeeded && record.has(NODE) {
+        request.public_key = first_public(&layout.read(BACKUP_RECIPIENTS).ok().flatten().unwrap_or_default());
+    }
     let sent = async { call(session, layout, &layout.endpoints()?, request).await };
     if let Err(error) = sent.await {
         session.log(&format!("warning: the result is not recorded: {}", error.explain(&[]).1));
@@ -132,13 +140,18 @@ fn own_public(layout: &Layout) -> Result<String, CliError> {
     Ok(read_private(&layout.path(BACKUP_KEY))?[0].to_public().to_string())
 }
 
+/// Returns the first key in the text of `backup.pub`, or nothing.
+pub(super) fn first_public(text: &str) -> String {
+    parse::<Recipient>(text).map(|keys| keys[0].to_string()).unwrap_or_default()
+}
+
 fn generate() -> String {
     let key = Identity::generate();
     format!("# public key: {}\n{}\n", key.to_public(), key.to_string().expose_secret())
 }
 
 /// Returns `None` if there is no key, or an invalid one.
-pub(super) fn parse<T: FromStr>(text: &str) -> Option<Vec<T>> {
+fn parse<T: FromStr>(text: &str) -> Option<Vec<T>> {
     let lines =
         text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| line.parse().ok()).collect::<Option<Vec<T>>>().filter(|keys| !keys.is_empty())

@@ -7,11 +7,14 @@ use crate::install::changes::Changes;
 use crate::install::layout::{Layout, RESTORE_PROGRESS};
 use crate::install::record::Record;
 
-#[derive(Clone, Copy, PartialEq, Deserialize, Serialize)]
+#[derive(Clone, Copy, PartialEq, PartialOrd, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Step {
+    Settings,
     Registry,
     Services,
+    /// Everything is in place, but a service has not started.
+    Start,
     Done,
 }
 
@@ -35,7 +38,7 @@ impl Progress {
     }
 
     pub fn require_finished(layout: &Layout, record: &Record) -> Result<(), CliError> {
-        let Some(progress) = Progress::read(layout)?.filter(|it| it.next != Step::Done) else {
+        let Some(progress) = Progress::read(layout)?.filter(|it| it.next < Step::Start) else {
             return Ok(());
         };
         Err(CliError::Refused {

@@ -3,7 +3,6 @@
 use std::io::Seek;
 use std::path::PathBuf;
 
-use age::x25519::Recipient;
 use clap::Args;
 use flux_client::internal::TokenSource;
 
@@ -13,6 +12,7 @@ use super::progress::{Progress, Step};
 use super::settings::Move;
 use crate::commands::snapshot::{self, BackupFile};
 use crate::install::changes::Changes;
+use crate::install::files::Files;
 use crate::install::layout::{self, Layout};
 use crate::install::record::{NODE, Record, SERVICES};
 use crate::install::shared::Shared;
@@ -59,30 +59,71 @@ impl RestoreFlags {
     }
 }
 
-/// Fails unless the host is empty, or the command repeats the one that has set it up. `first` is true for `init`.
+/// Fails unless the host is empty, or the command repeats the one that has set it up.
 pub(in crate::install) fn begin(
     layout: &Layout,
     changes: &mut Changes<'_>,
     restore: Option<&Restore>,
-    first: bool,
 ) -> Result<(), CliError> {
     match (Record::read(layout)?, restore) {
         (None, None) => changes.remove(layout::RESTORE_PROGRESS).map(drop),
-        (None, Some(restore)) => {
-            restore.advance(changes, if first { Step::Registry } else { Step::Services })
-        }
+        (None, Some(_)) => Ok(()),
         (Some(record), None) => Progress::require_finished(layout, &record),
         (Some(_), Some(restore)) if Progress::read(layout)?.is_some_and(|it| it.backup == restore.name) => {
             Ok(())
         }
-        (Some(record), Some(_)) => Err(CliError::Refused {
-            what: format!("--restore needs an empty host, and this one is set up as {}", record.name),
-            hint: checks::start_over(layout),
-        }),
+        (Some(record), Some(_)) => Err(not_empty(layout, &record)),
+    }
+}
+
+pub(in crate::install) fn not_empty(layout: &Layout, record: &Record) -> CliError {
+    CliError::Refused {
+        what: format!("--restore needs an empty host, and this one is set up as {}", record.name),
+        hint: checks::start_over(layout),
+    }
+}
+
+/// Writes the files of a new host, and lays the saved ones over them. A repeated restore keeps the user's corrections.
+pub(in crate::install) fn write_files(
+    session: &Session<'_>,
+    changes: &mut Changes<'_>,
+    files: &Files<'_>,
+    restore: Option<&Restore>,
+) -> Result<(), CliError> {
+    let Files { layout, record, pending, .. } = *files;
+    let Some(restore) = restore else { return files.write(changes) };
+    if !is_next(layout, Step::Settings)? {
+        return Ok(());
+    }
+    failpoint::reach("restore-record");
+    files.write(changes)?;
+    session.log(&format!("restoring {}", restore.name));
+    Move { archive: &restore.archive, layout, record }.write(session, changes)?;
+    failpoint::reach("restore-settings");
+    restore.advance(changes, if pending.founding.is_some() { Step::Registry } else { Step::Services })
+}
+
+/// Fails unless this host or the backup has the program of `acme.dnsHook`.
+pub(in crate::install) fn check_dns_hook(
+    layout: &Layout,
+    restore: Option<&Restore>,
+    program: &str,
+) -> Result<(), CliError> {
+    let name = program.trim_start_matches("./");
+    let mut saved = restore.into_iter().flat_map(|it| it.archive.contents.keys());
+    if saved.any(|path| layout.path(path).ends_with(name)) {
+        Ok(())
+    } else {
+        checks::dns_hook(layout, program)
     }
 }
 
 impl Restore {
+    /// Goes to the first step. The caller is about to write a record with new secrets.
+    pub fn start_anew(&self, changes: &mut Changes<'_>) -> Result<(), CliError> {
+        self.advance(changes, Step::Settings)
+    }
+
     /// Returns the host that made the backup.
     pub fn host(&self) -> &Record {
         &self.archive.manifest.host
@@ -102,8 +143,7 @@ impl Restore {
     }
 
     pub fn public_key(&self) -> String {
-        let keys = key::parse::<Recipient>(&self.archive.text(layout::BACKUP_RECIPIENTS).unwrap_or_default());
-        keys.map(|keys| keys[0].to_string()).unwrap_or_default()
+        key::first_public(&self.archive.text(layout::BACKUP_RECIPIENTS).unwrap_or_default())
     }
 
     /// Fails if a host with the roles of `record` cannot take the services.
@@ -115,20 +155,6 @@ impl Restore {
             what: format!("{} has services, and the invitation lacks that role", self.name),
             hint: format!("use `registryctl invite --roles {}`", self.host().roles.join(",")),
         })
-    }
-
-    /// Lays the saved files over those of a new host, before its servers start.
-    pub fn write_settings(
-        &self,
-        session: &Session<'_>,
-        layout: &Layout,
-        changes: &mut Changes<'_>,
-        record: &Record,
-    ) -> Result<(), CliError> {
-        session.log(&format!("restoring {}", self.name));
-        Move { archive: &self.archive, layout, record }.write(session, changes)?;
-        failpoint::reach("restore-settings");
-        Ok(())
     }
 
     /// Starts the node alone and fills it. A balancer would order the certificates that are about to come back.
@@ -156,7 +182,7 @@ impl Restore {
         failpoint::reach("restore-registry");
         session.log("users' tokens are valid again, so revoke any that you revoked after the backup; the root token is new");
         if self.archive.manifest.shared.is_none() {
-            session.log("warning: that host had no public balancer, so its backup lacks the HTTPS settings and the certificates' key");
+            session.log("warning: that host had no public balancer, so this one serves only plain HTTP; `join --restore` brings HTTPS back on the former balancers");
         }
         self.advance(changes, Step::Services)
     }
@@ -165,7 +191,7 @@ impl Restore {
     pub async fn install_services(&self, session: &mut Session<'_>, layout: &Layout) -> Result<(), CliError> {
         let changes = &mut Changes::new(layout);
         changes.lock(session).await?;
-        if !is_next(layout, Step::Services)? {
+        if !is_next(layout, Step::Services)? && !is_next(layout, Step::Start)? {
             return Ok(());
         }
         let mut failed = Vec::new();
@@ -177,6 +203,10 @@ impl Restore {
         }
         session.log("the backup has neither the applications' data nor their release files");
         if !failed.is_empty() {
+            // Their units keep trying, so the user may never need to repeat the command.
+            if failed.iter().all(|name| layout.has(&format!("{}/{name}.token", layout::SERVICES))) {
+                self.advance(changes, Step::Start)?;
+            }
             return Err(CliError::Other(format!(
                 "this host is set up, but these services do not run: {}; bring back their files or uninstall them, and repeat the command",
                 failed.join(", ")

@@ -1,5 +1,6 @@
 //! Writes the files of a backup on a host that may have another name, address and roles.
 
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use super::archive::Archive;
@@ -14,6 +15,10 @@ use crate::install::service_files::env_value;
 use crate::install::unit_syntax::assignments;
 use crate::{CliError, Session};
 
+/// A line with one of these has an address that the balancer listens on.
+const BINDING_KEYS: [&str; 5] = ["address:", "admin:", "metrics:", "ListenStream=", "Wants="];
+
+const BALANCER_DROP_INS: &str = "etc/systemd/system/flux-balancer";
 const SOCKETS: &str = "etc/systemd/system/flux-balancer.socket.d/10-host.conf";
 
 pub(super) struct Move<'a> {
@@ -27,46 +32,32 @@ impl Move<'_> {
     pub fn write(&self, session: &Session<'_>, changes: &mut Changes<'_>) -> Result<(), CliError> {
         let Move { archive, layout, record } = *self;
         let old = &archive.manifest.host;
-        let keeps_balancer =
-            old.has_balancer() && record.has_balancer() && old.has(BALANCER) == record.has(BALANCER);
-        if old.has_balancer() && !keeps_balancer {
+        if old.has_balancer() && !self.keeps_balancer() {
             session
                 .log("warning: the balancer's settings are not restored, because this host has other roles");
         }
-        let keeps_node = old.has(NODE) && record.has(NODE);
-        let is_same_cluster = layout
-            .read(layout::CA)?
-            .zip(archive.text(layout::CA))
-            .is_some_and(|(own, saved)| own.trim() == saved.trim());
-        for (path, access) in &archive.manifest.files {
-            let is_in = |starts: &[&str]| starts.iter().any(|start| path.starts_with(start));
+        let authorities = layout.read(layout::CA)?.zip(archive.text(layout::CA));
+        let is_same_cluster = authorities.is_some_and(|(own, saved)| own.trim() == saved.trim());
+        let has_acme = parse(&layout.read(layout::BALANCER_CONFIG)?.unwrap_or_default())["acme"].is_object();
+        for (path, access) in archive.manifest.files.iter().filter(|(path, _)| self.takes(path)) {
             let saved = archive.text(path).unwrap_or_default();
             let text = match path.as_str() {
-                _ if is_in(&[layout::BALANCER_SECRETS, "etc/systemd/system/flux-balancer"])
-                    && !keeps_balancer =>
-                {
-                    continue;
-                }
-                _ if is_in(&[layout::NODE_SECRETS]) && !keeps_node => continue,
+                // After a rebuild from a node without a balancer, the invitation's key has sealed nothing.
+                layout::SEALING_KEY if is_same_cluster && !has_acme => None,
                 layout::BACKUP_RECIPIENTS if !is_same_cluster => continue,
                 layout::BACKUP_RECIPIENTS => None,
-                SOCKETS
-                    if old.listeners(true) != record.listeners(true)
-                        || old.internal() != record.internal() =>
-                {
+                layout::BALANCER_CONFIG => Some(self.balancer(&saved)?),
+                layout::NODE_CONFIG => Some(self.node(session, &saved)?),
+                layout::CLIENT_ENV => Some(self.client(&saved)?),
+                _ if path.starts_with(layout::SERVICES) => Some(self.service(&saved)),
+                _ if path.starts_with(BALANCER_DROP_INS) => Some(self.listeners(&saved, str::to_owned)),
+                // The cluster's keys and the user's copies may be newer.
+                _ if layout.has(path) => {
+                    if layout.read(path).ok().flatten().is_some_and(|own| own.trim() != saved.trim()) {
+                        session.log(&format!("kept {}, which differs from the backup's", layout.shown(path)));
+                    }
                     continue;
                 }
-                layout::BALANCER_CONFIG if !keeps_balancer => continue,
-                layout::NODE_CONFIG if !keeps_node => continue,
-                layout::BALANCER_CONFIG => Some(self.balancer(&saved)?),
-                layout::NODE_CONFIG => Some(self.node(&saved)?),
-                layout::CLIENT_ENV => Some(self.client(&saved)?),
-                _ if is_in(&[layout::SERVICES]) => Some(self.service(&saved)),
-                _ if is_in(&["etc/systemd/system/flux-balancer"]) => {
-                    Some(self.listeners(&saved, str::to_owned))
-                }
-                // The cluster's keys and the user's copies may be newer.
-                _ if layout.has(path) => continue,
                 _ => None,
             };
             let (written, address) = (text.as_ref().unwrap_or(&saved), old.address.to_string());
@@ -77,22 +68,34 @@ impl Move<'_> {
                 session.log(&format!("warning: {} names the former address {address}", layout.shown(path)));
             }
             let directory = Path::new(path).parent().and_then(Path::to_str).unwrap_or_default();
-            changes.directory(
-                directory,
-                if directory == layout::VARIABLES {
-                    0o711
-                } else if directory == layout::SERVICES {
-                    0o700
-                } else {
-                    0o755
-                },
-                None,
-                None,
-            )?;
+            let mode = match directory {
+                layout::VARIABLES => 0o711,
+                layout::SERVICES => 0o700,
+                _ => 0o755,
+            };
+            changes.directory(directory, mode, None, None)?;
             let bytes = text.as_ref().map_or(archive.contents[path].as_slice(), |text| text.as_bytes());
             changes.write_bytes(path, bytes, access.mode & 0o777, access.user.as_deref())?;
         }
         Ok(())
+    }
+
+    fn keeps_balancer(&self) -> bool {
+        let (old, new) = (&self.archive.manifest.host, self.record);
+        old.has_balancer() && new.has_balancer() && old.has(BALANCER) == new.has(BALANCER)
+    }
+
+    /// Returns whether a file suits the new host's roles and ports.
+    fn takes(&self, path: &str) -> bool {
+        let (old, new) = (&self.archive.manifest.host, self.record);
+        // These also start the names of the servers' configuration files.
+        if path.starts_with(layout::BALANCER_SECRETS) || path.starts_with(BALANCER_DROP_INS) {
+            let has_same_ports =
+                old.listeners(true) == new.listeners(true) && old.internal() == new.internal();
+            self.keeps_balancer() && (path != SOCKETS || has_same_ports)
+        } else {
+            !path.starts_with(layout::NODE_SECRETS) || (old.has(NODE) && new.has(NODE))
+        }
     }
 
     fn balancer(&self, saved: &str) -> Result<String, CliError> {
@@ -114,14 +117,21 @@ impl Move<'_> {
     }
 
     /// Adds the user's keys to the new node's file.
-    fn node(&self, saved: &str) -> Result<String, CliError> {
+    fn node(&self, session: &Session<'_>, saved: &str) -> Result<String, CliError> {
         let mut text = self.layout.read(layout::NODE_CONFIG)?.unwrap_or_default();
         let (new, saved) = (parse(&text), parse(&self.paths(saved)));
         for (key, value) in saved.as_object().into_iter().flatten() {
-            let is_of_old_node =
-                ["join", "members", "seedFile", "advertise"].iter().any(|start| key.starts_with(start));
-            if new.get(key).is_none() && !is_of_old_node {
-                text += &format!("{key}: {}\n", self.address(&value.to_string()));
+            let is_of_old_node = matches!(key.as_str(), "id" | "name")
+                || ["join", "members", "seedFile", "advertise"].iter().any(|start| key.starts_with(start));
+            let moved = self.address(&value.to_string());
+            match new.get(key).map(ToString::to_string) {
+                _ if is_of_old_node => {}
+                None => text += &format!("{key}: {moved}\n"),
+                Some(own) if own == moved => {}
+                Some(own) => session.log(&format!(
+                    "warning: {key} in {} is {own}, and was {value}",
+                    self.layout.shown(layout::NODE_CONFIG)
+                )),
             }
         }
         Ok(text)
@@ -152,28 +162,40 @@ impl Move<'_> {
         let pairs = pairs
             .chain([(old.admin(), new.admin()), (old.at(METRICS_PORT), new.at(METRICS_PORT))])
             .chain(old.internal().zip(new.internal()));
-        let text = pairs.filter(|(from, to)| from != to).fold(text.to_owned(), |text, (from, to)| {
+        let replace = |text: String, (from, to): (SocketAddr, SocketAddr)| {
             let bare = text
                 .replace(&format!("\"{from}\""), &from.to_string())
                 .replace(&format!("'{from}'"), &from.to_string());
             replace_word(&bare, &from.to_string(), &quote(&to.to_string()))
-        });
-        let binds = |line: &str| {
-            ["address:", "admin:", "metrics:", "ListenStream="].iter().any(|key| line.contains(key))
         };
-        text.split_inclusive('\n')
-            .map(|line| if binds(line) { self.address(line) } else { line.to_owned() })
-            .collect()
+        let pairs: Vec<_> = pairs.filter(|(from, to)| from != to).collect();
+        let moved = |line: &str| {
+            if !BINDING_KEYS.iter().any(|key| line.contains(key)) {
+                return line.to_owned();
+            }
+            pairs.iter().copied().chain(self.sockets(line)).fold(line.to_owned(), replace)
+        };
+        text.split_inclusive('\n').map(moved).collect()
     }
 
-    /// What listens on loopback must not become public.
-    fn address(&self, text: &str) -> String {
+    /// Returns the old and the new address. What listens on loopback must not become public.
+    fn addresses(&self) -> Option<(IpAddr, IpAddr)> {
         let (old, new) = (self.archive.manifest.host.address, self.record.address);
-        if old.is_loopback() && !new.is_loopback() {
-            text.to_owned()
-        } else {
-            replace_word(text, &old.to_string(), &new.to_string())
-        }
+        (old != new && (new.is_loopback() || !old.is_loopback())).then_some((old, new))
+    }
+
+    /// Returns each `IP:PORT` of the old host in `text`, with its successor. Only IPv6 has brackets.
+    fn sockets(&self, text: &str) -> Vec<(SocketAddr, SocketAddr)> {
+        let Some((old, new)) = self.addresses() else { return Vec::new() };
+        let words = text.split(|c: char| !c.is_alphanumeric() && !".:[]".contains(c));
+        let found = words.filter_map(|word| word.parse::<SocketAddr>().ok()).filter(|it| it.ip() == old);
+        found.map(|it| (it, SocketAddr::new(new, it.port()))).collect()
+    }
+
+    fn address(&self, text: &str) -> String {
+        let sockets = self.sockets(text).into_iter().map(|(from, to)| (from.to_string(), to.to_string()));
+        let bare = self.addresses().map(|(from, to)| (from.to_string(), to.to_string()));
+        sockets.chain(bare).fold(text.to_owned(), |text, (from, to)| replace_word(&text, &from, &to))
     }
 
     fn paths(&self, text: &str) -> String {

@@ -5,17 +5,18 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use flux_client::ErrorKind;
-use nix::unistd::Group;
+use nix::unistd::{Group, User};
 use serde::{Deserialize, Serialize};
 
 use super::Service;
+use super::account::find_user;
 use super::acl::Subject;
 use super::sandbox::{SANDBOX_DROP_IN, VOLUME_GROUP};
 use super::writable::Writable;
 use crate::install::changes::Changes;
 use crate::install::layout::{self, Layout, failed};
 use crate::install::unit_syntax::{assignments, words};
-use crate::install::{failpoint, journal, run_flags, secret, service_routes, start, units};
+use crate::install::{failpoint, internal, journal, run_flags, secret, service_routes, start, units};
 use crate::supervisor::{FAILED, NOT_READY};
 use crate::{CliError, Session};
 
@@ -28,6 +29,8 @@ pub(in crate::install) struct SavedService {
     is_enabled: bool,
     /// The id of [`VOLUME_GROUP`], which differs between hosts.
     volume_group: Option<u32>,
+    /// The name of the host's user that a container runs as, and the engine's flag with its ids.
+    container_user: Option<(String, String)>,
 }
 
 /// Returns the services of this host, in the order of their installation.
@@ -49,13 +52,14 @@ pub(in crate::install) async fn installed(
             Err(error) if error.kind() == ErrorKind::Unauthenticated => Vec::new(),
             Err(error) => return Err(failed(&format!("cannot read the grants of {}", service.name), &error)),
         };
-        grants.retain(|grant| grant.starts_with("read") || grant.starts_with("balance"));
+        grants.retain(|grant| !grant.starts_with("register:") && !grant.starts_with("route"));
         let is_enabled = !matches!(service.property("UnitFileState").await.as_str(), "disabled" | "masked");
         all.push(SavedService {
             name: service.name.to_owned(),
             grants,
             is_enabled,
             volume_group: volume_group(),
+            container_user: container_user(&layout.read(&service.env)?.unwrap_or_default()),
         });
     }
     Ok(all)
@@ -82,9 +86,9 @@ pub(in crate::install) async fn reinstall(
         ));
         return Ok(());
     };
+    let run = Box::new(run_flags::of_unit(service.name, &variables)?);
     if !layout.has(&service.token) {
-        let hosts =
-            service_routes::hosts(&run_flags::of_unit(service.name, &variables)?.routes.parse(service.name)?);
+        let hosts = service_routes::hosts(&run.routes.parse(service.name)?);
         let token = secret::token()?;
         service.add_token(session, changes, &token, &hosts, &saved.grants).await??;
         failpoint::reach("restore-service");
@@ -99,6 +103,12 @@ pub(in crate::install) async fn reinstall(
     if !saved.is_enabled {
         session.log(&format!("{} is not started, because it was disabled", service.unit));
         return Ok(());
+    }
+    let options = variables.get("OPTIONS").map(|it| words(it)).unwrap_or_default();
+    let has = |flag: &str| options.iter().any(|word| word.split('=').next() == Some(flag));
+    if has("--uses") {
+        // The containers' network may have another address here.
+        Box::pin(internal::provide(session, layout, changes, &run, has("--image"))).await?;
     }
     let since = SystemTime::now();
     if service.property("StatusText").await.starts_with(FAILED) {
@@ -126,6 +136,13 @@ impl Service<'_> {
         }
         let drop_in = layout.read(&format!("{}/{SANDBOX_DROP_IN}", self.drop_ins))?.unwrap_or_default();
         let (mut paths, mut subject) = (Writable::all_in(&drop_in), Subject::user(user.uid.as_raw()));
+        // The ids follow the name, as those of files do with tar and rsync.
+        if let Some((name, old)) = &saved.container_user
+            && let Some(new) = find_user(name).filter(|_| command.contains(old))
+        {
+            let env = layout.read(&self.env)?.unwrap_or_default();
+            changes.edit(&self.env, &env.replacen(old.as_str(), &user_flag(&new), 1))?;
+        }
         let flag = |id: u32| format!("--group-add={id}");
         // `install` puts its flags for the engine first.
         if let Some((old, new)) = saved.volume_group.zip(volume_group())
@@ -150,6 +167,17 @@ impl Service<'_> {
         }
         Ok(())
     }
+}
+
+fn container_user(env: &str) -> Option<(String, String)> {
+    let command = assignments(env).into_iter().find(|it| it.name == "COMMAND")?;
+    let flag = words(&command.value).into_iter().find(|word| !word.starts_with("--group-add="))?;
+    let user = find_user(flag.strip_prefix("--user=")?.split_once(':')?.0)?;
+    (user_flag(&user) == flag).then_some((user.name, flag))
+}
+
+fn user_flag(user: &User) -> String {
+    format!("--user={}:{}", user.uid, user.gid)
 }
 
 fn volume_group() -> Option<u32> {

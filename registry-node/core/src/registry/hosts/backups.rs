@@ -16,7 +16,8 @@ use crate::{
 const KEY_BYTES: usize = 62;
 
 impl Registry {
-    /// Records the result of the calling host's backup, and returns the public key. The first key that a node offers stays.
+    /// Records the result of the calling host's backup, and returns the public key. The first key that a node offers stays
+    /// until a node has made a backup with another.
     pub async fn report_backup(
         &self,
         request: &pb::ReportBackupRequest,
@@ -35,9 +36,11 @@ impl Registry {
         }
         let (name, now_ms) = (format!("{BACKUP}{}", host.name), access::now_ms());
         let decide = |catalog: &Catalog| {
-            let (stored, mut writes) = (rows::get::<String>(catalog, BACKUP_KEY), Vec::new());
-            if stored.is_none() && !offered.is_empty() {
-                writes.push(rows::put(BACKUP_KEY, offered, 0));
+            let (mut key, key_rev) = rows::get::<String>(catalog, BACKUP_KEY).unwrap_or_default();
+            let mut writes = Vec::new();
+            if !offered.is_empty() && *offered != key && (key.is_empty() || request.succeeded == Some(true)) {
+                writes.push(rows::put(BACKUP_KEY, offered, key_rev));
+                key.clone_from(offered);
             }
             if let Some(succeeded) = request.succeeded {
                 let (old, mod_rev) = rows::get::<BackupRow>(catalog, &name).unwrap_or_default();
@@ -48,7 +51,7 @@ impl Registry {
                     mod_rev,
                 ));
             }
-            Ok((stored.map_or_else(|| offered.clone(), |(key, _)| key), writes))
+            Ok((key, writes))
         };
         let mut response = pb::ReportBackupResponse::default();
         response.public_key = self.update_hosts(core, "report_backup", &caller, decide).await?;
