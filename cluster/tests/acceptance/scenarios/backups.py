@@ -10,10 +10,9 @@ from engine import Engine
 from hosts import invitation_in
 from images import Images
 from machines import run
+from scenarios.tutorial import customers
 from visitors import Visitor, visits
 from world import IMAGES, Machine, World, domain, in_parallel
-
-from scenarios.tutorial import customers
 
 KEY = "etc/flux/registry/backup.key"
 RESTORE = "--restore backup --backup-key backup.key"
