@@ -117,6 +117,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let admin = build_admin(config, control.discovery_status(), reloader, &common)?;
     let for_signal = admin.clone();
     tasks.spawn(on_hangup(move || systemd::reload(for_signal.clone()))?);
+    tasks.spawn(systemd::report_reloads(admin.clone()));
     let exporters = Exporters::start(config, &common.metrics, &tasks)?;
     if let Some(mut acme) = acme.map(Box::new) {
         acme.load(if is_upgrade { config.upgrade_timeout } else { FIRST_CERTIFICATES_TIMEOUT }).await;

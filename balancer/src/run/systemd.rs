@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use flux_runtime::systemd;
+use flux_runtime::{reload_result, systemd};
 
 use crate::admin::Admin;
 use crate::server::Liveness;
@@ -31,5 +31,21 @@ pub async fn reload(admin: Arc<Admin>) {
     let _ = admin.reload().await;
     if was_running && is_running() {
         systemd::ready();
+    }
+}
+
+/// Tells `systemctl reload` what was not applied. A second reload of the same file changes nothing, and has the same result.
+pub async fn report_reloads(admin: Arc<Admin>) {
+    let (questions, latest) = (reload_result::Listener::open(), admin.reloader.latest());
+    let first_nodes = latest.borrow().registry.clone();
+    loop {
+        let question = questions.next().await;
+        let result = admin.reload().await.map(|outcome| {
+            // `registryctl hosts refresh` lists the current nodes, which a running balancer finds by itself.
+            let is_same_cluster = latest.borrow().registry.iter().any(|url| first_nodes.contains(url));
+            let keys = outcome.needs_restart.into_iter();
+            keys.filter(|key| !(is_same_cluster && *key == "serviceRegistryURL")).map(str::to_owned).collect()
+        });
+        question.answer(result.map_err(|error| error.to_string())).await;
     }
 }

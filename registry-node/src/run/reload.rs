@@ -3,7 +3,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use flux_config::input_file::Streams;
-use flux_runtime::systemd;
+use flux_runtime::{reload_result, systemd};
 use registry_core::{
     access::{Access, AccessConfig},
     config::Tls,
@@ -55,16 +55,25 @@ impl Reloader {
     /// Acts on each signal until `stop` is cancelled.
     pub async fn run(self, mut signals: Signals, stop: CancellationToken) {
         let mut access = self.started.args.security.access();
+        let questions = reload_result::Listener::open();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 Some(()) = signals.reload.recv() => {
                     systemd::reloading();
                     match block_in_place(|| self.reload()) {
-                        Ok(applied) => access = applied,
+                        Ok((applied, _)) => access = applied,
                         Err(error) => error!(%error, "cannot reload the configuration; nothing was changed"),
                     }
                     systemd::ready();
+                }
+                question = questions.next() => {
+                    let result = block_in_place(|| self.reload()).map(|(applied, pending)| {
+                        access = applied;
+                        // `registryctl hosts refresh` changes this key, which only a node without data uses.
+                        pending.into_iter().filter(|key| key != "join").collect()
+                    });
+                    question.answer(result.map_err(|error| error.to_string())).await;
                 }
                 Some(()) = signals.reopen.recv() => match block_in_place(|| self.access.reopen_audit_log(&access)) {
                     Ok(()) => info!("reopened the log files"),
@@ -74,8 +83,8 @@ impl Reloader {
         }
     }
 
-    /// Returns the access settings that now apply.
-    fn reload(&self) -> anyhow::Result<AccessConfig> {
+    /// Returns the access settings that now apply, and the changed keys that need a restart.
+    fn reload(&self) -> anyhow::Result<(AccessConfig, Vec<String>)> {
         let Setup { args, config } = Setup::load(&self.given, Streams::Refuse)?;
         let old = &self.started;
         // A half-written file must not open the node.
@@ -114,7 +123,7 @@ impl Reloader {
             warn!("{warning}");
         }
         info!("reloaded the configuration");
-        Ok(access)
+        Ok((access, pending))
     }
 }
 

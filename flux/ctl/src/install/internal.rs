@@ -176,7 +176,12 @@ async fn add(
         }
     }
     if layout.is_system && !is_listening(address) && units::is_active(UNIT).await {
-        units::control(session, "reload", UNIT).await?;
+        if let Err(error) = units::control(session, "reload", UNIT).await {
+            // A reload also fails if it has opened the listener, and another edit needs a restart.
+            if !is_listening(address) {
+                return Err(error);
+            }
+        }
         let deadline = Instant::now() + OPEN_TIMEOUT;
         while !is_listening(address) {
             if Instant::now() >= deadline {

@@ -15,6 +15,7 @@ pub use self::signals::{ShutdownSignals, shutdown_signals, survive_signals};
 
 mod logging;
 mod printable;
+pub mod reload_result;
 mod signals;
 pub mod systemd;
 #[cfg(test)]
