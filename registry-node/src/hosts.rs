@@ -34,6 +34,20 @@ pub async fn start(gate: &Gate, security: &SecurityArgs, tracker: &TaskTracker, 
     let _ = timeout(SEED_WAIT, stored).await; // the task keeps trying
 }
 
+/// Returns whether the node has the settings that `registryctl init` and `join` write.
+pub fn is_host(security: &SecurityArgs) -> bool {
+    files(security).is_some()
+}
+
+/// Follows an error whose own remedy is for a node that was set up by hand.
+pub fn replacement_steps(name: &str) -> String {
+    format!(
+        "on a host from `registryctl init` or `join`, do this instead: run `registryctl hosts remove {name}` and \
+         `registryctl invite` on another node, and then `registryctl join` here. If no other node has the data, see \
+         `registryctl recover --help` and `registryctl init --restore`"
+    )
+}
+
 fn files(security: &SecurityArgs) -> Option<HostFiles> {
     Some(HostFiles {
         ca: security.tls_ca.clone()?,

@@ -25,10 +25,11 @@ const ERROR_INTERVAL: Duration = Duration::from_hours(1);
 pub fn of(args: &Args) -> Option<Renewal> {
     let security = &args.security;
     let authority = KeyFiles { cert: security.tls_ca.clone()?, key: security.tls_ca_key.clone()? };
-    let hosts = match &args.advertise {
+    let mut hosts = match &args.advertise {
         Some(host) => vec![host.trim().trim_end_matches('/').to_owned()],
         None => vec![args.rest.ip().to_string(), args.grpc.ip().to_string()],
     };
+    hosts.extend_from_slice(&security.tls_names);
     Some(Renewal { authority, identity: security.tls_files(args.id)?.identity, node_id: args.id, hosts })
 }
 

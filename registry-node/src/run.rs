@@ -93,6 +93,7 @@ pub fn main(args: Args) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    let host = hosts::is_host(&setup.args.security).then(|| setup.config.name.clone());
     // Run on a worker thread, so that waking this task does not have to wake another thread.
     let outcome = runtime.block_on(runtime.spawn(run(args, setup))).unwrap_or_else(|panic| Err(panic.into()));
     runtime.shutdown_timeout(GRACE);
@@ -100,6 +101,9 @@ pub fn main(args: Args) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             report(log_format, &format!("{error:#}"));
+            if let Some(name) = host.filter(|_| needs_replacement(&error)) {
+                report(log_format, &hosts::replacement_steps(&name));
+            }
             ExitCode::from(exit_code(&error))
         }
     }
@@ -117,6 +121,19 @@ fn report(format: LogFormat, error: &str) {
             error!("{error}");
         }
     }
+}
+
+/// Returns whether the node's data is lost or unusable, or its id was removed.
+fn needs_replacement(error: &anyhow::Error) -> bool {
+    use storage::Error::{Damaged, Foreign};
+    matches!(error.downcast_ref(), Some(Damaged { .. } | Foreign { .. }))
+        || matches!(
+            error.downcast_ref(),
+            Some(
+                StartError::Damaged { .. }
+                    | StartError::Bootstrap(BootstrapError::Wiped { .. } | BootstrapError::Removed { .. })
+            )
+        )
 }
 
 /// Maps an error to an exit code: 78 if a restart would fail again, 74 for a disk error, and 1 otherwise.

@@ -28,6 +28,9 @@ pub struct SecurityArgs {
     /// `registryctl init` and `join` set it
     #[arg(long, env = "REGISTRY_TLS_CA_KEY", value_name = "FILE", hide_env_values = true)]
     pub tls_ca_key: Option<PathBuf>,
+    /// Further DNS names or IP addresses for the certificate that the node renews. A renewal also keeps the earlier names
+    #[arg(long, env = "REGISTRY_TLS_NAMES", value_name = "NAME", value_delimiter = ',', value_parser = Value(tls_name))]
+    pub tls_names: Vec<String>,
     /// The first host, its tokens and an invitation, which a new cluster stores at its first start. `registryctl init`
     /// writes the file. It may be missing
     #[arg(long, env = "REGISTRY_SEED_FILE", value_name = "FILE")]
@@ -53,6 +56,10 @@ pub struct SecurityArgs {
     pub audit_log: Option<PathBuf>,
 }
 
+fn tls_name(text: &str) -> Result<String, String> {
+    flux_tls::issue::check_host(text).map_err(|error| error.to_string())
+}
+
 impl SecurityArgs {
     /// Fails if a flag would have no effect without another, which would leave a port open unnoticed.
     pub(super) fn check(&self) -> Result<(), Error> {
@@ -63,6 +70,7 @@ impl SecurityArgs {
             (ca_key, ca),
             (ca_key, ("--root-token-file", self.root_token_file.is_some())),
             (("--seed-file", self.seed_file.is_some()), ca_key),
+            (("--tls-names", !self.tls_names.is_empty()), ca_key),
             (cert, key),
             (key, cert),
             (ca, cert),

@@ -265,8 +265,8 @@ fn check_name(name: &str) -> Result<(), IssueError> {
     Err(IssueError::Invalid(format!("invalid certificate name {name:?}: {why}")))
 }
 
-/// Returns `host` in the form that a certificate stores.
-fn check_host(host: &str) -> Result<String, IssueError> {
+/// Returns a DNS name or an IP address in the form that a certificate has.
+pub fn check_host(host: &str) -> Result<String, IssueError> {
     let name = host.trim().trim_end_matches('.').to_ascii_lowercase();
     let why = match name.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() => "give the address that clients connect to, not the wildcard address",

@@ -207,8 +207,8 @@ async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> 
     server.adopt(identity).await?;
     let (Config { id, .. }, at) = (config, &config.advertise);
     info!(
-        "joined cluster {}; to add this node, run: registryctl --endpoints {} cluster join {} (then `cluster promote {id}`), or \
-         `cluster replace OLD {}`",
+        "joined cluster {}. Unless `registryctl join` is adding this node, run: registryctl --endpoints {} cluster join {} \
+         (then `cluster promote {id}`), or `cluster replace OLD {}`",
         answer.cluster_id, answer.rest, at.rest, at.rest
     );
     Ok(Bootstrapped { cluster_id: answer.cluster_id.into(), found_with: None })

@@ -205,8 +205,9 @@ impl Node {
         let (id, cluster, rest) = (self.settings.id, &self.settings.cluster_id, &self.settings.own.rest);
         Err(Error::NotReady {
             why: format!(
-                "node {id} is waiting to be added to cluster {cluster}: run `registryctl cluster join {rest}` or \
-                 `registryctl cluster replace OLD {rest}`. If that is done, check that the leader can reach {}",
+                "node {id} is waiting to be added to cluster {cluster}. Unless `registryctl join` has set it up, run \
+                 `registryctl cluster join {rest}` or `registryctl cluster replace OLD {rest}`. If that is done, \
+                 check that the leader can reach {}",
                 self.settings.own.peer
             ),
         })

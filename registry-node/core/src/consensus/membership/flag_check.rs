@@ -64,7 +64,8 @@ fn address_mismatch(node: &Node, members: &[Member]) -> Option<String> {
         format!(
             "this node was started as {}, but the cluster has recorded it as {}. The leader records the change once it \
              can reach this node at the new peer address: give the other nodes that address in --members or \
-             --peer-override, or restore the previous flags",
+             --peer-override, or restore the previous flags. On a host from `init` or `join`, run \
+             `registryctl hosts address` instead",
             describe(&node.settings().own),
             describe(&recorded)
         )

@@ -81,13 +81,19 @@ impl PeerMonitor {
     /// Describes the members that this node cannot reach, if there are any.
     pub fn unreachable_members(&self) -> Option<String> {
         let unreachable = self.unreachable();
-        (!unreachable.is_empty()).then(|| {
-            format!(
-                "{}. Start these nodes, or give every node their new peer addresses in --members or --peer-override. If a \
-                 majority is permanently lost, see `registry-node recover --help`",
-                unreachable.join("; ")
-            )
-        })
+        let remedy = if self.is_of_host() {
+            "Start flux-registry there, or run `registryctl hosts address` on a host that has moved. If a majority is \
+             permanently lost, run `registryctl recover` on a surviving node"
+        } else {
+            "Start these nodes, or give every node their new peer addresses in --members or --peer-override. If a \
+             majority is permanently lost, see `registry-node recover --help`"
+        };
+        (!unreachable.is_empty()).then(|| format!("{}. {remedy}", unreachable.join("; ")))
+    }
+
+    /// Returns whether `registryctl init` or `join` has set this node up.
+    fn is_of_host(&self) -> bool {
+        self.host_urls.lock().expect("the lock is not poisoned").contains_key(&self.node.id())
     }
 
     fn unreachable(&self) -> Vec<String> {

@@ -84,7 +84,8 @@ impl Reverts {
             warn!(
                 peer = id,
                 "the peer's data directory was rolled back: it will be repaired once the other voters have responded. If \
-                 they are permanently lost, see `registry-node recover --help`"
+                 they are permanently lost, see `registryctl recover --help`, or `registry-node recover --help` for a \
+                 node that was set up by hand"
             );
             Instant::now()
         });
