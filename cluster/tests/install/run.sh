@@ -9,7 +9,7 @@
 set -euo pipefail
 packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY}")
 cd "$(dirname "$0")"
-../../../.ci/need readelf:binutils
+../../../.ci/need readelf:binutils prometheus:prometheus
 base=$(./base.sh)
 
 work=$(mktemp -d)
@@ -21,7 +21,7 @@ export PYTHONDONTWRITEBYTECODE=1
 timeout --signal INT 1200 python3 hosts.py "$base" "$work/hosts" "$packages"
 timeout --signal INT 600 python3 isolation.py "$base" "$work/isolation" "$packages"
 timeout --signal INT 600 python3 services.py "$base" "$work/services" "$packages"
-timeout --signal INT 900 python3 upkeep.py "$base" "$work/upkeep" "$packages"
+timeout --signal INT 1500 python3 upkeep.py "$base" "$work/upkeep" "$packages"
 timeout --signal INT 600 python3 guide.py "$base" "$work/guide" "$packages"
 timeout --signal INT 600 python3 nginx.py "$base" "$work/nginx" "$packages"
 timeout --signal INT 300 python3 compose.py "$base" "$work/compose" "$packages" "$work/compose.json"

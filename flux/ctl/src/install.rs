@@ -2,13 +2,13 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `init`, `join`, `invite`, `service`, `list`, `remove`, `refresh`, `ports`, `internal` | The commands |
+//! | `init`, `join`, `invite`, `service`, `list`, `remove`, `refresh`, `ports`, `internal`, `reloaded` | The commands |
 //! | `layout`, `record`, `checks` | A host's paths, what it has become, and what it needs first |
 //! | `files`, `shared`, `service_files`, `run_flags`, `unit_syntax` | The contents of its files |
 //! | `upgrade`, `running`, `turn` | The upgrade, the units that need it, and the order among hosts |
 //! | `recover`, `address`, `reset`, `confirm` | The commands that repair, move and empty a host, and their question |
 //! | `backup`, `failpoint` | Backups and restores, and the places at which tests kill them |
-//! | `differences` | How a host differs from a new one |
+//! | `differences`, `metrics` | How a host differs from a new one, and the port that an older one lacks |
 //! | `service_routes` | The routes of an installed service |
 //! | `changes`, `units`, `query`, `journal`, `start` | Changes that can be undone, and systemd |
 //! | `invitation`, `pin`, `secret` | The invitation, the check of the cluster's CA, and random secrets |
@@ -32,12 +32,14 @@ mod join;
 mod journal;
 mod layout;
 mod list;
+mod metrics;
 mod pin;
 mod ports;
 mod query;
 mod record;
 mod recover;
 mod refresh;
+mod reloaded;
 mod remove;
 mod reset;
 mod run_flags;
@@ -108,13 +110,19 @@ pub(crate) enum HostsCommand {
     },
     /// Write the current addresses of the nodes to this host's files. A timer does this every minute.
     Refresh,
-    /// Move this host to another IP address, and restart its node, balancer and services.
+    /// Move this host to another IP address, or follow nodes that have moved, and restart its node, balancer and services.
     Address(address::Address),
     /// Move this host's balancer to other ports, and restart it. It stops listening on the old ones.
     Ports(ports::Ports),
     /// Serve one connection of flux-prepare.socket on standard input.
     #[command(hide = true)]
     Prepare,
+    /// Fail if the server with this process id has not applied its whole configuration.
+    #[command(hide = true)]
+    Reloaded {
+        /// The unit's main process.
+        pid: u32,
+    },
     /// Give this host's balancer an internal listener for --uses, unless it has one.
     Internal(internal::Internal),
 }
@@ -164,6 +172,7 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         Command::Hosts { command: Some(HostsCommand::Internal(flags)) } => {
             Box::pin(internal::run(session, layout, flags)).await
         }
+        Command::Hosts { command: Some(HostsCommand::Reloaded { pid }) } => reloaded::run(*pid).await,
         Command::Install(flags) => Box::pin(service::install::run(session, layout, flags)).await,
         Command::Uninstall(flags) => Box::pin(service::uninstall::run(session, layout, flags)).await,
         Command::Upgrade(flags) => Box::pin(upgrade::run(session, layout, flags)).await,

@@ -23,6 +23,16 @@ async fn recover(machine: &Machine, flags: &str) -> Outcome {
     Outcome::of(machine.command(&format!("recover {flags}")).env("PATH", &machine.home)).await
 }
 
+/// Runs a command until it kills itself. A release build has no failpoints.
+async fn kill_at(failpoint: &str, machine: &Machine, line: &str) {
+    if cfg!(debug_assertions) {
+        let outcome =
+            Outcome::of(machine.command(line).env("PATH", &machine.home).env("FLUX_FAILPOINT", failpoint))
+                .await;
+        assert_eq!(outcome.code, -1, "{failpoint}: {outcome:#?}");
+    }
+}
+
 #[test]
 fn survivor_becomes_the_cluster_and_a_lost_host_returns() {
     run(async {
@@ -38,13 +48,14 @@ fn survivor_becomes_the_cluster_and_a_lost_host_returns() {
         recover(&b, "--timeout-s 1").await.fails(6, "Lost: any writes");
         assert!(files(&b.path("etc")) == before);
         assert!(!b.path("var/lib/flux-registry/data.before-recover-1").exists());
-        // The second run follows one that ended before the node started.
-        for _ in 0..2 {
-            recover(&b, "--timeout-s 1 --yes").await.ok();
+        for failpoint in ["recover-confirmed", "recover-rewritten"] {
+            kill_at(failpoint, &b, "recover --timeout-s 1 --yes").await;
         }
+        recover(&b, "--timeout-s 1 --yes").await.ok();
         assert!(!b.read("etc/flux/registry-node.yaml").contains("\njoin:"));
         b.start_node();
         b.await_nodes(&["voter", "not a member", "not a member"]).await;
+        kill_at("recover-elected", &b, "recover").await;
         assert_eq!(b.json("recover").await, json!({"state": "recovered", "removed": ["c", "first"]}));
         assert_eq!(b.json("recover").await["state"], "unchanged");
 
@@ -60,10 +71,14 @@ fn moved_node_keeps_its_vote_without_a_restart_of_the_others() {
     run(async {
         let [mut first, mut b, c] = three_nodes("address").await;
         let command = format!("hosts address {}", own_address());
+        for failpoint in ["address-published", "address-written"] {
+            kill_at(failpoint, &b, &command).await;
+        }
         assert_eq!(b.json(&command).await["complete"], false);
         b.ctl(&format!("hosts address {}", c.address)).await.fails(6, "the host c has the address");
         b.kill().await;
         b.start_node();
+        kill_at("address-recorded", &b, &command).await;
         let moved = b.json(&command).await;
         assert_eq!(moved["complete"], true);
         assert_eq!(c.json("hosts").await["hosts"][0]["address"], moved["address"]);
@@ -88,12 +103,8 @@ fn reset_leaves_the_cluster_and_keeps_the_users_files() {
         other.ctl("reset").await.fails(6, "not confirmed");
         assert!(files(&other.root) == before);
 
-        // A directory in place of a file stops the command before it has left the cluster, and after.
-        for file in ["etc/flux/services/web.pending", "etc/flux/balancer/acme-ca"] {
-            let _ = fs::remove_file(other.path(file)); // may be missing
-            fs::create_dir(other.path(file)).expect("the directory is writable");
-            other.ctl("reset --yes").await.fails(1, "repeat the command");
-            fs::remove_dir(other.path(file)).expect("the directory is empty");
+        for failpoint in ["reset-stopped", "reset-left", "reset-deleted"] {
+            kill_at(failpoint, &other, "reset --yes").await;
         }
         assert_eq!(other.json("reset --yes").await["state"], "reset");
         assert_eq!(other.json("reset").await["state"], "unchanged");

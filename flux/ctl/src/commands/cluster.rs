@@ -232,24 +232,8 @@ pub(crate) async fn remove(
     node: &Member,
     force: bool,
 ) -> Result<Answer<Vec<Member>>, CliError> {
-    let others: Vec<Member> =
-        members(session).await?.value.into_iter().filter(|other| other.id != node.id).collect();
-    let voters: Vec<Member> = others.into_iter().filter(|other| other.role != Role::Learner).collect();
-    if node.role != Role::Learner {
-        let names: Vec<String> = voters.iter().map(|voter| voter.id.to_string()).collect();
-        let answering =
-            fetch_statuses(session, voters).await.iter().filter(|voter| voter.status.is_ok()).count();
-        if !force && answering * 2 <= names.len() {
-            return Err(CliError::Refused {
-                what: format!(
-                    "removing node {} would leave no majority: of the remaining voters [{}], only {answering} are reachable",
-                    node.id,
-                    names.join(", ")
-                ),
-                hint: "start or replace the unreachable nodes first (see `registryctl cluster status`). If they are unreachable only from this machine, use --force to leave the check to the leader"
-                    .to_owned(),
-            });
-        }
+    if !force {
+        check_majority_without(session, node).await?;
     }
     if leader(session).await == Some(node.id) {
         transfer(session, None).await?;
@@ -268,6 +252,30 @@ pub(crate) async fn remove(
         error,
         hint: "check the members with `registryctl cluster status`; the command can be run again".to_owned(),
     })
+}
+
+/// Fails if too few of the other voters respond to go on without `node`.
+pub(crate) async fn check_majority_without(session: &mut Session<'_>, node: &Member) -> Result<(), CliError> {
+    let others: Vec<Member> =
+        members(session).await?.value.into_iter().filter(|other| other.id != node.id).collect();
+    let voters: Vec<Member> = others.into_iter().filter(|other| other.role != Role::Learner).collect();
+    if node.role != Role::Learner {
+        let names: Vec<String> = voters.iter().map(|voter| voter.id.to_string()).collect();
+        let answering =
+            fetch_statuses(session, voters).await.iter().filter(|voter| voter.status.is_ok()).count();
+        if answering * 2 <= names.len() {
+            return Err(CliError::Refused {
+                what: format!(
+                    "removing node {} would leave no majority: of the remaining voters [{}], only {answering} are reachable",
+                    node.id,
+                    names.join(", ")
+                ),
+                hint: "start or replace the unreachable nodes first (see `registryctl cluster status`). If they are unreachable only from this machine, use --force to leave the check to the leader"
+                    .to_owned(),
+            });
+        }
+    }
+    Ok(())
 }
 
 async fn transfer(session: &mut Session<'_>, to: Option<&str>) -> Result<Answer<Vec<Member>>, CliError> {

@@ -145,7 +145,10 @@ fn write_config(session: &Session<'_>, flags: &Prometheus) -> Result<PathBuf, Cl
     match fs::read(&path) {
         Ok(old) if String::from_utf8_lossy(&old).contains("flux/registry.json") => return Ok(path),
         Ok(_) if flags.force => {
-            let kept = flags.dir.join("prometheus.yml.before-flux");
+            let mut kept = flags.dir.join("prometheus.yml.before-flux");
+            while kept.symlink_metadata().is_ok() {
+                kept.as_mut_os_string().push("~");
+            }
             fs::rename(&path, &kept).map_err(|error| failed("rename", &path, &error))?;
             session.log(&format!("kept the previous configuration as {}", kept.display()));
         }
@@ -171,8 +174,8 @@ async fn warn_of_closed_ports(session: &Session<'_>, balancers: &[String]) {
     let check = async |address: &String| {
         if !matches!(timeout(session.timeout, TcpStream::connect(address.as_str())).await, Ok(Ok(_))) {
             session.log(&format!(
-                "warning: cannot connect to the balancer at {address}; check that it runs this release, that its \
-                 /etc/flux/balancer.yaml has the line `metrics: \"{address}\"`, and that no firewall blocks the port"
+                "warning: cannot connect to the balancer at {address}; run `registryctl upgrade` on its host, which \
+                 sets `metrics` in balancer.yaml, and check that no firewall blocks the port"
             ));
         }
     };

@@ -2,11 +2,15 @@
 //!
 //! The other nodes seek a silent member at the address in its host's record, so the node keeps its id and its data.
 
-use std::net::{IpAddr, SocketAddr};
+mod peers;
+mod text;
+
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use flux_client::Member;
 use flux_client::internal::TokenSource;
 use flux_records::Table;
 use proto::registry::v1 as wire;
@@ -14,27 +18,35 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::changes::Changes;
-use super::files::scalar;
+use super::differences::parse;
 use super::layout::{self, Layout, failed};
-use super::record::{self, GRPC_PORT, NODE, PEER_PORT, REST_PORT, Record};
+use super::record::{self, NODE, PEER_PORT, Record};
 use super::service::upkeep;
-use super::{checks, refresh, secret, units};
+use super::{checks, failpoint, refresh, secret, start, units};
 use crate::output::line;
+use crate::supervisor::ADDRESS_VARIABLE;
 use crate::{CliError, Session};
 
-/// Lists the host's earlier addresses, until no service uses one.
+/// Exists until the units have restarted, and lists the host's earlier addresses.
 pub(super) const MARKER: &str = "etc/flux/address.pending";
+
+const SOCKET_DROP_INS: &str = "etc/systemd/system/flux-balancer.socket.d";
 
 /// How long the cluster may take to record the address.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(60);
+/// With --nodes, the user needs time to start the command on the other hosts.
+const GROUP_TIMEOUT: Duration = Duration::from_mins(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub(crate) struct Address {
     /// The new address, which this host must already have.
-    #[arg(value_name = "IP", value_parser = record::address)]
-    address: IpAddr,
-    /// A file with a token that has the grant `admin`. A host without a node needs it [default: the root token].
+    #[arg(value_name = "IP", value_parser = record::address, required_unless_present = "nodes")]
+    address: Option<IpAddr>,
+    /// The nodes' new addresses, if half of them or more move at once. Give it on every host.
+    #[arg(long, value_name = "IP", value_parser = record::address, value_delimiter = ',')]
+    nodes: Vec<IpAddr>,
+    /// A file with a token that has the grant `admin`. A host without a node needs it to move [default: the root token].
     #[arg(long, value_name = "FILE")]
     admin_token_file: Option<PathBuf>,
 }
@@ -59,55 +71,88 @@ async fn change(
     changes: &mut Changes<'_>,
     flags: &Address,
 ) -> Result<Record, CliError> {
+    let (record, restarts) = Box::pin(move_host(session, layout, changes, flags)).await?;
+    if !restarts {
+        return Ok(record);
+    }
+    failpoint::reach("address-recorded");
+    let old: Vec<String> = earlier(layout)?.iter().map(IpAddr::to_string).collect();
+    if layout.is_system && record.has_balancer() {
+        Box::pin(restart_balancer(session, layout, &record)).await?;
+    }
+    for name in upkeep::installed(layout)? {
+        Box::pin(upkeep::renumber(session, layout, &name, &old)).await?;
+    }
+    changes.remove(MARKER)?;
+    Ok(record)
+}
+
+/// Changes the files, the node and the cluster's records. Also returns whether the other units must restart now.
+async fn move_host(
+    session: &mut Session<'_>,
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    flags: &Address,
+) -> Result<(Record, bool), CliError> {
     changes.lock(session).await?;
     let old = Record::complete(layout)?;
-    let new = Record { address: flags.address, ..old.clone() };
-    let is_new = new.address != old.address;
-    let mut endpoints = layout.endpoints()?;
-    if new.has(NODE) && !endpoints.contains(&new.endpoint()) {
-        endpoints.push(new.endpoint());
-    }
-    connect(session, layout, flags, &endpoints)?;
-    if is_new {
+    let new = Record { address: flags.address.unwrap_or(old.address), ..old.clone() };
+    let endpoints = || -> Result<Vec<String>, CliError> {
+        let mut all: Vec<String> = flags.nodes.iter().copied().map(peers::endpoint).collect();
+        for url in layout.endpoints()? {
+            if !all.contains(&url) {
+                all.push(url);
+            }
+        }
+        Ok(all)
+    };
+    connect(session, layout, flags, &endpoints()?)?;
+    let marker = layout.read(MARKER)?;
+    if new.address != old.address {
         check(layout, &old, &new)?;
-        let config = new.has(NODE).then(|| node_config(layout, &new)).transpose()?;
+        // The new address is listed too, in case the command is killed and then given a third.
+        let listed = format!("{}{}\n{}\n", marker.unwrap_or_default(), old.address, new.address);
+        changes.write(MARKER, &listed, 0o600, None)?;
         match Box::pin(publish(session, layout, &new)).await {
-            // The majority may depend on this node, whose old address may be gone.
-            Err(CliError::TimedOut { .. }) if new.has(NODE) => {}
+            // The majority may depend on a node that does not listen at its new address yet.
+            Err(CliError::TimedOut { .. }) if new.has(NODE) || !flags.nodes.is_empty() => {}
             result => result?,
         }
-        changes.are_kept = true;
-        let earlier = layout.read(MARKER)?.unwrap_or_default();
-        changes.write(MARKER, &format!("{earlier}{}\n", old.address), 0o600, None)?;
-        if let Some(config) = config {
-            changes.edit(layout::NODE_CONFIG, &config)?;
-            endpoints.retain(|endpoint| *endpoint != old.endpoint());
-            refresh::update(layout, changes, &new, &[], &endpoints.join(","))?;
+    } else if marker.is_none() {
+        let known = layout.endpoints()?;
+        if flags.nodes.iter().all(|address| known.contains(&peers::endpoint(*address))) {
+            Box::pin(await_cluster(session, layout, changes, flags, &new)).await?;
+            return Ok((new, layout.has(MARKER)));
         }
-        move_metrics(layout, changes, &old, &new)?;
-        new.write(changes)?;
-    } else if !layout.has(MARKER) {
-        // An interrupted move may have published another address.
-        Box::pin(publish(session, layout, &new)).await?;
-        return Ok(new);
+        changes.write(MARKER, "", 0o600, None)?;
     }
     changes.are_kept = true;
-    if layout.is_system && new.has(NODE) {
-        units::control(session, "restart", "flux-registry").await?;
-    } else if !layout.is_system && is_new {
+    failpoint::reach("address-published");
+    move_files(session, layout, changes, &new)?;
+    failpoint::reach("address-written");
+    new.write(changes)?;
+    if !layout.is_system && new.address != old.address {
         session
             .log("with --root, nothing is restarted; restart this host's processes, and repeat the command");
-        return Ok(new);
+        return Ok((new, false));
     }
-    connect(session, layout, flags, &endpoints)?;
-    Box::pin(await_cluster(session, layout, &new)).await?;
-    // A refresh may have written the old address back, or may be waiting for the lock to do so.
-    if layout.is_system {
-        units::control(session, "stop", "flux-refresh.service").await?;
+    if new.has(NODE) {
+        restart(session, layout, "flux-registry").await?;
     }
-    refresh::update(layout, changes, &new, &[], &endpoints.join(","))?;
-    Box::pin(restart_clients(session, layout, changes, &new)).await?;
-    Ok(new)
+    connect(session, layout, flags, &endpoints()?)?;
+    let members = Box::pin(await_cluster(session, layout, changes, flags, &new)).await?;
+    if members.len() == 1 && new.has(NODE) {
+        session.log(&format!(
+            "the only node has moved: run `registryctl hosts address --nodes {}` on any other host, and repeat each login",
+            new.address
+        ));
+    }
+    Ok((new, true))
+}
+
+/// Returns the addresses in the marker.
+fn earlier(layout: &Layout) -> Result<Vec<IpAddr>, CliError> {
+    Ok(layout.read(MARKER)?.unwrap_or_default().lines().filter_map(|line| line.parse().ok()).collect())
 }
 
 fn connect(
@@ -124,6 +169,7 @@ fn connect(
             Some(TokenSource::File(file.clone())),
         ),
         None if layout.has(layout::ROOT_TOKEN) => layout.connect_as_root(session, endpoints),
+        None if flags.address.is_none() && earlier(layout)?.is_empty() => layout.connect(session, endpoints),
         None => Err(CliError::Usage {
             what: "only an administrator can change an address, and this host has no root token".to_owned(),
             hint: "run `registryctl token create NAME --grant admin` on a node, and give --admin-token-file"
@@ -137,49 +183,79 @@ fn check(layout: &Layout, old: &Record, new: &Record) -> Result<(), CliError> {
         let hint = "give this host's address on their network".to_owned();
         return Err(CliError::Usage { what: format!("other hosts cannot reach {}", new.address), hint });
     }
+    let advertised = parse(&layout.read(layout::NODE_CONFIG)?.unwrap_or_default())["advertise"].clone();
+    if advertised
+        .as_str()
+        .is_some_and(|name| ![old.address, new.address].iter().any(|own| own.to_string() == name))
+    {
+        return Err(CliError::Refused {
+            what: format!("{} advertises the node as {advertised}", layout.shown(layout::NODE_CONFIG)),
+            hint: "remove the key advertise, and repeat the command".to_owned(),
+        });
+    }
     // The balancer keeps its ports, and a repetition may find the node on the new ones.
     let mut moving = new.clone();
     moving.roles.retain(|role| role == NODE && !layout.has(MARKER));
-    checks::ports(layout, &moving, false)
+    checks::ports(layout, &moving, false).map_err(|error| match error {
+        CliError::Usage { what, .. } => {
+            CliError::Usage { what, hint: "first add it to the host's network configuration".to_owned() }
+        }
+        other => other,
+    })
 }
 
-/// Returns the node's configuration with the address of `record`.
-fn node_config(layout: &Layout, record: &Record) -> Result<String, CliError> {
-    let refused = |key: &str, hint: &str| CliError::Refused {
-        what: format!("cannot change `{key}` in {}", layout.shown(layout::NODE_CONFIG)),
-        hint: format!("{hint}, and repeat the command"),
-    };
-    let mut text = layout.read(layout::NODE_CONFIG)?.unwrap_or_default();
-    if text.lines().any(|line| line.starts_with("advertise:")) {
-        return Err(refused("advertise", "remove that key"));
-    }
-    for (key, port) in [("rest", REST_PORT), ("grpc", GRPC_PORT), ("peer", PEER_PORT)] {
-        text = refresh::with_line(&text, &format!("{key}: "), &scalar(&record.at(port).to_string()), false)
-            .ok_or_else(|| refused(key, "write it on one line without a comment"))?;
-    }
-    Ok(text)
-}
-
-/// Moves the balancer's metrics listener, if it is on the old address.
-fn move_metrics(
+/// Replaces the earlier addresses in the servers' files and in the services' flags.
+fn move_files(
+    session: &Session<'_>,
     layout: &Layout,
     changes: &mut Changes<'_>,
-    old: &Record,
-    new: &Record,
+    record: &Record,
 ) -> Result<(), CliError> {
-    let text = layout.read(layout::BALANCER_CONFIG)?.unwrap_or_default();
-    let moved = |line: &str| {
-        let value = line.strip_prefix("metrics:")?.split_whitespace().next()?;
-        let address: SocketAddr = value.trim_matches(['"', '\'']).parse().ok()?;
-        (address.ip() == old.address)
-            .then(|| line.replacen(value, &scalar(&new.at(address.port()).to_string()), 1))
+    let (old, new) = (earlier(layout)?, record.address);
+    if old.is_empty() {
+        return Ok(());
+    }
+    let moved = |text: &str, is_yaml: bool| {
+        old.iter().fold(text.to_owned(), |text, old| text::moved(&text, *old, new, is_yaml))
     };
-    let edited: String =
-        text.split_inclusive('\n').map(|line| moved(line).unwrap_or_else(|| line.to_owned())).collect();
-    if edited != text {
-        changes.edit(layout::BALANCER_CONFIG, &edited)?;
+    let servers = [layout::NODE_CONFIG, layout::BALANCER_CONFIG].map(|path| (path.to_owned(), true));
+    for (path, is_yaml) in
+        servers.into_iter().chain(socket_files(layout)?.into_iter().map(|path| (path, false)))
+    {
+        if let Some(text) = layout.read(&path)? {
+            changes.edit(&path, &moved(&text, is_yaml))?;
+        }
+    }
+    let client = moved(&layout.read(layout::CLIENT_ENV)?.unwrap_or_default(), false);
+    let set = refresh::with_line(&client, &format!("{ADDRESS_VARIABLE}="), &new.to_string(), true);
+    changes.edit(layout::CLIENT_ENV, &set.unwrap_or(client))?;
+    for name in upkeep::installed(layout)? {
+        let paths = [layout::SERVICES, layout::VARIABLES].map(|directory| format!("{directory}/{name}.env"));
+        let flags =
+            |line: &str| if line.starts_with("OPTIONS=") { moved(line, false) } else { line.to_owned() };
+        let text: String =
+            layout.read(&paths[0])?.unwrap_or_default().split_inclusive('\n').map(flags).collect();
+        changes.edit(&paths[0], &text)?;
+        // The program at an address in a command or a variable, such as a database, may not have moved yet.
+        for path in paths {
+            if layout.read(&path)?.is_some_and(|text| moved(&text, false) != text) {
+                session.log(&format!(
+                    "warning: {} still names the old address; to change that, repeat `registryctl install {name}`",
+                    layout.shown(&path)
+                ));
+            }
+        }
+    }
+    if record.has_balancer() && !new.is_loopback() && old.iter().any(IpAddr::is_loopback) {
+        session.log(
+            "warning: the balancer's listeners stay on loopback; see balancer.yaml and flux-balancer.socket",
+        );
     }
     Ok(())
+}
+
+fn socket_files(layout: &Layout) -> Result<Vec<String>, CliError> {
+    Ok(layout.file_names(SOCKET_DROP_INS)?.iter().map(|name| format!("{SOCKET_DROP_INS}/{name}")).collect())
 }
 
 /// Stores the address in the cluster's record of this host, and keeps the other fields, known or not.
@@ -222,71 +298,101 @@ async fn publish(session: &Session<'_>, layout: &Layout, record: &Record) -> Res
     skipped.first().map_or(Ok(()), |why| Err(CliError::Other(format!("cannot record the address: {why}"))))
 }
 
-/// Waits until the host's record and its node's membership have the address.
-async fn await_cluster(session: &Session<'_>, layout: &Layout, record: &Record) -> Result<(), CliError> {
-    let (deadline, peer) = (Instant::now() + RECORD_TIMEOUT, format!("//{}", record.at(PEER_PORT)));
+/// Waits until the cluster has recorded the new addresses, writes its nodes to this host's files, and returns them.
+async fn await_cluster(
+    session: &Session<'_>,
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    flags: &Address,
+    record: &Record,
+) -> Result<Vec<Member>, CliError> {
+    let deadline = Instant::now() + if flags.nodes.is_empty() { RECORD_TIMEOUT } else { GROUP_TIMEOUT };
+    let own = record.has(NODE).then(|| (record.node_id, record.at(PEER_PORT)));
+    let mut others = Vec::new();
     loop {
-        let what = match Box::pin(publish(session, layout, record)).await {
-            Err(CliError::TimedOut { what, .. }) => what,
-            Ok(()) if record.has(NODE) => {
-                let members = session.client.members().await.map(|answer| answer.value).unwrap_or_default();
-                if members.iter().any(|member| member.id == record.node_id && member.peer.ends_with(&peer)) {
-                    if members.len() == 1 {
-                        session.log(&format!(
-                            "the only node has moved, so other hosts and logins need {}",
-                            record.endpoint()
-                        ));
-                    }
-                    return Ok(());
-                }
-                format!("the leader has not found node {} at its new address", record.node_id)
+        for peer in Box::pin(peers::find(session, &flags.nodes)).await {
+            if own.is_some_and(|own| own != peer) && !others.contains(&peer) {
+                others.push(peer);
             }
-            result => return result,
+        }
+        let (what, needs_peers) = match Box::pin(current_members(session, layout, flags, record)).await {
+            Err(CliError::TimedOut { what, .. }) => (what, true),
+            Err(error) => return Err(error),
+            Ok(members) => match own.iter().chain(&others).find(|peer| !peers::is_recorded(peer, &members)) {
+                Some((id, address)) => (format!("the leader has not found node {id} at {address}"), false),
+                None if own.is_some() && peers::set(layout, changes, &[])? => {
+                    restart(session, layout, "flux-registry").await?;
+                    continue;
+                }
+                None => {
+                    let endpoints: Vec<&str> = members.iter().map(|member| member.rest.as_str()).collect();
+                    refresh::update(layout, changes, record, &members, &endpoints.join(","))?;
+                    return Ok(members);
+                }
+            },
         };
+        if needs_peers && !others.is_empty() {
+            changes.are_kept = true;
+            changes.write(MARKER, &layout.read(MARKER)?.unwrap_or_default(), 0o600, None)?;
+            if peers::set(layout, changes, &others)? {
+                restart(session, layout, "flux-registry").await?;
+            }
+        }
         if Instant::now() >= deadline {
             let hint = format!(
-                "check that the other nodes reach {0}. If they have no majority or run an older release, add \
-                 `peerOverride: \"{1}={0}\"` to their registry-node.yaml and restart them. Then repeat the command",
-                record.at(PEER_PORT),
-                record.node_id
+                "check that the nodes run this release and reach each other's port {PEER_PORT}, and repeat the command. If \
+                 half of them or more have moved, run it on every host, with their new addresses in --nodes"
             );
             return Err(CliError::TimedOut { what, hint });
         }
-        session.console.progress(&format!("waiting: {what}"));
+        session.console.progress(&format!("waiting for the other nodes: {what}"));
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Restarts the balancer and the services, whose connections and registrations have an earlier address.
-async fn restart_clients(
+/// Records the host's address if the session may, and returns the members according to a node that has a leader.
+async fn current_members(
     session: &Session<'_>,
     layout: &Layout,
-    changes: &mut Changes<'_>,
+    flags: &Address,
     record: &Record,
-) -> Result<(), CliError> {
-    let mut old: Vec<String> = layout.read(MARKER)?.unwrap_or_default().lines().map(str::to_owned).collect();
-    old.retain(|address| *address != record.address.to_string());
-    if record.has_balancer() {
-        let config = layout.read(layout::BALANCER_CONFIG)?.unwrap_or_default();
-        let is_named =
-            |address: &&String| [":", "]:"].iter().any(|end| config.contains(&format!("{address}{end}")));
-        if let Some(address) = old.iter().find(is_named) {
-            session.log(&format!(
-                "warning: balancer.yaml still names {address}; to move a listener, change it there and in flux-balancer.socket"
-            ));
-        }
-        if layout.is_system {
-            // It may have failed at a boot without the old address.
-            let _ = units::systemctl(&["reset-failed", "flux-balancer"]).await; // fails if the unit is not loaded
-            units::control(session, "restart", "flux-balancer").await?;
-        }
+) -> Result<Vec<Member>, CliError> {
+    let failure = |error: flux_client::Error| failed("cannot list the nodes", &error);
+    if record.has(NODE) || flags.admin_token_file.is_some() {
+        Box::pin(publish(session, layout, record)).await?;
+    } else {
+        session.client.services().await.map_err(failure)?;
     }
-    let mut is_complete = true;
-    for name in upkeep::installed(layout)? {
-        is_complete &= Box::pin(upkeep::renumber(session, layout, &name, &old)).await?;
+    let members = session.client.members().await.map_err(failure)?.value;
+    let is_given =
+        |member: &Member| flags.nodes.iter().any(|address| member.rest == peers::endpoint(*address));
+    if !flags.nodes.is_empty() && !members.iter().any(is_given) {
+        let what = "the cluster has recorded no node at an address of --nodes".to_owned();
+        return Err(CliError::TimedOut { what, hint: String::new() });
     }
-    if is_complete {
-        changes.remove(MARKER)?;
+    Ok(members)
+}
+
+async fn restart_balancer(session: &Session<'_>, layout: &Layout, record: &Record) -> Result<(), CliError> {
+    let mut has_moved_socket = false;
+    for path in socket_files(layout)? {
+        has_moved_socket |=
+            layout.read(&path)?.is_some_and(|text| text.contains(&record.address.to_string()));
     }
-    Ok(())
+    // Otherwise the socket stays open, and holds the connections that arrive during the restart.
+    if has_moved_socket {
+        start::reload_units().await?;
+        units::control(session, "stop", "flux-balancer").await?;
+        restart(session, layout, "flux-balancer.socket").await?;
+    }
+    restart(session, layout, "flux-balancer").await
+}
+
+async fn restart(session: &Session<'_>, layout: &Layout, unit: &str) -> Result<(), CliError> {
+    if !layout.is_system {
+        return Ok(());
+    }
+    // It may have failed at a boot without the old address.
+    let _ = units::systemctl(&["reset-failed", unit]).await; // fails if the unit is not loaded
+    units::control(session, "restart", unit).await
 }

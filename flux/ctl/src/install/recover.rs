@@ -17,7 +17,7 @@ use super::changes::Changes;
 use super::files::JOIN_KEY;
 use super::layout::{self, Layout, failed};
 use super::record::{NODE, Record};
-use super::{checks, confirm, list, refresh, remove, units};
+use super::{checks, confirm, failpoint, list, refresh, remove, units};
 use crate::commands::cluster;
 use crate::output::line;
 use crate::{CliError, Session};
@@ -109,6 +109,7 @@ async fn recover(
         return Ok(Outcome::Unchanged);
     }
     changes.are_kept = true;
+    failpoint::reach("recover-rewritten");
     forget_other_nodes(layout, changes, &record)?;
     if layout.is_system {
         units::control(session, "start", UNIT).await?;
@@ -118,6 +119,7 @@ async fn recover(
     // The earlier client may have learned the addresses of the lost nodes.
     layout.connect_as_root(session, &[record.endpoint()])?;
     Box::pin(await_election(session)).await?;
+    failpoint::reach("recover-elected");
     let removed = Box::pin(remove_lost_hosts(session, flags.keep_hosts)).await?;
     changes.remove(MARKER)?;
     Ok(Outcome::Recovered { removed })
@@ -173,9 +175,18 @@ async fn replace_data(
         let what = "the cluster has regained its majority, so nothing was changed".to_owned();
         return Err(CliError::Refused { what, hint: String::new() });
     }
-    changes.are_kept = true;
-    changes.write(MARKER, "", 0o600, None)?;
-    run_offline(session, layout, true).await.map(drop)
+    let rewrite = async {
+        changes.write(MARKER, "", 0o600, None)?;
+        // An error can also follow the replacement.
+        changes.are_kept = true;
+        failpoint::reach("recover-confirmed");
+        run_offline(session, layout, true).await.map(drop)
+    };
+    let result = Box::pin(rewrite).await;
+    if result.is_err() && was_active {
+        let _ = units::systemctl(&["start", "--no-block", UNIT]).await; // the first error is the cause
+    }
+    result
 }
 
 /// Stops the node, and returns the output of `registry-node recover`.

@@ -16,7 +16,8 @@ use crate::{CliError, Session};
 pub(super) async fn run(session: &mut Session<'_>, layout: &Layout) -> Result<(), CliError> {
     checks::system(layout)?;
     let record = Record::complete(layout)?;
-    layout.connect(session, &layout.endpoints()?)?;
+    let known = layout.endpoints()?;
+    layout.connect(session, &known)?;
     // The linearizable read finds a node that is up to date.
     let members = async { session.client.services().await.and(session.client.members().await) };
     let members = Box::pin(members).await.map_err(|error| failed("cannot list the nodes", &error))?.value;
@@ -24,7 +25,8 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout) -> Result<()
     let mut changes = Changes::new(layout);
     let result = async {
         changes.lock(session).await?;
-        if endpoints.is_empty() {
+        // The command that held the lock may have moved, recovered or reset this host.
+        if endpoints.is_empty() || layout.endpoints()? != known || !layout.has(layout::HOST_TOKEN) {
             Ok(())
         } else {
             update(layout, &mut changes, &record, &members, &endpoints.join(","))

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use clap::Args;
-use flux_client::{ErrorKind, Member};
+use flux_client::{ErrorKind, Member, Role};
 use proto::registry::v1 as wire;
 use serde_json::json;
 
@@ -16,7 +16,7 @@ use super::files::INTERNAL_SOCKETS;
 use super::layout::{self, BACKUP_KEY, Layout, failed};
 use super::record::{NODE, Record};
 use super::service::upkeep;
-use super::{address, checks, confirm, list, recover, refresh, remove, start, units};
+use super::{address, checks, confirm, failpoint, list, recover, refresh, remove, start, units};
 use crate::commands::cluster;
 use crate::output::{line, unix_ms};
 use crate::{CliError, Session};
@@ -102,6 +102,7 @@ async fn reset(
         &["flux-refresh.timer", "flux-backup.timer", "flux-balancer.socket", "flux-balancer"],
     )
     .await?;
+    failpoint::reach("reset-stopped");
     if let Standing::Member { host, members } = &standing {
         // A repetition needs the other nodes' addresses, because a removed node serves no calls.
         let others = members.iter().filter(|member| member.id != record.node_id);
@@ -112,6 +113,7 @@ async fn reset(
             Err(error) => cannot_leave(session, &record, error, is_forced)?,
         }
     }
+    failpoint::reach("reset-left");
     changes.remove(layout::HOST_TOKEN)?;
     stop(session, layout, &["flux-registry"]).await?;
     if layout.is_system {
@@ -122,6 +124,7 @@ async fn reset(
         }
     }
     delete_files(session, layout, changes)?;
+    failpoint::reach("reset-deleted");
     if layout.is_system {
         start::reload_units().await?;
     }
@@ -156,6 +159,17 @@ async fn standing(session: &mut Session<'_>, layout: &Layout, record: &Record) -
                 || (record.node_id == 0 && host.address == record.address.to_string()))
     };
     let Some(host) = hosts.iter().find(is_own) else { return Ok(Standing::Removed) };
+    if let Some(node) = list::member(host, &members)
+        && members.iter().any(|other| other.id != node.id && other.role != Role::Learner)
+    {
+        Box::pin(cluster::check_majority_without(session, node)).await.map_err(|error| match error {
+            CliError::Refused { what, .. } => CliError::Refused {
+                what,
+                hint: "first start or remove the hosts of the other nodes".to_owned(),
+            },
+            other => other,
+        })?;
+    }
     if members.iter().any(|member| member.id != host.node_id) {
         Ok(Standing::Member { host: Box::new(host.clone()), members })
     } else if hosts.len() == 1 {

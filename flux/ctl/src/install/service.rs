@@ -6,7 +6,7 @@
 //! | `upkeep` | Its part in `reset` and `hosts address` |
 //! | `restore` | Installing it again from a backup |
 //! | `prepare` | What its supervisor needs root for |
-//! | `restart` | Its part of `upgrade` |
+//! | `restart`, `hold` | Its part of `upgrade` |
 //! | `unit`, `hints` | Applying its files, and explaining a failed start |
 //! | `tokens`, `variables` | Its secrets |
 //! | `sandbox`, `account`, `writable`, `acl` | Its user, and what that may use |
@@ -15,6 +15,7 @@ mod account;
 mod acl;
 pub(super) mod exec;
 mod hints;
+mod hold;
 pub(super) mod install;
 pub(super) mod prepare;
 pub(super) mod restart;
@@ -33,6 +34,7 @@ use super::layout::{self, Layout};
 use super::record::{Record, SERVICES, is_name};
 use super::unit_syntax::assignments;
 use super::{checks, run_flags, units};
+use crate::instance_flags::InstanceFlags;
 use crate::output::{line, table};
 use crate::{CliError, Session, supervisor};
 
@@ -105,7 +107,17 @@ impl<'a> Service<'a> {
         let text = self.layout.read(&self.env).ok()??;
         let variables = assignments(&text).into_iter().map(|it| (it.name, it.value)).collect();
         let run = Box::new(run_flags::of_unit(self.name, &variables).ok()?);
-        supervisor::host_name(&run.instance, &self.layout.endpoints().ok()?).await
+        self.host_for(&run.instance).await
+    }
+
+    /// Returns the name under which the unit reports with these flags.
+    async fn host_for(&self, flags: &InstanceFlags) -> Option<String> {
+        let variables = assignments(&self.layout.read(layout::CLIENT_ENV).ok()??);
+        let set = variables.iter().rfind(|it| it.name == supervisor::ADDRESS_VARIABLE);
+        match set.and_then(|it| supervisor::own_address(&it.value)) {
+            Some(address) if flags.host.is_none() && flags.url.is_none() => Some(address),
+            _ => supervisor::host_name(flags, &self.layout.endpoints().ok()?).await,
+        }
     }
 
     fn print(&self, session: &mut Session<'_>, state: &str) -> Result<(), CliError> {

@@ -4,7 +4,8 @@
 mod tests;
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{self, UnixDatagram};
 use std::time::Duration;
@@ -12,7 +13,11 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::sys;
 use crate::instance_flags::InstanceFlags;
+
+/// Names the address to register. `hosts address` sets it, because the old address may still be the route's source.
+pub(crate) const ADDRESS_VARIABLE: &str = "FLUX_HOST_ADDRESS";
 
 /// The timeout for resolving the name of one registry endpoint.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,8 +37,17 @@ pub(crate) async fn host_name(flags: &InstanceFlags, endpoints: &[String]) -> Op
     }
 }
 
-/// Returns the local address from which this machine reaches the registry.
+/// Returns a value of [`ADDRESS_VARIABLE`], if this machine still has that address.
+pub(crate) fn own_address(value: &str) -> Option<String> {
+    let address: IpAddr = value.parse().ok()?;
+    UdpSocket::bind((address, 0)).is_ok().then(|| address.to_string())
+}
+
+/// Returns the address in [`ADDRESS_VARIABLE`], or else the one from which this machine reaches the registry.
 pub(super) async fn local_host(endpoints: &[String]) -> Option<String> {
+    if let Some(address) = std::env::var(ADDRESS_VARIABLE).ok().as_deref().and_then(own_address) {
+        return Some(address);
+    }
     for endpoint in endpoints {
         let address = endpoint.trim().rsplit("://").next().and_then(|rest| rest.split('/').next());
         let Some(Ok(address)) = address.map(str::parse::<http::uri::Authority>) else { continue };
@@ -57,13 +71,19 @@ pub(super) async fn local_host(endpoints: &[String]) -> Option<String> {
 }
 
 /// A name that no other `run` of this machine can take until it is dropped, or this process ends.
-pub(super) struct Claim {
-    _name: UnixDatagram,
-}
+pub(super) struct Claim(UnixDatagram);
 
 impl Claim {
     pub fn new(name: &str) -> io::Result<Claim> {
-        Ok(Claim { _name: UnixDatagram::bind_addr(&net::SocketAddr::from_abstract_name(name)?)? })
+        Ok(Claim(UnixDatagram::bind_addr(&net::SocketAddr::from_abstract_name(name)?)?))
+    }
+
+    pub fn descriptor(&self) -> RawFd {
+        self.0.as_raw_fd()
+    }
+
+    pub fn inherit(descriptor: RawFd) -> io::Result<Claim> {
+        Ok(Claim(sys::inherit(descriptor)?.into()))
     }
 }
 
@@ -84,7 +104,7 @@ pub(super) fn free_port(mut preferred: Option<u16>) -> io::Result<(u16, Option<C
     Err(io::ErrorKind::AddrInUse.into())
 }
 
-fn claim_port(port: u16) -> io::Result<Claim> {
+pub(super) fn claim_port(port: u16) -> io::Result<Claim> {
     Claim::new(&format!("registryctl-port/{port}"))
 }
 

@@ -155,7 +155,7 @@ impl Service<'_> {
         Ok(Files {
             grants: &given.grant,
             env: env_file(&flags.command, !has_image, &flags.options(), &own_lines, copy),
-            host: supervisor::host_name(&run.instance, &layout.endpoints()?).await,
+            host: self.host_for(&run.instance).await,
             flags,
             variables,
             sandbox,

@@ -1,6 +1,9 @@
 //! What `reset` and `hosts address` do to each installed service.
 
+use flux_client::{Code, Status};
+
 use super::Service;
+use super::hold::Notice;
 use crate::install::changes::Changes;
 use crate::install::layout::{self, Layout, failed};
 use crate::install::service_files::user_part;
@@ -37,27 +40,51 @@ pub(in crate::install) async fn discard(
     service.remove_files(session, changes, &own_lines, false)
 }
 
-/// Restarts a service, and ends its placements at the `old` addresses. Returns false if it still uses one of them.
+/// Restarts a service, and removes what it has left at the `old` addresses. If no other host serves it, the balancers
+/// hold its requests meanwhile.
 pub(in crate::install) async fn renumber(
     session: &Session<'_>,
     layout: &Layout,
     name: &str,
     old: &[String],
-) -> Result<bool, CliError> {
-    let service = Service::new(layout, name)?;
+) -> Result<(), CliError> {
+    let (service, client) = (Service::new(layout, name)?, &session.client);
+    let failure = |error: flux_client::Error| failed(&format!("cannot move {name}"), &error);
+    let host = service.host().await.unwrap_or_default();
+    let old: Vec<&String> = old.iter().filter(|address| **address != host).collect();
+    let all = Box::pin(client.list(Some(name))).await.map_err(failure)?.value;
+    let (own, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|it| it.host == host || old.contains(&&it.host));
     if layout.is_system {
-        units::control(session, "try-restart", &service.unit).await?;
+        let as_service = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
+        let mut notice = None;
+        if let Some(copy) = own.iter().filter(|it| it.status == Status::Up).max_by_key(|it| it.reg_rev) {
+            notice = Box::pin(Notice::give(&as_service, name, &copy.host)).await.ok();
+            if notice.is_none() {
+                session.log(&format!(
+                    "warning: the balancers have not confirmed that they hold the requests of {name}"
+                ));
+            }
+        }
+        let only_copies = if others.iter().any(|it| it.status == Status::Up) { &own[..0] } else { &own[..] };
+        let result = tokio::select! {
+            result = Box::pin(units::control(session, "try-restart", &service.unit)) => result,
+            never = Box::pin(service.force_drain(&as_service, only_copies)) => match never {},
+        };
+        if let Some(notice) = notice {
+            notice.withdraw().await;
+        }
+        result?;
     }
-    if let Some(host) = service.host().await.filter(|host| old.contains(host)) {
-        session.log(&format!(
-            "warning: {name} still registers at {host}. If its --host or --url says so, repeat `registryctl install`. \
-             Otherwise remove that address from this host, and repeat this command"
-        ));
-        return Ok(false);
+    // A supervisor that has lost its address cannot deregister.
+    for instance in own.iter().filter(|it| it.host != host) {
+        let answer = Box::pin(client.deregister(&instance.id, Some(instance.reg_rev))).await;
+        if let Some(error) = answer.err().filter(|error| error.code() != Code::Precondition) {
+            return Err(failure(error));
+        }
     }
-    for host in old {
-        let answer = Box::pin(session.client.remove_placement(name, host)).await;
-        answer.map_err(|error| failed(&format!("cannot end the placement of {name} on {host}"), &error))?;
+    for address in old {
+        Box::pin(client.remove_placement(name, address)).await.map_err(failure)?;
     }
-    Ok(true)
+    Ok(())
 }
