@@ -1,27 +1,37 @@
-"""Upgrades three hosts from an earlier package under traffic, and then from this one. `run.sh --upgrade-from` starts it.
+"""Upgrades four hosts from an earlier package under traffic, and then from this one. `run.sh --upgrade-from` starts it.
 
 Usage: upgrade.py SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY OLD_PACKAGE_DIRECTORY
 """
 
+import contextlib
+import functools
 import shutil
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 from applications import express_release
+from engine import Engine
 from hosts import AUTHORITY, invitation_in
-from machines import Site
+from images import Images
+from machines import Site, eventually
+from scenarios import containers
 from visitors import Visitor, visits
 from world import Machine, World, domain, in_parallel
 
 INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get install -y --reinstall ./flux_*.deb"
-# The number of hosts that run each service.
-SERVICES = {"api": 3, "solo": 1}
+# The hosts that run each service. The last has no node, and may run only its own service.
+SERVICES = {"api": (0, 1, 2), "solo": (0,), "edge": (3,)}
 # The program reads a file that only its first start writes.
 DATA = """
 const fs = require("node:fs");
 if (!fs.existsSync("data")) fs.writeFileSync("data", require("node:crypto").randomUUID(), { mode: 0o600 });
 app.get("/data", (request, response) => response.end(fs.readFileSync("data")));
 """
+
+
+def all_hosts(world: World) -> list[Machine]:
+    return [*world.hosts, world.storage]
 
 
 def processes(host: Machine) -> list[str]:
@@ -34,16 +44,16 @@ def old_processes(host: Machine) -> list[str]:
 
 def install_package(host: Machine) -> None:
     """The package restarts nothing and keeps the settings."""
-    settings = "grep -hvE '^(serviceRegistryURL|join):' /etc/flux/balancer.yaml /etc/flux/registry-node.yaml"
+    settings = "grep -shvE '^(serviceRegistryURL|join):' /etc/flux/balancer.yaml /etc/flux/registry-node.yaml"
     before = processes(host), host.run(settings)
     host.run(INSTALL)
     assert (processes(host), host.run(settings)) == before
-    assert len(old_processes(host)) >= 3
+    assert old_processes(host)
 
 
 def create_old_site(world: World, packages: str) -> None:
     [package] = Path(packages).glob("flux_*.deb")
-    for host in world.hosts:
+    for host in all_hosts(world):
         shutil.copy(package, host.root / "root/old.deb")
         shutil.copy(world.internet.files / "ca.pem", host.root / "root")
         host.run("apt-get install -y ./old.deb")
@@ -52,28 +62,88 @@ def create_old_site(world: World, packages: str) -> None:
     invitation = invitation_in(first.run(f"registryctl init --address {first.address} {acme}"))
     for host in others:
         host.run(f"registryctl join {invitation}")
-    for service, count in SERVICES.items():
+    world.storage.run(f"registryctl join {invitation_in(first.run('registryctl invite --roles services --service edge'))}")
+    for service, numbers in SERVICES.items():
+        hosts = [all_hosts(world)[number] for number in numbers]
         world.add_name(service)
-        express_release(world.hosts[:count], service, "v1", DATA)
+        express_release(hosts, service, "v1", DATA)
         flags = f"--route {domain(service)} --version v1 --health-path /"
-        for host in world.hosts[:count]:
+        for host in hosts:
             host.run(f"registryctl install {service} {flags} -- node '/srv/{service}/{{version}}/bin/www'")
         Visitor(world, service).await_version("v1")
+        first.run(f"registryctl service set {service} --min-ready 1")
 
 
-def all_at_once(world: World) -> None:
-    in_parallel(install_package, world.hosts)
-    output = "\n".join(in_parallel(lambda host: host.run("registryctl upgrade"), world.hosts))
-    assert "holding the requests of solo" in output, output
+def upgrade_at_once(hosts: list[Machine]) -> str:
+    in_parallel(install_package, hosts)
+    output = "\n".join(in_parallel(lambda host: host.run("registryctl upgrade"), hosts))
+    print(output)
+    return output
+
+
+def check_turns(world: World, unit: str) -> None:
     # The machines share a clock.
     keys = ("ActiveExitTimestampMonotonic", "ActiveEnterTimestampMonotonic")
-    for unit in ("flux-registry", "flux-run@api"):
-        outages = sorted([int(host.unit(unit, key)) for key in keys] for host in world.hosts)
-        times = [time for outage in outages for time in outage]
-        assert times[0] > 0 and times == sorted(times), f"{unit} was down on two hosts at once: {outages}"
-    first = world.hosts[0]
-    users = {first.run(f"ps -o uid= -p {first.supervisor(service)}") for service in SERVICES}
-    assert len(users) == len(SERVICES) and "0" not in users, users
+    outages = sorted([int(host.unit(unit, key)) for key in keys] for host in world.hosts)
+    times = [time for outage in outages for time in outage]
+    assert times[0] > 0 and times == sorted(times), f"{unit} was down on two hosts at once: {outages}"
+
+
+def killed_and_repeated(world: World) -> None:
+    """The other hosts still have the old package. A release build has no failpoints."""
+    host = world.hosts[0]
+    install_package(host)
+    for point in ("node", "balancer", "restart-solo"):
+        print(host.run(f"FLUX_FAILPOINT=upgrade-{point} registryctl upgrade || exit", (0, 137)))
+    print(host.run("registryctl upgrade"))
+    assert not old_processes(host)
+    users = {host.run(f"ps -o uid= -p {host.supervisor(service)}") for service in ("api", "solo")}
+    assert len(users) == 2 and "0" not in users, users
+
+
+def others_at_once(world: World) -> None:
+    install_package(world.storage)
+    assert "the upgrade of all nodes" in world.storage.run("registryctl upgrade --deadline 3s", (4,))
+    output = upgrade_at_once(all_hosts(world)[1:])
+    assert "holding the requests of edge" in output and "holding the requests of api" not in output
+    check_turns(world, "flux-registry")
+    check_turns(world, "flux-run@api")
+    for host in world.hosts:
+        command = f"curl -so /dev/null -w '%{{http_code}}' http://{host.address}:8062/metrics | grep 401"
+        eventually("the metrics port asks for a token", functools.partial(host.output, command))
+
+
+def hands_over(world: World) -> None:
+    """From this release on, programs, workers, containers and versions on standby keep running."""
+    first, _, third = world.hosts
+
+    def copies() -> object:
+        programs = [host.run("pgrep -x 'node|sleep'") for host in all_hosts(world)]
+        return programs, third.run("docker ps -q"), first.query("instances")["instances"]
+
+    first.run("registryctl install idle --port none --copies 2 --env API_KEY=sesame -- sh -c 'echo key $API_KEY; exec sleep 1d'")
+    express_release([first], "solo", "v2", DATA)
+    first.run("registryctl deploy solo v2 --hold 1s --standby 1h")
+    drained = first.query("instances api")["instances"][0]["id"]
+    first.run(f"registryctl drain {drained} --wait")
+    with Engine(world.site, third) as engine:
+        engine.start()
+        Images(world.storage).push("v1", "v1")
+        world.add_name("boxed")
+        third.run(containers.INSTALL)
+        before = copies()
+        upgrade_at_once(all_hosts(world))
+        assert copies() == before, before
+        third.run("registryctl restart boxed")
+        assert len(third.run("docker ps -aq").split()) == 1
+        world.remove("boxed", [third])
+    check_turns(world, "flux-registry")
+    assert first.run("registryctl logs idle").count("key [masked]") == 2
+    started = first.last_start("solo")
+    first.run(f"registryctl rollback solo; registryctl restart idle; registryctl up {drained}")
+    assert (Visitor(world, "solo").sample("version"), first.last_start("solo")) == ({"v1"}, started)
+    express_release(world.hosts, "api", "v2", DATA)
+    assert "not checked" not in first.run("registryctl deploy api v2 --hold 1s")
 
 
 def waits_for_a_missing_node(world: World) -> None:
@@ -89,34 +159,43 @@ def waits_for_a_missing_node(world: World) -> None:
     second.run("sed -i /^misspelt/d /etc/flux/registry-node.yaml; registryctl upgrade")
 
 
-def killed_and_repeated(world: World) -> None:
-    host = world.hosts[0]
-    install_package(host)
-    for stage in (
-        "! systemctl is-active -q flux-registry",
-        "grep -q 'replacing flux-balancer' upgrade.log",
-        "! systemctl is-active -q flux-run@solo",
-    ):
-        host.run(f"registryctl upgrade >upgrade.log 2>&1 & until {stage}; do kill -0 $!; sleep 0.01; done; kill -KILL $!")
-    host.run("registryctl upgrade")
+def warns_with_two_voters(world: World) -> None:
+    first, second, third = world.hosts
+    third.run("registryctl reset --yes")
+    world.hosts.remove(third)
+    solo = Visitor(world, "solo")
+    with visits(lambda: solo.request("/charge", "1")):
+        assert upgrade_at_once([first, second]).count("fewer than three voters") == 2
+
+
+def under_traffic(world: World, step: Callable[[World], None]) -> None:
+    sites = [Visitor(world, service) for service in SERVICES]
+    data = [site.request("/data") for site in sites[1:]]
+    with contextlib.ExitStack() as stack:
+        for site in sites:
+            # A balancer does not repeat a POST.
+            stack.enter_context(visits(functools.partial(site.request, "/charge", "1")))
+        step(world)
+    assert [site.request("/data") for site in sites[1:]] == data
+    print(f"acceptance: upgrade.{step.__name__} passed")
+
+
+def check_complete(world: World) -> None:
+    for host in all_hosts(world):
+        assert not old_processes(host)
+        assert {unit["state"] for unit in host.query("upgrade")["units"]} == {"unchanged"}
+        host.run("systemctl is-active flux-backup.timer")
 
 
 def main(system: str, work: str, packages: str, old_packages: str) -> None:
     with Site(system, work) as site:
         world = World(site, packages)
         create_old_site(world, old_packages)
-        api, solo = Visitor(world, "api"), Visitor(world, "solo")
-        data = solo.request("/data")
-        for step in (all_at_once, waits_for_a_missing_node, killed_and_repeated):
-            # A balancer does not repeat a POST.
-            with visits(lambda: api.request("/charge", "1")), visits(lambda: solo.request("/charge", "1")):
-                step(world)
-            assert solo.request("/data") == data
-            for host in world.hosts:
-                assert not old_processes(host)
-                assert {unit["state"] for unit in host.query("upgrade")["units"]} == {"unchanged"}
-                host.run("systemctl is-active flux-backup.timer")
-            print(f"acceptance: upgrade.{step.__name__} passed")
+        under_traffic(world, killed_and_repeated)
+        for step in (others_at_once, hands_over, waits_for_a_missing_node):
+            under_traffic(world, step)
+            check_complete(world)
+        warns_with_two_voters(world)
 
 
 if __name__ == "__main__":

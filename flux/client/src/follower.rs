@@ -50,9 +50,21 @@ impl Follower {
         host: &str,
         profile: Option<Profile>,
     ) -> Follower {
+        Follower::resume(dispatcher, service, host, profile, format!("{:016x}", fastrand::u64(..)), 0)
+    }
+
+    /// Follows as `id`. The calls of a higher `generation` overtake those of a lower one.
+    pub(crate) fn resume(
+        dispatcher: Arc<Dispatcher>,
+        service: &str,
+        host: &str,
+        profile: Option<Profile>,
+        id: String,
+        generation: u32,
+    ) -> Follower {
         dispatcher.start_member_refresh();
-        let id = format!("{:016x}", fastrand::u64(..));
         let mut request = wire::FollowRequest::default();
+        request.seq = u64::from(generation) << 40;
         (request.service, request.id, request.host) = (service.to_owned(), id.clone(), clip(host));
         request.profile = profile.map(convert::profile);
         let (report, reports) = watch::channel(request);
@@ -166,7 +178,7 @@ async fn follow(
             _ = leaves => return left.cancel(),
         }
     }
-    let (mut seq, mut known) = (0, None);
+    let (mut seq, mut known) = (first.seq, None);
     loop {
         let mut request = reports.borrow_and_update().clone();
         seq += 1;

@@ -77,6 +77,9 @@ struct Args {
     credentials: CredentialFlags,
     #[command(flatten)]
     place: contexts::Place,
+    /// With `run`: only check that this program can take over from a supervisor.
+    #[arg(long, hide = true)]
+    check_handover: bool,
     /// The flags on the command line that choose a cluster or credentials.
     #[arg(skip)]
     given: Vec<&'static str>,
@@ -387,6 +390,10 @@ async fn dispatch(
             stop.run_until_cancelled(Box::pin(logs::run(session, what))).await.unwrap_or(Ok(()))
         }
         Command::Register(register) if register.keeps() => write::keep(session, register).await,
+        #[cfg(target_os = "linux")]
+        Command::Run(flags) if args.check_handover => {
+            Box::pin(supervisor::check_handover(session, flags)).await
+        }
         #[cfg(target_os = "linux")]
         Command::Run(flags) => Box::pin(supervisor::run(session, flags)).await,
         #[cfg(target_os = "linux")]

@@ -15,6 +15,7 @@
 //! | `health`, `listener`, `address` | Whether a copy serves, and whether the listener on its port is its own |
 //! | `child`, `family`, `processes`, `stop`, `sys` | The processes of a copy, and which of them get a signal |
 //! | `capture` | The output of the copies |
+//! | `handover`, `inheritance` | Replacing the supervisor itself while its copies keep running |
 //! | `signals`, `terminal`, `control`, `reload` | Requests from outside: signals, the terminal and `registryctl reload` |
 
 mod address;
@@ -29,8 +30,10 @@ mod entry;
 mod exec;
 mod family;
 mod flags;
+mod handover;
 mod health;
 mod host;
+mod inheritance;
 mod launch;
 mod listener;
 mod memory;
@@ -52,24 +55,30 @@ mod variables;
 mod work;
 
 use std::convert::Infallible;
+use std::os::fd::AsRawFd;
 use std::rc::Rc;
 
 use flux_runtime::systemd;
+use futures_util::future::OptionFuture;
+use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 
-pub(crate) use self::address::host_name;
+pub(crate) use self::address::{ADDRESS_VARIABLE, host_name, own_address};
 pub(crate) use self::calls::make_internal;
 pub(crate) use self::capture::Secrets;
 pub(crate) use self::container::{Words, engine_of};
+pub(crate) use self::control::ask_for_handover;
 pub(crate) use self::exec::exec;
 use self::family::Family;
 pub(crate) use self::family::take_over_process;
 pub(crate) use self::flags::{HELP, Run};
-use self::launch::Launch;
+pub(crate) use self::handover::{BUSY, check as check_handover};
+use self::inheritance::Process;
 pub(crate) use self::readiness::{FAILED, NOT_READY};
 pub(crate) use self::reload::{Reload, reload};
 use self::signals::Signals;
 pub(crate) use self::variables::Variables;
+use crate::commands::routes::add_missing;
 use crate::{CliError, Session};
 
 /// How many requests for a replacement may wait for the one in progress.
@@ -80,25 +89,35 @@ pub(crate) async fn run(session: &Session<'_>, flags: &Run) -> Result<(), CliErr
     warn_about_flags(session, flags);
     flags.instance.warn_about_spaces(session);
     let cannot_handle = |error| CliError::Other(format!("cannot handle signals: {error}"));
-    let family = Rc::new(Family::new().map_err(cannot_handle)?);
+    let inheritance = handover::receive()?;
+    let mut process = inheritance.as_ref().map_or_else(
+        || Process { generation: 0, socket: None, is_under_nohup: sys::is_ignored(Signal::SIGHUP) },
+        |it| it.process,
+    );
+    let family = Rc::new(Family::new(inheritance.as_deref()).map_err(cannot_handle)?);
     family.capture.keep_messages(session);
-    let signals = Signals::install(family.owns_process()).map_err(cannot_handle)?;
+    let signals = Signals::install(family.owns_process(), process.is_under_nohup).map_err(cannot_handle)?;
     let (reloads, requests) = mpsc::channel(RELOADS_QUEUED_MAX);
-    let socket = family.owns_process().then(control::listen).and_then(|socket| {
+    let socket = family.owns_process().then(|| control::listen(process.socket)).and_then(|socket| {
         socket
             .inspect_err(|error| {
                 session.log(&format!("warning: `registryctl reload` is unavailable: {error}"))
             })
             .ok()
     });
-    let add_routes =
-        Box::pin(crate::commands::routes::add_missing(session, &flags.instance.service, &flags.routes))
-            .await?;
+    process.socket = socket.as_ref().map(AsRawFd::as_raw_fd);
+    let add_routes = match inheritance {
+        Some(_) => None,
+        None => Some(Box::pin(add_missing(session, &flags.instance.service, &flags.routes)).await?),
+    };
     let supervise = async {
-        let name = session.stop.run_until_cancelled(Box::pin(startup::host_name(session, flags))).await;
+        let name = match &inheritance {
+            Some(inheritance) => Some(Ok(inheritance.host.clone())),
+            None => session.stop.run_until_cancelled(Box::pin(startup::host_name(session, flags))).await,
+        };
         let Some(name) = name.transpose()? else { return Ok(()) };
         let host =
-            Box::pin(host::run(session, family.clone(), Launch::first(flags.clone()), &name, requests));
+            Box::pin(host::run(session, family.clone(), flags, (process, inheritance), &name, requests));
         let result = tokio::select! {
             biased;
             result = host => result,
@@ -112,7 +131,7 @@ pub(crate) async fn run(session: &Session<'_>, flags: &Run) -> Result<(), CliErr
         tokio::join!(
             systemd::run_watchdog(|| std::future::ready(())),
             extend_stop_timeout(session),
-            add_routes,
+            OptionFuture::from(add_routes),
             family.reap_orphans(),
             terminal::lend_on_demand(session, &family),
             signals.handle(session, &family, &reloads),

@@ -1,6 +1,7 @@
 //! `registryctl run` as a supervisor of real processes. The tests with balancers are in `cluster`.
 
 mod containers;
+mod handovers;
 mod health;
 mod output;
 mod processes;

@@ -9,6 +9,7 @@
 
 mod action;
 mod copies;
+mod handover;
 mod job;
 #[cfg(test)]
 mod tests;

@@ -177,6 +177,33 @@ impl Client {
     pub fn supervise(&self, service: &str, host: &str, profile: Profile) -> Follower {
         Follower::begin(Arc::clone(&self.dispatcher), service, host, Some(profile))
     }
+
+    /// Like [`Client::supervise`], in the place of the follower `id`, which had a lower `generation`. The first has 0. It is
+    /// not part of the stable API.
+    #[doc(hidden)]
+    pub fn supervise_as(
+        &self,
+        service: &str,
+        host: &str,
+        profile: Profile,
+        id: &str,
+        generation: u32,
+    ) -> Follower {
+        Follower::resume(
+            Arc::clone(&self.dispatcher),
+            service,
+            host,
+            Some(profile),
+            id.to_owned(),
+            generation,
+        )
+    }
+
+    /// Keeps the lease of `record`, which has the `reg_rev` of an earlier registration. It is not part of the stable API.
+    #[doc(hidden)]
+    pub fn resume_registration(&self, record: crate::Instance) -> crate::Registration {
+        crate::Registration::resume(Arc::clone(&self.dispatcher), record)
+    }
 }
 
 /// Repeats a request while the registry queues it. `send` gets the milliseconds that have passed.

@@ -64,6 +64,13 @@ impl Registration {
         }
     }
 
+    /// Starts the background task for a record that is registered. Its first heartbeat is due at once.
+    pub(crate) fn resume(dispatcher: Arc<Dispatcher>, record: Instance) -> Registration {
+        let (now, status) = (Instant::now(), record.status);
+        let sent_at = now.checked_sub(record.ttl / 2).unwrap_or(now);
+        Registration::spawn(dispatcher, record, status, sent_at, fastrand::Rng::new())
+    }
+
     fn spawn(
         dispatcher: Arc<Dispatcher>,
         record: Instance,

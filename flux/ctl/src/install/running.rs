@@ -13,8 +13,9 @@ pub(super) enum State {
     Stopped,
     Outdated,
     Current,
-    /// It was outdated when the command began.
+    /// It was outdated, and was replaced in place.
     Upgraded,
+    Restarted,
 }
 
 impl State {
@@ -24,6 +25,7 @@ impl State {
             State::Outdated => "outdated",
             State::Current => "unchanged",
             State::Upgraded => "upgraded",
+            State::Restarted => "restarted",
         }
     }
 }

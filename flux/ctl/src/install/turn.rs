@@ -70,8 +70,8 @@ pub(super) async fn wait<T>(
 
 /// Takes turns for one host. The caller must hold that host's lock.
 pub(super) struct Turns<'a> {
-    /// It may register instances of [`SERVICE`].
-    pub client: Client,
+    /// It may register instances of [`SERVICE`]. A host that is limited to some services has none, and takes no turns.
+    pub client: Option<Client>,
     pub host: &'a Record,
     /// The limit of each wait.
     pub limit: Duration,
@@ -86,38 +86,41 @@ impl Turns<'_> {
         check: impl AsyncFn() -> Result<T, Obstacle>,
         work: impl AsyncFnOnce(T) -> Result<R, CliError>,
     ) -> Result<R, CliError> {
+        let Some(client) = &self.client else {
+            return Box::pin(work(wait(session, self.limit, check).await?)).await;
+        };
         let id = format!("{SERVICE}.{subject}");
         let attempt = async || -> Result<(u64, T), Obstacle> {
             // A host that cannot use the turn must not keep it from the one that it waits for.
             Box::pin(check()).await?;
-            let reg_rev = Box::pin(self.acquire(&id)).await?;
+            let reg_rev = Box::pin(self.acquire(client, &id)).await?;
             let obstacle = match Box::pin(check()).await {
-                Ok(value) if self.renew(&id, reg_rev).await => return Ok((reg_rev, value)),
+                Ok(value) if renew(client, &id, reg_rev).await => return Ok((reg_rev, value)),
                 Ok(_) => Obstacle::Wait("the registry to confirm this host's turn".to_owned()),
                 Err(obstacle) => obstacle,
             };
-            self.release(&id, reg_rev).await;
+            release(client, &id, reg_rev).await;
             Err(obstacle)
         };
         let (reg_rev, value) = wait(session, self.limit, attempt).await?;
         let heartbeats = async {
             loop {
                 sleep(HEARTBEAT_INTERVAL).await;
-                self.renew(&id, reg_rev).await;
+                renew(client, &id, reg_rev).await;
             }
         };
         let result = tokio::select! {
             result = Box::pin(work(value)) => result,
             never = heartbeats => never,
         };
-        self.release(&id, reg_rev).await;
+        release(client, &id, reg_rev).await;
         result
     }
 
     /// Takes the turn if it is free, or if a killed command of this host has left it.
-    async fn acquire(&self, id: &str) -> Result<u64, Obstacle> {
+    async fn acquire(&self, client: &Client, id: &str) -> Result<u64, Obstacle> {
         let busy = |host: &str| Obstacle::Wait(format!("the turn of {host} to end"));
-        let revision = match self.client.get(id).await {
+        let revision = match client.get(id).await {
             Ok(held) => match held.value.metadata.get(HOLDER_KEY) {
                 Some(holder) if *holder == self.host.name => held.value.mod_rev,
                 holder => return Err(busy(holder.unwrap_or(&held.value.host))),
@@ -131,19 +134,19 @@ impl Turns<'_> {
             .status(Status::Maintenance)
             .meta(HOLDER_KEY, &self.host.name);
         let options = WriteOptions { expected_revision: Some(revision), ..WriteOptions::default() };
-        match self.client.put(&turn, options).await {
+        match client.put(&turn, options).await {
             Ok(answer) => Ok(answer.value.reg_rev),
             Err(error) if error.code() == Code::Precondition => Err(busy("another host")),
             Err(error) => Err(error.into()),
         }
     }
+}
 
-    async fn renew(&self, id: &str, reg_rev: u64) -> bool {
-        Box::pin(self.client.heartbeat(id, reg_rev)).await.is_ok_and(|answer| answer.value)
-    }
+async fn renew(client: &Client, id: &str, reg_rev: u64) -> bool {
+    Box::pin(client.heartbeat(id, reg_rev)).await.is_ok_and(|answer| answer.value)
+}
 
-    /// After a failure, the lease ends the turn.
-    async fn release(&self, id: &str, reg_rev: u64) {
-        let _ = Box::pin(self.client.deregister(id, Some(reg_rev))).await;
-    }
+/// After a failure, the lease ends the turn.
+async fn release(client: &Client, id: &str, reg_rev: u64) {
+    let _ = Box::pin(client.deregister(id, Some(reg_rev))).await;
 }

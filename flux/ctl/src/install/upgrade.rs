@@ -5,7 +5,6 @@ mod node;
 
 use std::path::PathBuf;
 use std::time::Duration;
-use std::{fs, io};
 
 use clap::Args;
 use flux_client::Client;
@@ -20,7 +19,7 @@ use super::record::{NODE, Record, is_name};
 use super::running::State;
 use super::service::restart::Restarts;
 use super::turn::{self, Obstacle, Turns, wait};
-use super::{backup, checks, secret, start};
+use super::{backup, checks, metrics, secret, start};
 use crate::output::{line, table};
 use crate::values::duration;
 use crate::{CliError, Session, client};
@@ -29,15 +28,16 @@ pub(super) const HELP: &str = "Example:
   apt-get install ./flux_*.deb && registryctl upgrade
 
 Run it on every host, at once or in any order. The hosts take turns, and a repetition skips what is done.
-Each service restarts. If no other host serves it, the balancers hold its requests meanwhile.";
+The programs of services keep running. One whose supervisor is of 0.1.2 restarts, and the balancers hold its
+requests if no other host serves it.";
 
 #[derive(Debug, Args)]
 pub(crate) struct Upgrade {
     /// How long to wait at each step, as for another node or a deploy, before exiting with 4.
     #[arg(long, default_value = "10m", value_parser = duration)]
     deadline: Duration,
-    /// For a host without a node: a token with `register:flux-upgrade`, and `operate` for the services that only this
-    /// host runs.
+    /// To upgrade a host without a node before the nodes of 0.1.2: a token with `register:flux-upgrade`, and `operate`
+    /// for the services that only this host runs.
     #[arg(long, value_name = "FILE")]
     operator_token_file: Option<PathBuf>,
     /// Restart a service even if its requests cannot be held, it is drained here, or it fails on all other hosts.
@@ -73,12 +73,12 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     let needs_token = operator.is_none() && !services.is_empty();
     let client = match needs_token {
         true => Box::pin(client_for_turns(session, layout, flags.deadline)).await?,
-        false => operator.as_ref().unwrap_or(&session.client).clone(),
+        false => operator.clone(),
     };
     let turns = Turns { client, host: &record, limit: flags.deadline };
     let restarts = Restarts { layout, turns: &turns, operator, force: flags.force };
     let units = Box::pin(upgrade_units(session, &restarts, &services)).await;
-    if needs_token {
+    if needs_token && turns.client.is_some() {
         let mut request = wire::RevokeServiceTokensRequest::default();
         request.service = turn::SERVICE.to_owned();
         // Its secret ends with this process, and the next upgrade revokes it too.
@@ -86,6 +86,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     }
     let units = units?;
     let result = Box::pin(backup::enable(session, layout, &mut changes)).await;
+    let result = result.and_then(|()| metrics::enable(session, layout, &mut changes, &record));
     changes.end(session, result).await?;
     report(session, &units)
 }
@@ -121,37 +122,24 @@ async fn upgrade_units(
     Ok(units)
 }
 
-/// Returns the names of the installed services, in order.
+/// Returns the names of the services that have a unit, also of those that were set up by hand.
 fn services(layout: &Layout) -> Result<Vec<String>, CliError> {
-    let entries =
-        fs::read_dir(layout.path(layout::SERVICES)).and_then(|all| all.collect::<io::Result<Vec<_>>>());
-    let entries = match entries {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        Err(error) => {
-            return Err(CliError::Other(format!("cannot read {}: {error}", layout.shown(layout::SERVICES))));
-        }
-    };
-    let name = |entry: &fs::DirEntry| Some(entry.file_name().to_str()?.strip_suffix(".token")?.to_owned());
-    let mut names: Vec<String> = entries.iter().filter_map(name).filter(|name| is_name(name)).collect();
-    names.sort();
-    Ok(names)
+    let files = layout.file_names(layout::SERVICES)?;
+    let names = files.iter().filter_map(|file| file.strip_suffix(".token"));
+    Ok(names.filter(|name| is_name(name)).map(str::to_owned).collect())
 }
 
-/// A host's own token cannot register, but can obtain one that does.
+/// A host's own token cannot register, but can obtain one that does, unless the host is limited to some services.
 async fn client_for_turns(
     session: &Session<'_>,
     layout: &Layout,
     limit: Duration,
-) -> Result<Client, CliError> {
+) -> Result<Option<Client>, CliError> {
     let (token, mut request) = (secret::token()?, wire::AddServiceTokenRequest::default());
     (request.service, request.token_sha256) = (turn::SERVICE.to_owned(), secret::hash(&token));
     match wait(session, limit, async || session.call(request.clone()).await.map_err(Obstacle::from)).await {
-        Ok(_) => layout.client(session, &token),
-        Err(CliError::Refused { what, hint }) if hint.is_empty() => {
-            let hint = "a host that is limited to some services needs --operator-token-file".to_owned();
-            Err(CliError::Refused { what, hint })
-        }
+        Ok(_) => layout.client(session, &token).map(Some),
+        Err(CliError::Refused { hint, .. }) if hint.is_empty() => Ok(None),
         Err(error) => Err(error),
     }
 }

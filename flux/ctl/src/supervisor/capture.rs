@@ -23,6 +23,8 @@ use self::pump::Pump;
 pub(crate) use self::secrets::Secrets;
 pub(super) use self::store::Origin;
 use self::store::{Store, Stream};
+use super::inheritance::{self, Inheritance, Pipes};
+use super::sys;
 use crate::Session;
 
 /// How long the report of a failure waits for output that is still in a pipe.
@@ -43,6 +45,15 @@ pub(super) struct Output {
     pumps: Vec<Pump>,
 }
 
+/// Leaves new output in the pipes until it is dropped.
+pub(super) struct Frozen(Vec<Pump>);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|pump| pump.set_frozen(false));
+    }
+}
+
 impl Capture {
     /// Redirects the standard output and error of `command`, except to a terminal.
     pub fn attach(&self, command: &mut Command, origin: Origin) -> io::Result<Output> {
@@ -55,8 +66,8 @@ impl Capture {
         // One pipe keeps the order between the two streams.
         let is_shared = identity(&out).is_some_and(|it| Some(it) == identity(&err));
         let mut start = |to: File, stream: Stream| -> io::Result<io::PipeWriter> {
-            let (pump, writer) = Pump::start(to, self.store.clone(), output.id, stream)?;
-            output.pumps.push(pump);
+            let (reader, writer) = io::pipe()?;
+            output.pumps.push(Pump::start(reader, to, self.store.clone(), output.id, stream)?);
             Ok(writer)
         };
         if let Some(out) = out {
@@ -73,6 +84,33 @@ impl Capture {
         pumps.retain(Pump::is_running);
         pumps.extend(output.pumps.iter().cloned());
         Ok(output)
+    }
+
+    /// Returns `None` if what has been read cannot be passed on.
+    pub async fn freeze(&self) -> Option<Frozen> {
+        let frozen = Frozen(self.pumps.borrow().clone());
+        frozen.0.iter().for_each(|pump| pump.set_frozen(true));
+        catch_up(&frozen.0, CATCH_UP_MAX, Pump::is_between_reads).await.then_some(frozen)
+    }
+
+    pub fn save(&self) -> inheritance::Output {
+        self.store.save()
+    }
+
+    pub fn restore(saved: &Inheritance) -> Capture {
+        let running: Vec<_> = saved.copies().filter_map(|it| Some(it.child.pipes.as_ref()?.tail)).collect();
+        Capture { store: Store::restore(&saved.output, &running), pumps: RefCell::default() }
+    }
+
+    pub fn adopt(&self, pipes: &Pipes) -> io::Result<Output> {
+        let (mut pumps, out, err) = (Vec::new(), io::stdout(), io::stderr());
+        for (stream, to) in [(Stream::Output, out.as_fd()), (Stream::Error, err.as_fd())] {
+            let Some(reader) = pipes.readers[stream as usize] else { continue };
+            let (reader, to) = (sys::inherit(reader)?.into(), to.try_clone_to_owned()?.into());
+            pumps.push(Pump::start(reader, to, self.store.clone(), pipes.tail, stream)?);
+        }
+        self.pumps.borrow_mut().extend(pumps.iter().cloned());
+        Ok(Output { store: self.store.clone(), id: pipes.tail, pumps })
     }
 
     /// Also keeps the supervisor's messages, which say why a copy has ended or did not start.
@@ -92,7 +130,7 @@ impl Capture {
     /// Waits up to `limit` until all output has been passed on.
     pub async fn flush(&self, session: &Session<'_>, limit: Duration) {
         let pumps = self.pumps.take();
-        if !catch_up(&pumps, limit.max(CATCH_UP_MAX)).await {
+        if !catch_up(&pumps, limit.max(CATCH_UP_MAX), Pump::is_idle).await {
             session.log(
                 "warning: the end of the program's output is lost, because nothing read it within --grace",
             );
@@ -101,9 +139,17 @@ impl Capture {
 }
 
 impl Output {
+    pub fn save(&self) -> Pipes {
+        let mut readers = [None; 2];
+        for (stream, fd) in self.pumps.iter().filter_map(Pump::descriptor) {
+            readers[stream as usize] = Some(fd);
+        }
+        Pipes { tail: self.id, readers }
+    }
+
     /// Returns the end of the output, with secrets masked.
     pub async fn last_lines(&self) -> String {
-        catch_up(&self.pumps, CATCH_UP_MAX).await;
+        catch_up(&self.pumps, CATCH_UP_MAX, Pump::is_idle).await;
         self.store.last_lines(self.id)
     }
 }
@@ -119,10 +165,10 @@ fn destination(own: BorrowedFd<'_>) -> io::Result<Option<File>> {
     (!own.is_terminal()).then(|| own.try_clone_to_owned().map(File::from)).transpose()
 }
 
-/// Returns whether the pumps became idle within `limit`.
-async fn catch_up(pumps: &[Pump], limit: Duration) -> bool {
+/// Returns whether all pumps were done within `limit`.
+async fn catch_up(pumps: &[Pump], limit: Duration, is_done: fn(&Pump) -> bool) -> bool {
     let began = Instant::now();
-    while !pumps.iter().all(Pump::is_idle) {
+    while !pumps.iter().all(is_done) {
         if began.elapsed() >= limit {
             return false;
         }

@@ -1,10 +1,12 @@
 //! The processes of one copy of the program. None of them outlives `registryctl`.
 
+mod handles;
+
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::ops::Range;
-use std::os::fd::RawFd;
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -18,11 +20,12 @@ use tokio::process::{self, Command};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::handles::Handle;
 use super::capture::{Origin, Output};
 use super::family::{Family, MARK, Member};
 use super::processes::{self, Process};
 use super::stop::Stop;
-use super::{prepare, sys, terminal};
+use super::{inheritance, prepare, sys, terminal};
 use crate::credential_flags::IDENTITY_VARIABLES;
 
 /// What systemd passes to the main process of a unit, which is `registryctl`.
@@ -72,15 +75,23 @@ pub(super) struct Program<'a> {
 /// A running or finished copy. Dropping it kills its processes.
 pub(super) struct Child {
     /// The lock lets a caller wait for the exit while it looks at the processes.
-    process: Mutex<process::Child>,
+    process: Mutex<Handle>,
     main: Pid,
+    mark: String,
     family: Rc<Family>,
     /// Covers the processes that the parent-death signal does not reach. `None` if there is no shell.
-    guard: Option<process::Child>,
+    guard: Option<Guard>,
     has_removal: bool,
     output: Option<Output>,
     /// Set once no process is left. The group's id may then be reused, so it must get no more signals.
     is_gone: Cell<bool>,
+}
+
+/// The shell that runs [`GUARD`].
+struct Guard {
+    process: Handle,
+    pid: Pid,
+    input: OwnedFd,
 }
 
 /// How a copy ended after it was asked to stop.
@@ -121,16 +132,44 @@ impl Child {
             guard.args(&program.removal).envs(program.environment.iter().cloned()).env_remove(MARK);
         }
         let guard = guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
-        family.add(Member { main, guard: guard.as_ref().and_then(pid), mark, started });
+        let guard = guard.and_then(|mut it| {
+            let input = it.stdin.take()?.into_owned_fd().ok()?;
+            Some(Guard { pid: pid(&it)?, input, process: Handle::Spawned(it) })
+        });
+        family.add(Member { main, guard: guard.as_ref().map(|it| it.pid), mark: mark.clone(), started });
         Ok(Child {
-            process: Mutex::new(process),
+            process: Mutex::new(Handle::Spawned(process)),
             main,
+            mark,
             family: family.clone(),
             guard,
             has_removal: !program.removal.is_empty(),
             output,
             is_gone: Cell::new(false),
         })
+    }
+
+    /// Returns `None` if the first process has exited.
+    pub fn save(&self) -> Option<inheritance::Child> {
+        (kill(self.main, None) != Err(nix::Error::ESRCH)).then(|| inheritance::Child {
+            pid: self.main.as_raw(),
+            mark: self.mark.clone(),
+            guard: self.guard.as_ref().map(|it| (it.pid.as_raw(), it.input.as_raw_fd())),
+            pipes: self.output.as_ref().map(Output::save),
+        })
+    }
+
+    pub fn adopt(family: &Rc<Family>, saved: &inheritance::Child, has_removal: bool) -> io::Result<Child> {
+        let (main, mark) = (Pid::from_raw(saved.pid), saved.mark.clone());
+        let guard = saved.guard.map(|(pid, input)| {
+            let pid = Pid::from_raw(pid);
+            sys::inherit(input).map(|input| Guard { process: Handle::Adopted(pid, None), pid, input })
+        });
+        let (guard, started) = (guard.transpose()?, processes::start_time(main).unwrap_or_default());
+        let output = saved.pipes.as_ref().map(|pipes| family.capture.adopt(pipes)).transpose()?;
+        family.add(Member { main, guard: guard.as_ref().map(|it| it.pid), mark: mark.clone(), started });
+        let (process, family) = (Mutex::new(Handle::Adopted(main, None)), family.clone());
+        Ok(Child { process, main, mark, family, guard, has_removal, output, is_gone: Cell::new(false) })
     }
 
     pub fn pid(&self) -> Pid {
@@ -243,11 +282,8 @@ impl Drop for Child {
         if !self.is_gone.get() {
             self.kill();
         }
-        if let Some(guard) = &mut self.guard
-            && (self.is_gone.get() || !self.has_removal)
-            && let Ok(None) = guard.try_wait()
-        {
-            let _ = guard.start_kill();
+        if let Some(guard) = self.guard.take().filter(|_| self.is_gone.get() || !self.has_removal) {
+            guard.process.kill();
         }
         self.family.remove(self.main);
     }

@@ -2,7 +2,7 @@
 //! and the exit code.
 
 mod engine;
-mod handover;
+mod environment;
 mod image;
 mod ledger;
 mod publish;
@@ -19,13 +19,14 @@ use flux_client::{Instance, TTL_DEFAULT};
 use tokio::time::sleep;
 
 use self::engine::CALL_TIMEOUT;
-use self::handover::Handover;
-pub(super) use self::handover::engine_variables;
+use self::environment::Environment;
+pub(super) use self::environment::engine_variables;
 pub(super) use self::image::Image;
 use self::publish::Published;
 pub(crate) use self::words::Words;
 use super::address::{Claim, local_host};
 use super::flags::{Port, Pull, Run};
+use super::inheritance;
 use super::launch::{Launch, VERSION_VARIABLE};
 use super::processes::{self, Process};
 use super::variables::Variables;
@@ -56,9 +57,9 @@ pub(super) struct Container {
     image: Rc<Image>,
     name: String,
     id: OnceCell<String>,
-    handover: Handover,
+    environment: Environment,
     /// Shows other `run` commands that the container is not a leftover.
-    _claim: Claim,
+    claim: Claim,
 }
 
 impl Container {
@@ -79,11 +80,32 @@ impl Container {
         Ok(Container {
             image: image.clone(),
             id: OnceCell::new(),
-            handover: Handover::new(&image.words, &engine.launch, variables).map_err(|error| {
+            environment: Environment::new(&image.words, &engine.launch, variables).map_err(|error| {
                 CliError::Other(format!("cannot write the container's variables: {error}"))
             })?,
-            _claim: claim(&name).map_err(|error| CliError::Other(format!("cannot claim {name}: {error}")))?,
+            claim: claim(&name).map_err(|error| CliError::Other(format!("cannot claim {name}: {error}")))?,
             name,
+        })
+    }
+
+    pub fn save(&self) -> inheritance::Container {
+        inheritance::Container {
+            name: self.name.clone(),
+            id: self.id.get().cloned(),
+            claim: self.claim.descriptor(),
+            variables_file: self.environment.file.as_ref().map(|file| file.path().into()),
+        }
+    }
+
+    pub fn adopt(image: &Rc<Image>, saved: &inheritance::Container) -> io::Result<Container> {
+        // The engine has read it.
+        saved.variables_file.iter().for_each(|file| _ = std::fs::remove_file(file));
+        Ok(Container {
+            image: image.clone(),
+            name: saved.name.clone(),
+            id: saved.id.clone().map(OnceCell::from).unwrap_or_default(),
+            environment: Environment::default(),
+            claim: Claim::inherit(saved.claim)?,
         })
     }
 
@@ -121,7 +143,7 @@ impl Container {
         let mut command = self.line(&["run", "--name", &self.name, "--label", &engine.label]);
         // Before version 25, a restart of Docker kills a container with --rm, even with live-restore.
         command.extend(matches!(job, Job::Interactive(_)).then(|| "--rm".into()));
-        command.extend(self.handover.flags().chain(own.into_iter().map(OsString::from)));
+        command.extend(self.environment.flags().chain(own.into_iter().map(OsString::from)));
         let arguments = match job {
             Job::Service(_) => {
                 command.extend(words.flags.iter().cloned());
@@ -140,7 +162,7 @@ impl Container {
 
     /// Returns what the engine's command takes from its environment for the container.
     pub fn variables(&self) -> Vec<(&str, OsString)> {
-        self.handover.exported.iter().map(|(name, value)| (name.as_str(), value.into())).collect()
+        self.environment.exported.iter().map(|(name, value)| (name.as_str(), value.into())).collect()
     }
 
     /// Returns the command that kills and removes the container.

@@ -2,16 +2,18 @@
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use flux_records::plan::Failure;
 use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 
 use super::checks::Old;
+use super::entry::Record;
 use super::family::Family;
 use super::health::Check;
 use super::release::Release;
+use super::running::Running;
 use crate::{CliError, Session};
 
 pub(super) enum Event {
@@ -37,11 +39,13 @@ pub(super) enum Event {
     Ended(u8),
 }
 
-/// A healthy copy. A worker has port 0 and no check.
+/// A healthy copy. A worker has port 0 and neither a check nor a record.
 pub(super) struct Identity {
     pub name: String,
     pub port: u16,
     pub check: Option<Rc<Check>>,
+    pub record: Option<Record>,
+    pub running: Weak<Running>,
 }
 
 #[derive(Clone)]

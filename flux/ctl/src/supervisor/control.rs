@@ -1,10 +1,11 @@
 //! The socket on which `run` takes requests from `registryctl reload`.
 //!
-//! The client sends an optional [`Order`] as JSON and shuts down its side. When the replacement has ended, the server
+//! The client sends an optional [`Order`] or [`HANDOVER`] as JSON and shuts down its side. When the replacement has ended, the server
 //! sends an [`Outcome`]. The socket has an abstract name, so each side checks the other's credentials.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{self, SocketAddr};
@@ -12,15 +13,20 @@ use std::time::Duration;
 
 use nix::unistd::{Pid, geteuid};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::flags::Run;
-use super::launch::{Caller, Launch};
+use super::launch::{Caller, Launch, parse_flags};
+use super::sys;
 use crate::commands::routes::add_on_reload;
-use crate::{CliError, Command, Session, parse};
+use crate::{CliError, Session};
+
+/// Asks the supervisor to replace itself. A release without handovers refuses it as an invalid order.
+const HANDOVER: &str = "handover";
 
 /// The largest message. JSON needs up to four bytes for each byte of an environment.
 const MESSAGE_BYTES_MAX: u64 = 8 << 20;
@@ -39,6 +45,8 @@ pub(super) type Outcome = Result<String, String>;
 pub(super) struct Request {
     /// `None` starts the same command again.
     pub order: Option<Order>,
+    /// Whether it is for the supervisor, and not for its program.
+    pub is_handover: bool,
     pub caller: Option<Caller>,
     pub reply: Reply,
 }
@@ -73,26 +81,14 @@ pub(super) struct Order {
 
 impl Order {
     fn launch(self) -> Result<Launch, CliError> {
-        let line = ["registryctl", "run"].map(OsString::from).into_iter().chain(self.arguments);
-        match parse(line).map(|args| args.command) {
-            Ok(Command::Run(flags)) => Ok(Launch {
-                flags: *flags,
-                started_in: self.directory.map(Into::into),
-                environment: self.environment,
-                follower: None,
-                edits: Default::default(),
-            }),
-            Ok(_) => unreachable!("the command is run"),
-            Err(error) => {
-                let text = error.to_string();
-                let words: Vec<_> =
-                    text.split("\n\n").next().unwrap_or_default().split_whitespace().collect();
-                Err(CliError::Other(format!(
-                    "invalid arguments: {}",
-                    words.join(" ").trim_start_matches("error: ")
-                )))
-            }
-        }
+        Ok(Launch {
+            flags: parse_flags(&self.arguments)?,
+            arguments: Some(self.arguments),
+            started_in: self.directory.map(Into::into),
+            environment: self.environment,
+            follower: None,
+            edits: Default::default(),
+        })
     }
 }
 
@@ -101,6 +97,14 @@ impl Order {
 pub(super) struct Reply(Option<net::UnixStream>);
 
 impl Reply {
+    pub fn descriptor(&self) -> Option<RawFd> {
+        self.0.as_ref().map(AsRawFd::as_raw_fd)
+    }
+
+    pub fn inherit(descriptor: Option<RawFd>) -> Reply {
+        Reply(descriptor.and_then(|fd| sys::inherit(fd).ok()).map(Into::into))
+    }
+
     /// Does not block: an outcome fits into the socket's buffer. A client that has left is not an error.
     pub fn send(self, outcome: Outcome) {
         if let Some(mut client) = self.0 {
@@ -115,8 +119,11 @@ fn address(pid: u32) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(format!("registryctl-run/{namespace}/{pid}"))
 }
 
-pub(super) fn listen() -> io::Result<UnixListener> {
-    let listener = net::UnixListener::bind_addr(&address(std::process::id())?)?;
+pub(super) fn listen(inherited: Option<RawFd>) -> io::Result<UnixListener> {
+    let listener = match inherited {
+        Some(fd) => net::UnixListener::from(sys::inherit(fd)?),
+        None => net::UnixListener::bind_addr(&address(std::process::id())?)?,
+    };
     listener.set_nonblocking(true)?;
     UnixListener::from_std(listener)
 }
@@ -136,23 +143,28 @@ pub(super) async fn serve(
         };
         let peer = client.peer_cred();
         let caller = peer.as_ref().ok().and_then(|peer| Caller::read(Pid::from_raw(peer.pid()?)));
-        let order = match peer {
+        let message = match peer {
             Ok(peer) if [0, geteuid().as_raw()].contains(&peer.uid()) => {
-                let order = timeout(READ_TIMEOUT, receive(&mut client)).await;
-                order
+                let message = timeout(READ_TIMEOUT, receive::<Value>(&mut client)).await;
+                message
                     .unwrap_or_else(|late| Err(late.into()))
                     .map_err(|error| format!("invalid request: {error}"))
             }
             _ => Err("only root and the user of that process may reload it".to_owned()),
         };
         let reply = Reply(client.into_std().ok());
+        let is_handover = message.as_ref().is_ok_and(|it| *it == HANDOVER);
+        let order: Result<Option<Order>, String> = message.and_then(|it| match is_handover {
+            true => Ok(None),
+            false => serde_json::from_value(it).map_err(|error| format!("invalid request: {error}")),
+        });
         let order = match order {
             Ok(Some(order)) => Box::pin(add_routes(session, first, &order)).await.map(|()| Some(order)),
             other => other,
         };
         match order {
             Ok(order) => {
-                if let Err(full) = requests.try_send(Request { order, caller, reply }) {
+                if let Err(full) = requests.try_send(Request { order, is_handover, caller, reply }) {
                     full.into_inner().reply.send(Err("too many reloads are waiting".to_owned()));
                 }
             }
@@ -175,8 +187,17 @@ async fn add_routes(session: &Session<'_>, first: &Run, order: &Order) -> Result
     })
 }
 
+/// Asks the process `pid` to replace itself with the file that it was started from, and waits for the result.
+pub(crate) async fn ask_for_handover(pid: u32) -> io::Result<Outcome> {
+    let explain = |why: String| match why.starts_with("invalid request") {
+        true => format!("process {pid} is of a release without handovers, so it needs a restart"),
+        false => why,
+    };
+    Ok(call(pid, HANDOVER).await?.map_err(explain))
+}
+
 /// Asks the process `pid` for a replacement, and waits for its end. Each step of a replacement has a time limit.
-pub(super) async fn call(pid: u32, order: Option<Order>) -> io::Result<Outcome> {
+pub(super) async fn call(pid: u32, message: impl Serialize) -> io::Result<Outcome> {
     let server = net::UnixStream::connect_addr(&address(pid)?)?;
     server.set_nonblocking(true)?;
     let mut server = UnixStream::from_std(server)?;
@@ -184,7 +205,7 @@ pub(super) async fn call(pid: u32, order: Option<Order>) -> io::Result<Outcome> 
         return Err(io::Error::other("another process has taken its socket"));
     }
     // A server that refuses this user closes the connection, and its reply says so.
-    let _ = server.write_all(&serde_json::to_vec(&order)?).await;
+    let _ = server.write_all(&serde_json::to_vec(&message)?).await;
     let _ = server.shutdown().await;
     receive(&mut server).await
 }

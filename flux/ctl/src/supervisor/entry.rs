@@ -1,5 +1,6 @@
 //! The record of one copy in the registry: its registration, its barriers and its deregistration.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use flux_client::{
     BarrierOutcome, BarrierReport, Code, Error, ErrorKind, Instance, Registration, RegistrationState, Status,
 };
 use flux_records::internal::MARK_KEY;
+use proto::registry::v1 as wire;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -29,9 +31,13 @@ const ACCESS_PAUSE: Duration = Duration::from_secs(1);
 /// How long a change of the status or the weight may take.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A ready copy's [`Entry::instance`] with its latest `reg_rev`, for a handover.
+pub(super) type Record = Rc<RefCell<wire::Instance>>;
+
 pub(super) struct Entry<'a, 's> {
     /// What the flags describe. A change has no effect after [`Entry::register`].
     pub instance: Instance,
+    pub record: Record,
     session: &'a Session<'s>,
     launch: Rc<Launch>,
     slot: Rc<Slot>,
@@ -56,7 +62,31 @@ impl<'a, 's> Entry<'a, 's> {
         release: u64,
     ) -> Entry<'a, 's> {
         let inherited = (instance.status, instance.weight);
-        Entry { instance, session, launch, slot, release, inherited, state: State::Unregistered }
+        Entry {
+            instance,
+            record: Record::default(),
+            session,
+            launch,
+            slot,
+            release,
+            inherited,
+            state: State::Unregistered,
+        }
+    }
+
+    /// Continues the registration that the instance's `reg_rev` names. It writes nothing.
+    pub fn adopt(&mut self) {
+        self.inherited = self.slot.inherited(&self.instance);
+        let record = self.instance.clone().status(self.inherited.0).weight(self.inherited.1);
+        self.state = State::Registered(self.session.client.resume_registration(record));
+        self.slot.offer(self.release, &self.instance);
+    }
+
+    /// Returns whether the instance is registered, and makes later registrations keep what an operator has set.
+    pub async fn confirm_adoption(&self) -> bool {
+        let State::Registered(registration) = &self.state else { return false };
+        registration.adopt(self.inherited.0, self.inherited.1).await;
+        true
     }
 
     pub fn log(&self, text: &str) {
@@ -183,6 +213,8 @@ impl<'a, 's> Entry<'a, 's> {
     pub async fn keep(&mut self) -> std::convert::Infallible {
         let mut last = None;
         while let State::Registered(registration) = &self.state {
+            self.record
+                .replace(wire::Instance { reg_rev: registration.reg_rev(), ..(&self.instance).into() });
             let mut states = registration.state();
             let state = states.borrow_and_update().clone();
             if last.replace(state.clone()).is_some_and(|last| last != state) {

@@ -28,8 +28,9 @@ pub(crate) async fn exec(
     words: &[OsString],
 ) -> Result<(), CliError> {
     let launch = at_version(Launch { environment, ..Launch::first(flags) }, version)?;
-    let family =
-        Rc::new(Family::new().map_err(|error| CliError::Other(format!("cannot handle signals: {error}")))?);
+    let family = Rc::new(
+        Family::new(None).map_err(|error| CliError::Other(format!("cannot handle signals: {error}")))?,
+    );
     let load = Box::pin(Release::load(session, &family, launch, Cause::Start));
     let release = session.stop.run_until_cancelled(load).await.ok_or(CliError::Interrupted)??;
     release.notes.iter().for_each(|note| session.log(&format!("warning: {note}")));

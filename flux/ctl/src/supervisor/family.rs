@@ -15,6 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::capture::Capture;
+use super::inheritance::Inheritance;
 use super::processes::{self, Process};
 use super::sys;
 
@@ -68,10 +69,11 @@ pub(super) struct Member {
 }
 
 impl Family {
-    pub fn new() -> io::Result<Family> {
+    pub fn new(inheritance: Option<&Inheritance>) -> io::Result<Family> {
         // If SIGCHLD stayed ignored, as the parent may have left it, the kernel would discard exit statuses.
         drop(signal(SignalKind::child())?);
-        Ok(Family { copies: RefCell::default(), helpers: RefCell::default(), capture: Capture::default() })
+        let capture = inheritance.map_or_else(Capture::default, Capture::restore);
+        Ok(Family { copies: RefCell::default(), helpers: RefCell::default(), capture })
     }
 
     pub fn owns_process(&self) -> bool {
@@ -79,7 +81,10 @@ impl Family {
     }
 
     pub fn add(&self, copy: Member) {
-        self.copies.borrow_mut().push(copy);
+        let mut copies = self.copies.borrow_mut();
+        copies.push(copy);
+        // A handover adds them by release.
+        copies.sort_by_key(|copy| copy.started);
     }
 
     pub fn remove(&self, main: Pid) {
@@ -87,9 +92,9 @@ impl Family {
     }
 
     /// Runs `command` to its end, as a part of no copy. Dropping the future kills it.
-    pub async fn run_helper(&self, mut command: Command) -> io::Result<Output> {
+    pub async fn run_helper(&self, mut command: Command, input: Stdio) -> io::Result<Output> {
         sys::isolate(&mut command, false, 0..0);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let child = command.spawn()?;
         let helper = Helper(self, child.id().map(|id| Pid::from_raw(id.cast_signed())));
         self.helpers.borrow_mut().extend(helper.1);

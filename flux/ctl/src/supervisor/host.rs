@@ -2,6 +2,7 @@
 //! reload, carries out its actions, and publishes its state.
 
 mod actions;
+mod handovers;
 mod reloads;
 
 use std::collections::BTreeMap;
@@ -19,11 +20,13 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::actions::{Handle, Loaded};
+use self::handovers::Handover;
 use self::reloads::Reload;
 use super::context::{Context, Event};
 use super::control::Request;
 use super::family::Family;
-use super::flags::COPIES_MAX;
+use super::flags::{COPIES_MAX, Run};
+use super::inheritance::{Inheritance, Process};
 use super::launch::Launch;
 use super::memory::{Memory, Remembered};
 use super::readiness::{FAILED, NOT_READY, Readiness};
@@ -56,6 +59,8 @@ struct Host<'a, 's> {
     /// The copies' lives and the work.
     tasks: FuturesUnordered<LocalBoxFuture<'a, ()>>,
     reload: Option<Reload>,
+    handover: Option<Handover<'a>>,
+    process: Process,
     readiness: Readiness,
     remembered: watch::Sender<Remembered>,
     exiting: CancellationToken,
@@ -66,24 +71,38 @@ struct Host<'a, 's> {
 }
 
 /// Supervises the service until the session is stopped or the plan gives up. `name` is that of this host.
+///
+/// It adopts the copies of an `inheritance` before it first yields, or they would be reaped as orphans.
 pub(super) async fn run(
     session: &Session<'_>,
     family: Rc<Family>,
-    launch: Launch,
+    own: &Run,
+    (process, inheritance): (Process, Option<Box<Inheritance>>),
     name: &str,
     mut requests: mpsc::Receiver<Request>,
 ) -> Result<(), CliError> {
+    let launch = match &inheritance {
+        Some(inheritance) => Launch::restore(&inheritance.launch, own)?,
+        None => Launch::first(own.clone()),
+    };
     let (memory, flags, mut readiness) =
         (Memory::open(session, &launch), &launch.flags, Readiness::default());
     let is_installed = launch.variable("FLUX_INSTALLED").is_some_and(|value| value == "1");
     let settings = flags.settings(&memory.stored.version, is_installed);
-    let mut follower = session.client.supervise(&flags.instance.service, name, settings.profile.clone());
-    let first = Box::pin(first_version(session, flags, &memory.stored, &mut follower, &mut readiness));
-    let (version, assignment) =
-        session.stop.run_until_cancelled(first).await.transpose()?.unwrap_or_default();
+    let (service, profile) = (&flags.instance.service, settings.profile.clone());
+    let (follower, (version, assignment)) = if let Some(it) = &inheritance {
+        let follower = session.client.supervise_as(service, name, profile, &it.follower, process.generation);
+        (follower, (String::new(), None))
+    } else {
+        let mut follower = session.client.supervise(service, name, profile);
+        let first = Box::pin(first_version(session, flags, &memory.stored, &mut follower, &mut readiness));
+        let first = session.stop.run_until_cancelled(first).await.transpose()?.unwrap_or_default();
+        (follower, first)
+    };
     let ((sender, mut events), (remembered, changes)) =
         (mpsc::unbounded_channel(), watch::channel(memory.stored.clone()));
-    let saved = memory.stored.slots.iter().cloned().chain(std::iter::repeat_with(Default::default));
+    let saved = inheritance.as_ref().map_or(&memory.stored.slots, |it| &it.slots);
+    let saved = saved.iter().cloned().chain(std::iter::repeat_with(Default::default));
     let mut host = Box::new(Host {
         context: Context { session, family, host: name, id: 0, events: sender },
         follower,
@@ -95,6 +114,8 @@ pub(super) async fn run(
         slots: saved.take(COPIES_MAX as usize).map(|saved| Rc::new(Slot::new(saved))).collect(),
         tasks: FuturesUnordered::new(),
         reload: None,
+        handover: None,
+        process,
         readiness,
         remembered,
         exiting: CancellationToken::new(),
@@ -103,6 +124,9 @@ pub(super) async fn run(
     });
     if let Some(assignment) = assignment {
         host.assign(assignment);
+    }
+    if let Some(inheritance) = inheritance {
+        host.adopt(&inheritance, own)?;
     }
     let supervise = async move {
         let failure = host.supervise(&mut events, &mut requests).await;
@@ -124,19 +148,25 @@ impl Host<'_, '_> {
                 return Some(self.failure_code);
             }
             self.publish();
+            self.end_handover();
             if self.advance_reload() {
                 continue;
             }
             let pause = self.plan.wake_at(now).map_or(TICK, |at| TICK.min(at - now));
             // Each step of a start and of a reload has its own limit.
             let is_systemd_waiting = self.reload.is_some() || !self.readiness.has_started();
+            let takes_requests = !is_systemd_waiting && self.handover.is_none();
             tokio::select! {
                 biased;
                 () = stop.cancelled() => {}
                 Some((id, event)) = events.recv() => self.handle(id, event),
                 assignment = self.follower.next() => self.assign(assignment),
                 Some(()) = self.tasks.next() => {}
-                Some(request) = requests.recv(), if !is_systemd_waiting => self.accept_reload(request),
+                prepared = handovers::prepared(&mut self.handover) => self.hand_over(prepared, !requests.is_empty()),
+                Some(request) = requests.recv(), if takes_requests => match request.is_handover {
+                    true => self.accept_handover(request.reply),
+                    false => self.accept_reload(request),
+                },
                 never = &mut extension, if is_systemd_waiting => match never {},
                 () = sleep(pause) => self.warn_about_refusal(),
             }
@@ -153,6 +183,7 @@ impl Host<'_, '_> {
             self.follower.leave();
             self.cancel_reload();
         }
+        self.handover = None;
         self.exiting.cancel();
         self.copies.values().for_each(|copy| copy.order(Order::Stop { force: false }));
         let is_unknown =

@@ -15,9 +15,9 @@ use nix::unistd::Pid;
 
 use super::address::{self, Claim};
 use super::flags::{Port, Run};
-use super::health;
 use super::processes::Process;
-use crate::{CliError, Session};
+use super::{health, inheritance};
+use crate::{CliError, Command, Session, parse};
 
 pub(super) type Environment = BTreeMap<String, String>;
 
@@ -32,6 +32,8 @@ pub(super) const VERSION_VARIABLE: &str = "FLUX_VERSION";
 #[derive(Clone)]
 pub(super) struct Launch {
     pub flags: Run,
+    /// The words of a reload that `flags` come from. `None` stands for those of this process.
+    pub arguments: Option<Vec<OsString>>,
     /// `None` if the directory has no name that this process can use.
     pub started_in: Option<PathBuf>,
     pub environment: Vec<(OsString, OsString)>,
@@ -69,11 +71,33 @@ impl Launch {
         let environment = std::env::vars_os().collect();
         Launch {
             flags,
+            arguments: None,
             started_in: working_directory(),
             environment,
             follower: None,
             edits: Edits::default(),
         }
+    }
+
+    pub fn save(&self) -> inheritance::Launch {
+        inheritance::Launch {
+            arguments: self.arguments.clone(),
+            directory: self.started_in.clone().map(Into::into),
+            environment: self.environment.clone(),
+            edits: self.edits.0.borrow().clone(),
+        }
+    }
+
+    /// Returns a saved launch with `{version}` in it. `own` has the flags of this process.
+    pub fn restore(saved: &inheritance::Launch, own: &Run) -> Result<Launch, CliError> {
+        Ok(Launch {
+            flags: saved.arguments.as_deref().map_or_else(|| Ok(own.clone()), parse_flags)?,
+            arguments: saved.arguments.clone(),
+            started_in: saved.directory.clone().map(Into::into),
+            environment: saved.environment.clone(),
+            follower: None,
+            edits: Edits(Rc::new(RefCell::new(saved.edits.clone()))),
+        })
     }
 
     /// Returns the launch of one of the copies of `follower`. The label becomes a part of paths and commands, so it is
@@ -207,6 +231,23 @@ impl Launch {
                 .map_err(|error| CliError::Other(format!("cannot find a free port: {error}"))),
             Some(Port::Fixed(port)) => Ok((Some(port), None)),
             Some(Port::None) | None => Ok((None, None)),
+        }
+    }
+}
+
+/// Parses what follows `registryctl run`.
+pub(super) fn parse_flags(arguments: &[OsString]) -> Result<Run, CliError> {
+    let line = ["registryctl", "run"].map(OsString::from).into_iter().chain(arguments.iter().cloned());
+    match parse(line).map(|args| args.command) {
+        Ok(Command::Run(flags)) => Ok(*flags),
+        Ok(_) => unreachable!("the command is run"),
+        Err(error) => {
+            let text = error.to_string();
+            let words: Vec<_> = text.split("\n\n").next().unwrap_or_default().split_whitespace().collect();
+            Err(CliError::Other(format!(
+                "invalid arguments: {}",
+                words.join(" ").trim_start_matches("error: ")
+            )))
         }
     }
 }

@@ -6,12 +6,14 @@ use std::rc::Rc;
 use flux_records::plan::Cause;
 use nix::unistd::geteuid;
 
-use super::calls;
 use super::container::{self, Image};
 use super::family::Family;
+use super::flags::Run;
 use super::launch::{Launch, VERSION_VARIABLE};
 use super::oom::Rank;
 use super::variables::Variables;
+use super::{calls, inheritance};
+use crate::dotenv::Variable;
 use crate::{CliError, Session};
 
 #[derive(Clone)]
@@ -63,6 +65,44 @@ impl Release {
         }
         let rank = (image.is_none() && is_installed(&launch)).then(|| Rc::new(Rank::new(family)));
         Ok(Release { launch, version, notes, variables: Rc::new(variables), engine_variables, image, rank })
+    }
+
+    pub fn save(&self, is_wanted: bool, copies: Vec<inheritance::Replica>) -> inheritance::Release {
+        inheritance::Release {
+            is_wanted,
+            version: self.version.clone(),
+            launch: self.launch.save(),
+            variables: self.variables.pairs().map(|(name, value)| (name.into(), value.into())).collect(),
+            engine_variables: self.engine_variables.clone(),
+            image: self.image.as_ref().map(|image| image.save()),
+            copies,
+        }
+    }
+
+    /// Reads no file again, because one may be half edited. `own` has the flags of this process.
+    pub fn restore(
+        family: &Rc<Family>,
+        saved: &inheritance::Release,
+        own: &Run,
+        follower: &str,
+    ) -> Result<Release, CliError> {
+        let (launch, version) = (Launch::restore(&saved.launch, own)?, saved.version.clone());
+        let launch = Rc::new(if launch.flags.follow { launch.at(&version, follower)? } else { launch });
+        let (mut variables, pairs) = (Variables::default(), saved.variables.clone().into_iter());
+        variables.extend(pairs.map(|(name, value)| Variable { name, value, ..Variable::default() }));
+        let image = match &saved.image {
+            Some(image) => Some(Rc::new(Image::new(family, &launch, &version)?.restore(image))),
+            None => None,
+        };
+        Ok(Release {
+            rank: (image.is_none() && is_installed(&launch)).then(|| Rc::new(Rank::new(family))),
+            launch,
+            version,
+            notes: Vec::new(),
+            variables: Rc::new(variables),
+            engine_variables: saved.engine_variables.clone(),
+            image,
+        })
     }
 
     pub fn has_same_image(&self, other: &Release) -> bool {

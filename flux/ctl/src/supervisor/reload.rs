@@ -17,6 +17,9 @@ pub(crate) struct Reload {
     /// The process id of `registryctl run`. In a systemd unit, $MAINPID.
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
     pid: u32,
+    /// Replace `registryctl` itself with the file that it was started from, as after an upgrade. The program keeps running.
+    #[arg(long, conflicts_with = "arguments")]
+    supervisor: bool,
     /// New arguments for `registryctl run`, from the service's name on. Later copies then also get the environment and
     /// the working directory of this command. The registry's address and credentials do not change.
     #[arg(last = true, value_name = "ARGUMENTS")]
@@ -30,10 +33,17 @@ pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), C
         directory: working_directory().map(Into::into),
         environment: std::env::vars_os().collect(),
     });
-    match control::call(pid, order).await {
+    let result = match what.supervisor {
+        true => control::ask_for_handover(pid).await,
+        false => control::call(pid, order).await,
+    };
+    match result {
         Ok(outcome) => outcome.map(|text| session.log(&text)).map_err(CliError::Other),
         // After an upgrade of the package, the unit still runs the previous version.
         Err(error) if error.kind() == ErrorKind::ConnectionRefused && is_run(pid) => {
+            if what.supervisor {
+                return Err(CliError::Other(format!("process {pid} takes no requests; restart it")));
+            }
             kill(Pid::from_raw(pid.cast_signed()), Signal::SIGHUP)
                 .map_err(|error| CliError::Other(format!("cannot send SIGHUP to process {pid}: {error}")))?;
             session.log(&format!(

@@ -8,8 +8,10 @@ use std::process::ExitStatus;
 use std::rc::Rc;
 
 use flux_records::plan::{Failure, Start};
-use futures_util::future::OptionFuture;
+use futures_util::future::{LocalBoxFuture, OptionFuture};
 use nix::sys::signal::Signal;
+use prost::Message;
+use proto::registry::v1 as wire;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::sleep;
 
@@ -17,10 +19,10 @@ use self::server::Server;
 use super::checks::Old;
 use super::child::{Stopped, exit_code};
 use super::context::{Context, Event, Identity, describe};
-use super::listener;
 use super::release::Release;
 use super::running::{Purpose, Running};
 use super::slot::Slot;
+use super::{handover, inheritance, listener};
 use crate::CliError;
 
 const IN_BACKGROUND: &str = "went into the background, where it cannot be supervised; start it in the foreground, as \
@@ -47,7 +49,8 @@ pub(super) struct Replica<'a, 's> {
 /// A copy that has been started.
 struct Started<'a, 's> {
     name: String,
-    running: Running,
+    running: Rc<Running>,
+    is_adopted: bool,
     /// `None` for a worker.
     server: Option<Box<Server<'a, 's>>>,
 }
@@ -74,6 +77,23 @@ impl<'a, 's> Replica<'a, 's> {
         self.context.send(Event::Ended(code));
     }
 
+    /// Takes over a ready copy, and returns the rest of its life.
+    pub fn adopt(
+        self,
+        saved: &inheritance::Replica,
+        orders: UnboundedReceiver<Order>,
+    ) -> Result<LocalBoxFuture<'a, ()>, CliError> {
+        let running = Running::adopt(&self.context.family, &self.release, saved).map_err(handover::failed)?;
+        let record = saved.record.as_deref().map(wire::Instance::decode).transpose();
+        let record = record.map_err(|error| handover::failed(error.into()))?;
+        let server = record.map(|it| Server::adopt(&self, it.into()).map(Box::new)).transpose()?;
+        let copy = Started { name: saved.name.clone(), running: Rc::new(running), is_adopted: true, server };
+        Ok(Box::pin(async move {
+            let code = Box::pin(self.live(copy, orders)).await;
+            self.context.send(Event::Ended(code));
+        }))
+    }
+
     /// Starts the program. It is cancel-safe, because that is the last step.
     async fn spawn(&self) -> Result<Started<'a, 's>, CliError> {
         let (session, launch) = (self.context.session, &self.release.launch);
@@ -95,17 +115,17 @@ impl<'a, 's> Replica<'a, 's> {
         let running =
             Box::pin(Running::start(session, &self.context.family, &self.release, purpose, &name)).await?;
         session.log(&format!("{name}: started process {} for {what}", running.pid()));
-        Ok(Started { name, running, server })
+        Ok(Started { name, running: Rc::new(running), is_adopted: false, server })
     }
 
     /// Returns the exit code once nothing of the copy is left.
     async fn live(&self, mut copy: Started<'a, 's>, mut orders: UnboundedReceiver<Order>) -> u8 {
         loop {
-            let Started { name, running, server } = &mut copy;
+            let Started { name, running, is_adopted, server } = &mut copy;
             let serve = async {
                 match server.as_mut() {
                     Some(server) => server.serve(self, running).await,
-                    None => Ok(self.work(name, running).await),
+                    None => Ok(self.work(name, running, *is_adopted).await),
                 }
             };
             let end = tokio::select! {
@@ -140,7 +160,18 @@ impl<'a, 's> Replica<'a, 's> {
     }
 
     /// Brings up a worker.
-    async fn work(&self, name: &str, running: &Running) -> Infallible {
+    async fn work(&self, name: &str, running: &Rc<Running>, is_adopted: bool) -> Infallible {
+        if !is_adopted {
+            self.await_worker(name, running).await;
+        }
+        let (name, running) = (name.to_owned(), Rc::downgrade(running));
+        let identity = Identity { name, port: 0, check: None, record: None, running };
+        self.context.send(Event::Healthy(Rc::new(identity)));
+        self.context.send(Event::Ready);
+        std::future::pending().await
+    }
+
+    async fn await_worker(&self, name: &str, running: &Running) {
         let wait = self.release.launch.flags.ready_after();
         sleep(wait).await;
         running.identify().await;
@@ -150,14 +181,11 @@ impl<'a, 's> Replica<'a, 's> {
         self.context
             .session
             .log(&format!("{name}: ready: it has run for {}", humantime::format_duration(wait)));
-        self.context.send(Event::Healthy(Rc::new(Identity { name: name.to_owned(), port: 0, check: None })));
-        self.context.send(Event::Ready);
-        std::future::pending().await
     }
 
     /// Reports and deregisters a program that has exited, and stops the processes that it left behind.
     async fn clean_up(&self, copy: Started<'_, '_>, status: ExitStatus) -> u8 {
-        let Started { name, running, mut server } = copy;
+        let Started { name, running, mut server, .. } = copy;
         let has_left_processes = !running.processes().is_empty();
         let is_in_background = match &server {
             Some(server) if server.was_healthy() => {
@@ -185,7 +213,7 @@ impl<'a, 's> Replica<'a, 's> {
 
     /// Stops and deregisters a drained program. Returns its exit code, which is 0 if the stop signal ends it.
     async fn stop(&self, copy: Started<'_, '_>) -> u8 {
-        let (Started { name, running, server }, flags) = (copy, &self.release.launch.flags);
+        let (Started { name, running, server, .. }, flags) = (copy, &self.release.launch.flags);
         let (session, signal) = (self.context.session, flags.stop_signal());
         let listeners =
             || server.iter().flat_map(|server| listener::sockets(&server.entry.instance)).collect();

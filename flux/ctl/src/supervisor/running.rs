@@ -17,6 +17,7 @@ use super::capture::{self, Secrets};
 use super::child::{Child, Program, Stopped};
 use super::container::{Container, Job};
 use super::family::Family;
+use super::inheritance;
 use super::launch::VERSION_VARIABLE;
 use super::processes::Process;
 use super::release::Release;
@@ -96,6 +97,25 @@ impl Running {
             is_missing: error.kind() == io::ErrorKind::NotFound,
         })?;
         release.rank.iter().for_each(|rank| rank.add(child.pid()));
+        Ok(Running { child: RefCell::new(Rc::new(child)), container, origin })
+    }
+
+    /// Returns `None` if the program has exited.
+    pub fn save(&self) -> Option<(inheritance::Child, Option<inheritance::Container>)> {
+        Some((self.child().save()?, self.container.as_ref().map(Container::save)))
+    }
+
+    pub fn adopt(
+        family: &Rc<Family>,
+        release: &Release,
+        saved: &inheritance::Replica,
+    ) -> io::Result<Running> {
+        let container = release.image.as_ref().zip(saved.container.as_ref());
+        let container = container.map(|(image, saved)| Container::adopt(image, saved)).transpose()?;
+        let child = Child::adopt(family, &saved.child, container.is_some())?;
+        let removal = container.as_ref().map(Container::removal).unwrap_or_default();
+        let origin =
+            Origin { family: family.clone(), release: release.clone(), name: saved.name.clone(), removal };
         Ok(Running { child: RefCell::new(Rc::new(child)), container, origin })
     }
 

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::control::Request;
 use super::family::Family;
-use super::{sys, terminal};
+use super::terminal;
 use crate::Session;
 
 /// The signals that the program gets if it handles them.
@@ -35,8 +35,8 @@ pub(super) struct Signals {
 
 impl Signals {
     /// Installs the handlers. An embedded `run`, which does not own the process, handles only SIGHUP.
-    pub fn install(owns_process: bool) -> io::Result<Signals> {
-        let (has_terminal, is_under_nohup) = (terminal::is_present(), sys::is_ignored(SIGHUP));
+    pub fn install(owns_process: bool, is_under_nohup: bool) -> io::Result<Signals> {
+        let has_terminal = terminal::is_present();
         let mut handled = vec![SIGHUP];
         if owns_process {
             handled.extend(FORWARDED.into_iter().chain([SIGTSTP]));

@@ -4,11 +4,14 @@
 
 use std::io;
 use std::ops::Range;
-use std::os::fd::RawFd;
+use std::os::fd::{FromRawFd, OwnedFd, RawFd};
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 
+use nix::errno::Errno;
 use nix::libc;
 use nix::sys::prctl;
-use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, SigmaskHow, Signal, sigaction};
 use nix::unistd::{self, Pid};
 use tokio::process::Command;
 
@@ -57,5 +60,66 @@ pub(super) fn is_ignored(signal: Signal) -> bool {
         let mut action: libc::sigaction = std::mem::zeroed();
         libc::sigaction(signal as i32, std::ptr::null(), &raw mut action);
         action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
+/// Collects the status of the child `pid`, if it has exited.
+pub(super) fn try_wait(pid: Pid) -> io::Result<Option<ExitStatus>> {
+    let mut status = 0;
+    // SAFETY: the kernel writes only to `status`.
+    let found = Errno::result(unsafe { libc::waitpid(pid.as_raw(), &raw mut status, libc::WNOHANG) })?;
+    Ok((found > 0).then(|| ExitStatus::from_raw(status)))
+}
+
+/// Sets whether `fd` stays open across an `exec`.
+pub(super) fn set_inherited(fd: RawFd, is_inherited: bool) -> io::Result<()> {
+    let flags = if is_inherited { 0 } else { libc::FD_CLOEXEC };
+    // SAFETY: the call touches no memory, and fails for a descriptor that is not open.
+    Ok(Errno::result(unsafe { libc::fcntl(fd, libc::F_SETFD, flags) }).map(drop)?)
+}
+
+/// Takes a descriptor that has stayed open across an `exec`. Fails for any other, and the second time.
+pub(super) fn inherit(fd: RawFd) -> io::Result<OwnedFd> {
+    // SAFETY: the call touches no memory.
+    if fd <= libc::STDERR_FILENO || unsafe { libc::fcntl(fd, libc::F_GETFD) } != 0 {
+        return Err(Errno::EBADF.into());
+    }
+    set_inherited(fd, false)?;
+    // SAFETY: it is open, and had no owner, because this program opens all its own with FD_CLOEXEC.
+    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+}
+
+/// Keeps signals pending for the main thread, which must create it, until it is dropped. They stay so across an `exec`.
+pub(super) struct HeldSignals {
+    mask: SigSet,
+    actions: Vec<(Signal, SigAction)>,
+}
+
+impl HeldSignals {
+    pub fn new() -> io::Result<HeldSignals> {
+        // The kernel gives a signal to any thread that does not block it.
+        extern "C" fn pass_to_main_thread(signal: libc::c_int) {
+            // SAFETY: the calls touch no memory.
+            unsafe { libc::syscall(libc::SYS_tgkill, libc::getpid(), libc::getpid(), signal) };
+        }
+        let action =
+            SigAction::new(SigHandler::Handler(pass_to_main_thread), SaFlags::SA_RESTART, SigSet::empty());
+        let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+        let mut held = HeldSignals { mask, actions: Vec::new() };
+        for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGHUP] {
+            // SAFETY: the handler makes only async-signal-safe system calls.
+            held.actions.push((signal, unsafe { sigaction(signal, &action) }?));
+        }
+        Ok(held)
+    }
+}
+
+impl Drop for HeldSignals {
+    fn drop(&mut self) {
+        for (signal, action) in &self.actions {
+            // SAFETY: it is the action that was installed before.
+            let _ = unsafe { sigaction(*signal, action) };
+        }
+        let _ = self.mask.thread_set_mask();
     }
 }

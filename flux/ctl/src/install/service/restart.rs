@@ -1,27 +1,28 @@
-//! Restarts a service's unit for `upgrade`. The balancers hold its requests meanwhile, unless other hosts can take them.
+//! Moves a service's unit to the installed program. Its supervisor hands over if it can. Otherwise the unit restarts, and
+//! the balancers hold its requests meanwhile, unless other hosts can take them.
 
+use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
-use flux_client::tables::Table;
-use flux_client::{Client, Code, Error, Instance, Status};
-use proto::registry::v1 as wire;
-use tokio::time::{Instant, sleep};
+use flux_client::{Client, Code, FOLLOWER_KEY, Instance, Status};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Service;
+use super::hold::{self, Notice, is_held, resume};
 use crate::commands::pause;
-use crate::install::journal;
-use crate::install::layout::{Layout, failed};
+use crate::install::layout::Layout;
 use crate::install::running::{self, State};
 use crate::install::turn::{Obstacle, POLL_INTERVAL, Turns, wait};
-use crate::supervisor::{FAILED, NOT_READY};
+use crate::install::{failpoint, journal};
+use crate::supervisor::{BUSY, FAILED, NOT_READY, ask_for_handover};
 use crate::{CliError, Session};
 
 const PROGRAM: &str = "registryctl";
 
-/// How long a request may be held. The odd value tells this pause from an operator's, also on nodes of 0.1.2.
-const HOLD_MS: u32 = 300_007;
-/// How long a start may keep failing, and the registry may stay unavailable for the resume.
+/// How long a start may keep failing.
 const RETRY_TIME: Duration = Duration::from_secs(60);
+/// How long a supervisor may take to respond. It exceeds the limits of a handover's steps.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(90);
 /// How many other copies are tried as a substitute, and how long the balancers may take to confirm each.
 const SUBSTITUTES_MAX: usize = 3;
 const SUBSTITUTE_WAIT: Duration = Duration::from_secs(2);
@@ -33,6 +34,16 @@ pub(in crate::install) struct Restarts<'a> {
     /// A client that may pause services.
     pub operator: Option<Client>,
     pub force: bool,
+}
+
+/// What a restart needs so that no request fails.
+#[derive(Default)]
+struct Cover {
+    /// The host for which to give a [`Notice`].
+    notice: Option<String>,
+    needs_pause: bool,
+    /// The copies in rotation, if no other host can take their requests.
+    only_copies: Vec<Instance>,
 }
 
 impl Restarts<'_> {
@@ -59,22 +70,53 @@ impl Restarts<'_> {
             }
             return Ok(state);
         }
-        let check = async || self.needs_hold(session, &service).await;
-        let restart = async |needs_hold: bool| -> Result<(), CliError> {
-            let Some(operator) = self.operator.as_ref().filter(|_| needs_hold) else {
-                return service.restart(session).await;
-            };
-            let result = match Box::pin(hold(session, operator, name)).await {
-                Ok(()) => service.restart(session).await,
-                failure => failure,
-            };
-            Box::pin(resume(session, operator, name)).await.and(result)
-        };
-        self.turns.take(session, &service.unit, check, restart).await.map(|()| State::Upgraded)
+        let may_stay = async || service.hand_over(session).await;
+        if wait(session, self.turns.limit, may_stay).await? {
+            return Ok(State::Upgraded);
+        }
+        let check = async || self.cover(session, &service).await;
+        let restart = async |cover: Cover| self.restart(session, &service, cover).await;
+        self.turns.take(session, &service.unit, check, restart).await.map(|()| State::Restarted)
     }
 
-    /// Checks that the unit may restart now, and returns whether its requests must be held.
-    async fn needs_hold(&self, session: &Session<'_>, service: &Service<'_>) -> Result<bool, Obstacle> {
+    async fn restart(
+        &self,
+        session: &Session<'_>,
+        service: &Service<'_>,
+        cover: Cover,
+    ) -> Result<(), CliError> {
+        let (name, token) = (service.name, self.layout.read(&service.token)?.unwrap_or_default());
+        let client = self.layout.client(session, token.trim())?;
+        let operator = self.operator.as_ref().filter(|_| cover.needs_pause);
+        if !cover.only_copies.is_empty() && (cover.notice.is_some() || operator.is_some()) {
+            session.log(&format!("holding the requests of {name}, which no other host can take"));
+        }
+        let notice = match &cover.notice {
+            Some(host) => Some(Box::pin(Notice::give(&client, name, host)).await?),
+            None => None,
+        };
+        let restart = async {
+            if let Some(operator) = operator {
+                Box::pin(hold::pause(operator, name)).await?;
+            }
+            failpoint::reach(&format!("upgrade-restart-{name}"));
+            tokio::select! {
+                result = Box::pin(service.restart(session)) => result,
+                never = Box::pin(service.force_drain(&client, &cover.only_copies)) => match never {},
+            }
+        };
+        let result = Box::pin(restart).await;
+        if let Some(notice) = notice {
+            notice.withdraw().await;
+        }
+        match operator {
+            Some(operator) => Box::pin(resume(session, operator, name)).await.and(result),
+            None => result,
+        }
+    }
+
+    /// Checks that the unit may restart now.
+    async fn cover(&self, session: &Session<'_>, service: &Service<'_>) -> Result<Cover, Obstacle> {
         let (client, name) = (&session.client, service.name);
         let deploys = Box::pin(client.deploys(Some(name))).await?.value;
         if deploys.iter().flat_map(|it| &it.deploys).any(|deploy| deploy.outcome.is_none()) {
@@ -88,56 +130,100 @@ impl Restarts<'_> {
             false => Err(Obstacle::Fatal(CliError::Refused { what, hint })),
         };
 
-        let keeps_maintenance = service.supervisor().await.is_some_and(|it| !it.is_outdated());
-        let is_kept = |status| status == Status::Up || status == Status::Maintenance && keeps_maintenance;
+        let is_current_unit = service.supervisor().await.is_some_and(|it| !it.is_outdated());
+        let is_kept = |status| status == Status::Up || status == Status::Maintenance && is_current_unit;
         if let Some(Instance { id, status, .. }) = own.iter().find(|it| !is_kept(it.status)) {
             refuse(
                 format!("a restart would put {id} back into rotation; its status is {}", status.as_str()),
                 format!("run `registryctl up {id}`, stop {}, or give --force", service.unit),
             )?;
         }
-        let serving = own.iter().filter(|it| it.status == Status::Up).max_by_key(|it| it.reg_rev);
-        let Some(copy) = serving else { return Ok(false) };
-        if Box::pin(has_substitute(client, copy, &others)).await {
-            return Ok(false);
+        let own: Vec<_> = own.into_iter().filter(|it| it.status == Status::Up).collect();
+        let Some(copy) = own.iter().max_by_key(|it| it.reg_rev) else { return Ok(Cover::default()) };
+        let placements = match Box::pin(client.placements(Some(name))).await {
+            Err(error) if error.code() == Code::Unimplemented => None,
+            answer => Some(answer?.value),
+        };
+        let notice = placements.is_some().then(|| copy.host.clone());
+        let has_turn = self.turns.client.is_some();
+        if (has_turn || notice.is_some()) && Box::pin(has_substitute(client, copy, &others)).await {
+            // The registry counts only the copies of supervisors that report, so it would pause the others in vain.
+            let reports = is_current_unit || copy.metadata.contains_key(FOLLOWER_KEY);
+            return Ok(Cover { notice: notice.filter(|_| reports || !has_turn), ..Cover::default() });
         }
 
         // If the program did not start again on another host, it may not here either.
-        let placements = match Box::pin(client.placements(Some(name))).await {
-            Err(error) if matches!(error.code(), Code::Unimplemented | Code::NotFound) => Vec::new(),
-            answer => answer?.value,
-        };
-        let broken = placements.iter().find(|it| !hosts.contains(&it.host) && !it.problem.is_empty());
+        let broken =
+            placements.iter().flatten().find(|it| !hosts.contains(&it.host) && !it.problem.is_empty());
         if let Some(other) = broken.filter(|_| !self.force) {
             return Err(Obstacle::Wait(format!(
                 "{name} on {} ({}), because only --force restarts its last working copy",
                 other.host, other.problem
             )));
         }
-        if let Some(pause) = Box::pin(pause::read(session, name)).await? {
-            return Ok(pause["maxHoldMs"] == HOLD_MS);
+        let is_paused = Box::pin(pause::read(session, name)).await?.is_some_and(|it| it["deploy"] != true);
+        if !is_paused && notice.is_none() && self.operator.is_none() && !self.force {
+            return Err(Obstacle::Wait(format!(
+                "the upgrade of all nodes, because until then this host needs --operator-token-file to hold the \
+                 requests of {name}"
+            )));
         }
-        if self.operator.is_none() {
-            refuse(
-                format!("only this host serves {name}, and a host without a node may not hold its requests"),
-                format!(
-                    "give --operator-token-file, or first run `registryctl service pause {name} --wait` on a node; \
-                     with --force, requests fail during the restart"
-                ),
-            )?;
-        }
-        Ok(true)
+        // The registry would take a copy with another version or other tags for a substitute.
+        let needs_pause = !is_paused && (notice.is_none() || others.iter().any(|it| it.status == Status::Up));
+        Ok(Cover { notice, needs_pause, only_copies: own })
     }
 }
 
 impl Service<'_> {
+    /// Has the supervisor replace itself. Returns false if the unit needs a restart instead.
+    async fn hand_over(&self, session: &Session<'_>) -> Result<bool, Obstacle> {
+        let unit = &self.unit;
+        if running::look(unit, PROGRAM).await? != State::Outdated {
+            return Ok(true);
+        }
+        let Some(supervisor) = self.supervisor().await.filter(|it| !it.is_outdated()) else {
+            return Ok(false);
+        };
+        if self.problem().await.is_some() {
+            return Ok(false);
+        }
+        match timeout(HANDOVER_TIMEOUT, ask_for_handover(supervisor.pid.as_raw().cast_unsigned())).await {
+            Ok(Ok(Ok(_))) => Ok(running::look(unit, PROGRAM).await? == State::Current),
+            Ok(Ok(Err(why))) if why.starts_with(BUSY) => Err(Obstacle::Wait(format!("{unit}: {why}"))),
+            Ok(Ok(Err(why))) => {
+                session.log(&format!("warning: {unit} cannot hand over: {why}"));
+                Ok(false)
+            }
+            // Its sandbox may forbid the socket.
+            Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => Ok(false),
+            Ok(Err(error)) => Err(Obstacle::Fatal(CliError::Other(format!(
+                "the supervisor of {unit} ended during its handover: {error}; see `journalctl -u {unit}`"
+            )))),
+            Err(_) => Err(Obstacle::Wait(format!("the supervisor of {unit} to respond"))),
+        }
+    }
+
+    /// Drains `copies` once the unit is stopping. Their supervisor would wait for `minReady`, while requests are held.
+    pub(super) async fn force_drain(&self, client: &Client, copies: &[Instance]) -> Infallible {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            if !copies.is_empty() && self.property("ActiveState").await == "deactivating" {
+                for copy in copies {
+                    // It fails if the copy is gone.
+                    let _ = Box::pin(client.set_status(&copy.id, Status::Draining, Some(copy.reg_rev))).await;
+                }
+                return std::future::pending().await;
+            }
+        }
+    }
+
     async fn problem(&self) -> Option<String> {
         Some(self.property("StatusText").await)
             .filter(|it| it.starts_with(FAILED) || it.starts_with(NOT_READY))
     }
 
     /// Restarts the unit, and waits until it is ready if it was before. A signal does not interrupt it.
-    async fn restart(&self, session: &Session<'_>) -> Result<(), CliError> {
+    pub(super) async fn restart(&self, session: &Session<'_>) -> Result<(), CliError> {
         let (unit, since, was_ready) = (&self.unit, SystemTime::now(), self.problem().await.is_none());
         Box::pin(running::restart(session, unit, PROGRAM)).await?;
         let end = Instant::now() + RETRY_TIME;
@@ -172,51 +258,4 @@ async fn has_substitute(client: &Client, copy: &Instance, others: &[Instance]) -
         }
     }
     false
-}
-
-async fn is_held(session: &Session<'_>, service: &str) -> Result<bool, Error> {
-    Ok(Box::pin(pause::read(session, service)).await?.is_some_and(|pause| pause["maxHoldMs"] == HOLD_MS))
-}
-
-async fn set_pause(
-    operator: &Client,
-    service: &str,
-    state: &str,
-    hold_ms: Option<u32>,
-) -> Result<u64, Error> {
-    let mut request = wire::SetPauseRequest::default();
-    (request.service, request.state, request.max_hold_ms) = (service.to_owned(), state.to_owned(), hold_ms);
-    Box::pin(operator.set_pause(request)).await
-}
-
-async fn hold(session: &Session<'_>, operator: &Client, service: &str) -> Result<(), CliError> {
-    session.log(&format!("holding the requests of {service}, which no other host can take"));
-    let what = format!("cannot hold the requests of {service}");
-    let revision = set_pause(operator, service, "paused", Some(HOLD_MS)).await;
-    let barrier = operator.table_barrier(Table::Pauses, revision.map_err(|error| failed(&what, &error))?);
-    let outcome = barrier.wait().await.map_err(|error| failed(&what, &error))?;
-    if outcome.report.is_confirmed() && outcome.failed.is_empty() {
-        return Ok(());
-    }
-    let hint = "see `registryctl balancers`, and repeat the command".to_owned();
-    Err(CliError::TimedOut { what: format!("{what}: {outcome}"), hint })
-}
-
-/// Ends the pause, unless an operator has replaced it. A signal does not interrupt it.
-async fn resume(session: &Session<'_>, operator: &Client, service: &str) -> Result<(), CliError> {
-    let end = Instant::now() + RETRY_TIME;
-    loop {
-        let result = match is_held(session, service).await {
-            Ok(true) => set_pause(operator, service, "running", None).await.map(drop),
-            other => other.map(drop),
-        };
-        let Err(error) = result else { return Ok(()) };
-        if Instant::now() >= end {
-            return Err(CliError::TimedOut {
-                what: format!("{service} may still be paused: {error}"),
-                hint: format!("repeat the command, or run `registryctl service resume {service}`"),
-            });
-        }
-        sleep(POLL_INTERVAL).await;
-    }
 }

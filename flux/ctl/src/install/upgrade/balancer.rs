@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::install::running::{self, State};
 use crate::install::turn::{Obstacle, wait};
-use crate::install::{journal, units};
+use crate::install::{failpoint, journal, units};
 use crate::{CliError, Session};
 
 pub(super) const UNIT: &str = "flux-balancer.service";
@@ -22,6 +22,7 @@ pub(super) async fn upgrade(session: &Session<'_>, limit: Duration) -> Result<St
     session.log(&format!("replacing {UNIT} in place"));
     let sent = units::systemctl(&["kill", "--kill-whom=main", "--signal=USR2", UNIT]).await;
     sent.map_err(|why| CliError::Other(format!("cannot signal {UNIT}: {why}")))?;
+    failpoint::reach("upgrade-balancer");
     let has_taken_over = async || -> Result<State, Obstacle> {
         match running::look(UNIT, PROGRAM).await? {
             State::Current => Ok(State::Upgraded),

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::install::failpoint;
 use crate::install::layout::{Layout, NODE_CONFIG};
 use crate::install::running::{self, State};
 use crate::install::turn::{Obstacle, POLL_INTERVAL, Turns, wait};
@@ -45,8 +46,9 @@ pub(super) async fn upgrade(
             );
         }
         running::restart(session, UNIT, PROGRAM).await?;
+        failpoint::reach("upgrade-node");
         wait(session, limit, &is_back).await?;
-        Ok(State::Upgraded)
+        Ok(State::Restarted)
     };
     turns.take(session, "node", others, restart).await
 }

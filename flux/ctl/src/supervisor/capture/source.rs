@@ -20,7 +20,7 @@ const REFUSAL_GAP: Duration = Duration::from_secs(5);
 pub(super) async fn serve(session: &Session<'_>, store: &Store, service: &str, host: &str) -> Infallible {
     let mut idle = ServeLogsRequest::default();
     (idle.service, idle.host, idle.wait_ms) = (service.to_owned(), host.to_owned(), HOLD_MS);
-    idle.id = format!("{:016x}", fastrand::u64(..));
+    idle.id = format!("{:016x}", store.source());
     let mut next: Option<ServeLogsRequest> = None;
     loop {
         let gap = match session.call(next.take().unwrap_or_else(|| idle.clone())).await {

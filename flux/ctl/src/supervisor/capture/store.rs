@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use memchr::{memchr, memrchr};
 use proto::registry::v1::{LogEntry, LogPage};
 
 use super::secrets::Secrets;
 use crate::output::unix_ms;
+use crate::supervisor::inheritance;
 
 /// The output that is kept of each copy. The second limit matters only if its writes average less than 32 bytes.
 pub(super) const KEPT_BYTES: usize = 256 << 10;
@@ -48,6 +50,7 @@ pub(super) struct Store(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     copies: BTreeMap<u64, Tail>,
+    source: Option<u64>,
     last_id: u64,
     ended: VecDeque<u64>,
     /// The number of bytes that all copies have recorded.
@@ -72,6 +75,30 @@ struct Chunk {
 }
 
 impl Store {
+    /// Returns the id under which readers remember their position.
+    pub fn source(&self) -> u64 {
+        *self.lock().source.get_or_insert_with(|| fastrand::u64(..))
+    }
+
+    pub fn save(&self) -> inheritance::Output {
+        let (source, state) = (self.source(), self.lock());
+        let tails = state.copies.iter().map(|(id, tail)| (*id, tail.save())).collect();
+        inheritance::Output { source, end: state.end, tails }
+    }
+
+    /// The copies that are not `running` count as ended.
+    pub fn restore(saved: &inheritance::Output, running: &[u64]) -> Store {
+        let store = Store(Arc::new(Mutex::new(State {
+            copies: saved.tails.iter().map(|(id, tail)| (*id, Tail::restore(tail))).collect(),
+            source: Some(saved.source),
+            last_id: saved.tails.keys().copied().max().unwrap_or(0),
+            ended: VecDeque::new(),
+            end: saved.end,
+        })));
+        saved.tails.keys().filter(|id| !running.contains(id)).for_each(|id| store.close(*id));
+        store
+    }
+
     /// Adds a copy, and returns its id.
     pub fn open(&self, origin: Origin) -> u64 {
         let state = &mut *self.lock();
@@ -176,6 +203,36 @@ impl Store {
 }
 
 impl Tail {
+    fn save(&self) -> inheritance::Tail {
+        let chunks = self.chunks.iter().map(|it| (it.position, it.at_ms, BASE64_STANDARD.encode(&it.data)));
+        inheritance::Tail {
+            name: self.origin.name.clone(),
+            version: self.origin.version.clone(),
+            secrets: self.origin.secrets.0.clone(),
+            chunks: chunks.collect(),
+            open: self.open.clone(),
+            written_ms: self.written_ms,
+        }
+    }
+
+    fn restore(saved: &inheritance::Tail) -> Tail {
+        let chunks = saved.chunks.iter().filter_map(|(position, at_ms, data)| {
+            Some(Chunk {
+                position: *position,
+                at_ms: *at_ms,
+                data: BASE64_STANDARD.decode(data).ok()?.into(),
+            })
+        });
+        let (chunks, secrets) = (chunks.collect::<VecDeque<_>>(), Secrets(saved.secrets.clone()));
+        Tail {
+            origin: Arc::new(Origin { name: saved.name.clone(), version: saved.version.clone(), secrets }),
+            bytes: chunks.iter().map(|it| it.data.len()).sum(),
+            chunks,
+            open: saved.open.clone(),
+            written_ms: saved.written_ms,
+        }
+    }
+
     fn add(&mut self, stream: Stream, piece: &[u8], end: &mut u64) {
         let open = &mut self.open[stream as usize];
         open.extend_from_slice(&piece[..piece.len().min(LINE_BYTES_MAX - open.len())]);

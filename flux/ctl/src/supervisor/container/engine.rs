@@ -3,6 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::fs::MetadataExt;
+use std::process::Stdio;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -69,7 +70,9 @@ impl Engine {
                 format!("no result after {}", humantime::format_duration(limit)),
             )
         };
-        let output = timeout(limit, Box::pin(self.family.run_helper(command))).await.map_err(late)??;
+        let output = timeout(limit, Box::pin(self.family.run_helper(command, Stdio::null())))
+            .await
+            .map_err(late)??;
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }

@@ -15,6 +15,7 @@ use super::words::Words;
 use crate::internal_listener::Bridge;
 use crate::supervisor::family::Family;
 use crate::supervisor::flags::Pull;
+use crate::supervisor::inheritance;
 use crate::supervisor::launch::Launch;
 use crate::{CliError, Session};
 
@@ -88,6 +89,16 @@ impl Image {
             earlier: Vec::new(),
             refresh: None,
         })
+    }
+
+    pub fn save(&self) -> inheritance::Image {
+        inheritance::Image { id: self.entry.id.clone(), has_unlimited_log: self.has_unlimited_log }
+    }
+
+    /// Takes the place of [`Image::obtain`] after a handover.
+    pub fn restore(mut self, saved: &inheritance::Image) -> Image {
+        (self.entry.id, self.has_unlimited_log) = (saved.id.clone(), saved.has_unlimited_log);
+        self
     }
 
     /// Returns the bridge of the containers' network.

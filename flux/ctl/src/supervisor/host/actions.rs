@@ -49,7 +49,7 @@ impl Handle {
     }
 }
 
-impl<'a> Host<'a, '_> {
+impl<'a, 's> Host<'a, 's> {
     /// Carries out the plan's actions. Breaks if `run` must exit.
     pub(super) fn act(&mut self, now: Instant) -> ControlFlow<()> {
         let actions = self.plan.actions(now);
@@ -57,7 +57,10 @@ impl<'a> Host<'a, '_> {
         for action in actions {
             match action {
                 Action::Work { release, version, work } => self.begin_work(release, &version, work),
-                Action::Start(start) => self.start(start),
+                Action::Start(start) => {
+                    let (replica, orders) = self.add_copy(start);
+                    self.tasks.push(Box::pin(replica.run(orders)));
+                }
                 Action::Stop { id, force } => self.copies[&id].order(Order::Stop { force }),
                 Action::Resume(id) => self.copies[&id].order(Order::Resume),
                 Action::Reloaded(result) => self.end_reload(result),
@@ -103,7 +106,7 @@ impl<'a> Host<'a, '_> {
         self.tasks.push(Box::pin(async move { _ = cancel.run_until_cancelled(task).await }));
     }
 
-    fn start(&mut self, start: Start) {
+    pub(super) fn add_copy(&mut self, start: Start) -> (Replica<'a, 's>, mpsc::UnboundedReceiver<Order>) {
         let (id, release, slot) = (start.id, start.release, self.slots[start.slot as usize].clone());
         let (orders, inbox) = mpsc::unbounded_channel();
         let handle =
@@ -116,7 +119,7 @@ impl<'a> Host<'a, '_> {
             start,
             slot,
         };
-        self.tasks.push(Box::pin(replica.run(inbox)));
+        (replica, inbox)
     }
 
     /// Records the wanted release once it serves, and again if a rollback returns to it.

@@ -32,7 +32,7 @@ impl Host<'_, '_> {
     /// Begins the reload or sends its outcome if it is time, and returns whether it did.
     pub(super) fn advance_reload(&mut self) -> bool {
         self.reload = match self.reload.take() {
-            Some(Reload::Waiting(Request { order, caller, reply })) if self.plan.can_reload() => {
+            Some(Reload::Waiting(Request { order, caller, reply, .. })) if self.plan.can_reload() => {
                 Some(match next_launch(&self.launch, order, caller) {
                     Ok(next) => self.begin_reload(reply, next),
                     Err(error) => {

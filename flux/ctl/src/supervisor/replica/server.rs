@@ -4,12 +4,13 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
+use flux_client::Instance;
 use flux_records::plan::Role;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Replica;
 use crate::CliError;
-use crate::supervisor::address::Claim;
+use crate::supervisor::address::{Claim, claim_port};
 use crate::supervisor::context::{Event, Identity};
 use crate::supervisor::entry::Entry;
 use crate::supervisor::health::Check;
@@ -30,6 +31,8 @@ pub(super) struct Server<'a, 's> {
     /// Shared once the copy is healthy.
     check: Rc<Check>,
     was_healthy: bool,
+    /// Whether it has come from a handover, and has not been checked since.
+    is_adopted: bool,
     _claim: Option<Claim>,
 }
 
@@ -40,10 +43,28 @@ impl<'a, 's> Server<'a, 's> {
         let (session, launch) = (context.session, &release.launch);
         let (instance, claim) =
             launch.next_instance(session, version, context.host, slot.port(&start.version)).await?;
+        Server::at(replica, instance, claim)
+    }
+
+    /// Continues with an instance that is registered.
+    pub fn adopt(replica: &Replica<'a, 's>, instance: Instance) -> Result<Server<'a, 's>, CliError> {
+        let claim = claim_port(instance.port).ok();
+        let mut server = Server::at(replica, instance, claim)?;
+        server.entry.adopt();
+        Ok(Server { was_healthy: true, is_adopted: true, ..server })
+    }
+
+    fn at(
+        replica: &Replica<'a, 's>,
+        instance: Instance,
+        claim: Option<Claim>,
+    ) -> Result<Server<'a, 's>, CliError> {
+        let Replica { context, release, start, slot, .. } = replica;
+        let (session, launch) = (context.session, &release.launch);
         let routes = launch.flags.routes.parse(&instance.service).unwrap_or_default();
         let check = Rc::new(Check::new(&session.client, &instance, routes)?);
         let entry = Entry::new(session, launch.clone(), instance, slot.clone(), start.release);
-        Ok(Server { entry, check, was_healthy: false, _claim: claim })
+        Ok(Server { entry, check, was_healthy: false, is_adopted: false, _claim: claim })
     }
 
     pub fn was_healthy(&self) -> bool {
@@ -54,7 +75,7 @@ impl<'a, 's> Server<'a, 's> {
     pub async fn serve(
         &mut self,
         replica: &Replica<'_, '_>,
-        running: &Running,
+        running: &Rc<Running>,
     ) -> Result<Infallible, CliError> {
         let (context, flags) = (&replica.context, &replica.release.launch.flags);
         let role = if self.was_healthy { Role::First } else { replica.start.role };
@@ -70,14 +91,27 @@ impl<'a, 's> Server<'a, 's> {
             end += began.elapsed();
             context.send(Event::Waiting(String::new()));
         }
+        let is_ready = std::mem::take(&mut self.is_adopted) && Box::pin(self.recall()).await;
         let (name, port) = (self.entry.instance.id.clone(), self.entry.instance.port);
-        context.send(Event::Healthy(Rc::new(Identity { name, port, check: Some(self.check.clone()) })));
+        let (check, record) = (Some(self.check.clone()), Some(self.entry.record.clone()));
+        let identity = Identity { name, port, check, record, running: Rc::downgrade(running) };
+        context.send(Event::Healthy(Rc::new(identity)));
         match role {
+            _ if is_ready => {}
             Role::First => Box::pin(self.become_ready(replica)).await?,
             Role::Replacement | Role::Reload => Box::pin(self.become_ready_by(end, limit)).await?,
         }
         context.send(Event::Ready);
         Ok(Box::pin(self.entry.keep()).await)
+    }
+
+    /// Learns again how an adopted copy takes requests, which a deploy's checks need. Only the balancers judge its health.
+    /// Returns whether it still has its registration.
+    async fn recall(&mut self) -> bool {
+        let check = Rc::get_mut(&mut self.check).expect("it is not shared yet");
+        let _ = check.run(Instant::now()).await;
+        check.finish();
+        self.entry.confirm_adoption().await
     }
 
     /// Waits until the program's own listener passes the health check.

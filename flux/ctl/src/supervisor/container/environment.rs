@@ -19,20 +19,20 @@ const LINE_BYTES_MAX: usize = 60_000;
 const ENV_FLAG: [&str; 2] = ["--env", "-e"];
 
 #[derive(Default)]
-pub(super) struct Handover {
-    file: Option<NamedTempFile>,
+pub(super) struct Environment {
+    pub file: Option<NamedTempFile>,
     /// For the environment of the engine's command.
     pub exported: Vec<(String, String)>,
 }
 
-impl Handover {
-    pub fn new(words: &Words, launch: &Launch, variables: &Variables) -> io::Result<Handover> {
-        let (mut handover, mut text) = (Handover::default(), String::new());
+impl Environment {
+    pub fn new(words: &Words, launch: &Launch, variables: &Variables) -> io::Result<Environment> {
+        let (mut environment, mut text) = (Environment::default(), String::new());
         for (name, value) in variables.pairs() {
             // The engine's `--env NAME` would unset a variable that only the file has.
             let is_requested = words.values(&ENV_FLAG).any(|word| word == name);
             if is_requested || value.contains(['\n', '\r']) || name.len() + value.len() > LINE_BYTES_MAX {
-                handover.exported.push((name.to_owned(), value.to_owned()));
+                environment.exported.push((name.to_owned(), value.to_owned()));
             } else {
                 text.extend([name, "=", value, "\n"]);
             }
@@ -45,9 +45,9 @@ impl Handover {
                 .map(PathBuf::from)
                 .filter(|it| it.is_absolute())
                 .find_map(|it| NamedTempFile::new_in(it).ok());
-            handover.file.insert(file.map_or_else(NamedTempFile::new, Ok)?).write_all(text.as_bytes())?;
+            environment.file.insert(file.map_or_else(NamedTempFile::new, Ok)?).write_all(text.as_bytes())?;
         }
-        Ok(handover)
+        Ok(environment)
     }
 
     pub fn flags(&self) -> impl Iterator<Item = OsString> {

@@ -1,0 +1,131 @@
+//! Replaces the supervisor's own program with `exec`. The process keeps its id, its children and their pipes, so neither the
+//! copies nor systemd notice.
+//!
+//! A failure after the `exec` would end the copies. So the new program first runs as a child, and checks that it can continue.
+
+use std::convert::Infallible;
+use std::ffi::{CString, OsString};
+use std::fs::File;
+use std::io::{self, Read, Seek, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStringExt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use flux_client::{Code, ErrorKind};
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::unistd::execvpe;
+use tokio::process::Command;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::capture::Frozen;
+use super::context::describe;
+use super::family::Family;
+use super::flags::Run;
+use super::inheritance::Inheritance;
+use super::launch::Launch;
+use super::release::Release;
+use super::sys::{self, HeldSignals};
+use crate::{CliError, Session};
+
+/// Holds the process id, a colon and the descriptor of the inheritance.
+const VARIABLE: &str = "FLUX_HANDOVER";
+
+/// Begins a refusal that waiting can end.
+pub(crate) const BUSY: &str = "the supervisor is busy";
+
+/// How long the check may take, and how long it tries to reach the registry.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
+const REGISTRY_WAIT: Duration = Duration::from_secs(30);
+
+/// Lets the runtime deliver the signals that it has caught, and write the last messages.
+const SETTLE_TIME: Duration = Duration::from_millis(100);
+
+/// While it exists, the copies' output and the supervisor's signals wait in the kernel, where an `exec` keeps them.
+pub(super) struct Prepared {
+    _output: Frozen,
+    _signals: HeldSignals,
+}
+
+/// Has the new program [`check`] `inheritance`.
+pub(super) async fn prepare(family: &Family, inheritance: &Inheritance) -> Result<Prepared, String> {
+    let mut line: Vec<OsString> = std::env::args_os().collect();
+    let at =
+        line.iter().skip(1).position(|word| word == "run").ok_or("the process is not `registryctl run`")?;
+    // A release without handovers rejects the flag.
+    line.insert(at + 1, "--check-handover".into());
+    let (program, mut command) = (line[0].display(), Command::new(&line[0]));
+    command.args(&line[1..]);
+    let run = async { timeout(CHECK_TIMEOUT, family.run_helper(command, store(inheritance)?.into())).await? };
+    let output = Box::pin(run).await.map_err(|error| format!("cannot run {program}: {error}"))?;
+    if !output.status.success() || output.stdout != inheritance.follower.as_bytes() {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let why = errors.lines().find(|line| !line.contains("warning: ")).unwrap_or("it gave no reason");
+        return Err(format!("{program} cannot take over, and {}: {why}", describe(output.status)));
+    }
+    let _output = family.capture.freeze().await.ok_or(format!("{BUSY}: nothing reads its output"))?;
+    let _signals = HeldSignals::new().map_err(|error| format!("cannot block signals: {error}"))?;
+    sleep(SETTLE_TIME).await;
+    Ok(Prepared { _output, _signals })
+}
+
+/// Reads an inheritance from standard input, and prints its follower's id if this program can continue with it.
+pub(crate) async fn check(session: &mut Session<'_>, flags: &Run) -> Result<(), CliError> {
+    let inheritance = read(io::stdin()).map_err(failed)?;
+    let family = Rc::new(Family::new(None).map_err(failed)?);
+    flags.check()?;
+    Launch::restore(&inheritance.launch, flags)?;
+    for release in &inheritance.releases {
+        Release::restore(&family, release, flags, &inheritance.follower)?;
+    }
+    // The old program may know nodes that have replaced all those of the command line.
+    let end = Instant::now() + REGISTRY_WAIT;
+    while let Err(error) = Box::pin(session.client.service_settings(&flags.instance.service)).await {
+        if error.code() == Code::Unimplemented {
+            break;
+        } else if Instant::now() >= end || error.kind() != ErrorKind::Other {
+            return Err(CliError::call("cannot reach the registry", error));
+        }
+        sleep(SETTLE_TIME).await;
+    }
+    session.print(&inheritance.follower)
+}
+
+/// Executes this process's command line again. After a failure, nothing has changed.
+pub(super) fn execute(inheritance: &Inheritance, _prepared: Prepared) -> io::Result<Infallible> {
+    let file = store(inheritance)?;
+    let own = (VARIABLE.into(), format!("{}:{}", std::process::id(), file.as_raw_fd()).into());
+    let variables = std::env::vars_os().filter(|(name, _)| name != VARIABLE).chain([own]);
+    let variables =
+        variables.map(|(name, value)| CString::new([name.into_vec(), value.into_vec()].join(&b'=')));
+    let variables = variables.collect::<Result<Vec<_>, _>>()?;
+    let line =
+        std::env::args_os().map(|word| CString::new(word.into_vec())).collect::<Result<Vec<_>, _>>()?;
+    let descriptors = [inheritance.descriptors(), vec![file.as_raw_fd()]].concat();
+    let result = (descriptors.iter().try_for_each(|fd| sys::set_inherited(*fd, true)))
+        .and_then(|()| Ok(execvpe(&line[0], &line, &variables)?));
+    descriptors.iter().for_each(|fd| _ = sys::set_inherited(*fd, false));
+    result
+}
+
+/// Returns what the previous program of this process has left. Call it at most once.
+pub(super) fn receive() -> Result<Option<Box<Inheritance>>, CliError> {
+    let (value, prefix) = (std::env::var(VARIABLE).unwrap_or_default(), format!("{}:", std::process::id()));
+    let Some(fd) = value.strip_prefix(&prefix).and_then(|fd| fd.parse().ok()) else { return Ok(None) };
+    sys::inherit(fd).map(File::from).and_then(read).map(Some).map_err(failed)
+}
+
+pub(super) fn failed(error: io::Error) -> CliError {
+    CliError::Other(format!("cannot take over from the previous supervisor: {error}"))
+}
+
+/// The file is in memory, because it has secrets and the disk may be full.
+fn store(inheritance: &Inheritance) -> io::Result<File> {
+    let mut file = File::from(memfd_create(c"flux-handover", MFdFlags::MFD_CLOEXEC)?);
+    file.write_all(&serde_json::to_vec(inheritance)?)?;
+    file.rewind().map(|()| file)
+}
+
+fn read(from: impl Read) -> io::Result<Box<Inheritance>> {
+    Ok(serde_json::from_str(&io::read_to_string(from)?)?)
+}

@@ -1,0 +1,141 @@
+//! What a supervisor passes to the program that replaces it, as JSON. The two are of different releases, so fields may only
+//! be added, with a default. Each descriptor stays open across the `exec`, and then belongs to the first that takes it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::os::fd::RawFd;
+
+use serde::{Deserialize, Serialize};
+
+use super::slot::Saved;
+
+type Variables = BTreeMap<String, String>;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Inheritance {
+    pub process: Process,
+    /// The connection of the client that waits for the outcome.
+    pub reply: Option<RawFd>,
+    /// The name and the id under which the supervisor reports.
+    pub host: String,
+    pub follower: String,
+    pub assignment: Option<Assignment>,
+    pub launch: Launch,
+    pub slots: Vec<Saved>,
+    pub releases: Vec<Release>,
+    pub output: Output,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Process {
+    /// The number of handovers so far.
+    pub generation: u32,
+    /// The listener for `registryctl reload`.
+    pub socket: Option<RawFd>,
+    pub is_under_nohup: bool,
+}
+
+/// An assignment outside a deploy.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Assignment {
+    pub version: String,
+    pub revision: u64,
+    pub has_orders: bool,
+    pub standby: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Launch {
+    /// `None` stands for those of the process.
+    pub arguments: Option<Vec<OsString>>,
+    pub directory: Option<OsString>,
+    pub environment: Vec<(OsString, OsString)>,
+    pub edits: Option<(Variables, Variables)>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Release {
+    /// Otherwise it is on standby.
+    pub is_wanted: bool,
+    pub version: String,
+    pub launch: Launch,
+    pub variables: Variables,
+    pub engine_variables: Vec<(String, String)>,
+    pub image: Option<Image>,
+    pub copies: Vec<Replica>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Image {
+    pub id: String,
+    pub has_unlimited_log: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Replica {
+    pub name: String,
+    pub slot: u32,
+    /// The protobuf message of the instance as its flags describe it, with its `reg_rev`. A worker has none.
+    pub record: Option<Vec<u8>>,
+    pub child: Child,
+    pub container: Option<Container>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Child {
+    pub pid: i32,
+    pub mark: String,
+    /// The guard's process id and standard input.
+    pub guard: Option<(i32, RawFd)>,
+    pub pipes: Option<Pipes>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Container {
+    pub name: String,
+    pub id: Option<String>,
+    pub claim: RawFd,
+    pub variables_file: Option<OsString>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Pipes {
+    /// The key in [`Output::tails`].
+    pub tail: u64,
+    /// Standard output and standard error.
+    pub readers: [Option<RawFd>; 2],
+}
+
+/// What `registryctl logs` shows.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Output {
+    pub source: u64,
+    pub end: u64,
+    pub tails: BTreeMap<u64, Tail>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Tail {
+    pub name: String,
+    pub version: String,
+    pub secrets: BTreeSet<String>,
+    /// The position, the time in milliseconds and the Base64 of each chunk.
+    pub chunks: Vec<(u64, u64, String)>,
+    pub open: [Vec<u8>; 2],
+    pub written_ms: u64,
+}
+
+impl Inheritance {
+    pub fn copies(&self) -> impl Iterator<Item = &Replica> {
+        self.releases.iter().flat_map(|release| &release.copies)
+    }
+
+    pub fn descriptors(&self) -> Vec<RawFd> {
+        let mut all = vec![self.process.socket, self.reply];
+        for Replica { child, container, .. } in self.copies() {
+            all.extend([child.guard.map(|it| it.1), container.as_ref().map(|it| it.claim)]);
+            all.extend(child.pipes.iter().flat_map(|it| it.readers));
+        }
+        all.into_iter().flatten().collect()
+    }
+}
