@@ -59,6 +59,8 @@
 //! | Read past state | [`Client::history`], [`Client::audited_history`], [`Client::list_at`] |
 //! | Make single writes | [`Client::put`], [`Client::heartbeat`], [`Client::set_status`], [`Client::deregister`] |
 //! | Manage many instances | [`Client::pipeline`], [`Pipeline`] |
+//! | Read, write and watch keys | [`Client::keys`], [`Keys`], [`KeyWatch`] |
+//! | Hold a lock | [`Client::lock`], [`LockGuard`] |
 //! | Manage tokens | [`Client::create_token`], [`Client::tokens`], [`Client::revoke_token`], [`Client::whoami`] |
 //! | Administer the cluster | [`Client::members`], [`Client::status`], [`Client::add_learner`], [`Client::backup`] |
 //!
@@ -119,7 +121,7 @@
 //! `protocol` is `grpc` or `http`, and `status` is `success` or `failure`. `operation` is one of `register`,
 //! `heartbeat`, `deregister`, `get_healthy_services` (any list call), `set_status`, `get`, `list_services`, `members`,
 //! `status`, `change_members`, `history`, `restore`, `snapshot`, `release_leases`, `roster`, `acknowledge`, `barrier`,
-//! `deploys`, `settings`, `routes`, `tables`, `traffic` and `tokens`.
+//! `deploys`, `settings`, `routes`, `tables`, `keys`, `locks`, `traffic` and `tokens`.
 //!
 //! Logs are emitted through [`tracing`](https://docs.rs/tracing), with targets that start with `flux::`.
 //!

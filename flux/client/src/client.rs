@@ -23,7 +23,9 @@ pub use self::traffic::{
 #[cfg(doc)]
 use crate::Code;
 use crate::failover::Dispatcher;
+use crate::keys::{self, Keys};
 use crate::leader_hint::Node;
+use crate::lock::Lock;
 use crate::transport::call::Call;
 use crate::{
     Answer, Error, History, Instance, Member, NodeStatus, Pipeline, Registration, ServiceSummary, Status,
@@ -51,9 +53,15 @@ pub struct Client {
     pub(crate) dispatcher: Arc<Dispatcher>,
     /// The reason recorded for writes that do not specify one. May be empty.
     pub(crate) why: Arc<str>,
+    keys: Arc<keys::Shared>,
 }
 
 impl Client {
+    fn new(dispatcher: Dispatcher, why: Arc<str>) -> Client {
+        let dispatcher = Arc::new(dispatcher);
+        Client { keys: Arc::new(keys::Shared::new(&dispatcher)), dispatcher, why }
+    }
+
     /// Creates a client with default settings. Connections are opened on first use.
     ///
     /// An endpoint has the form `http://host:port`, `https://host:port` or `host:port`. One string may hold several,
@@ -77,7 +85,18 @@ impl Client {
     /// The reason may be up to 256 bytes long. It appears in [`Client::history`].
     #[doc(alias = "with_reason")]
     pub fn because(&self, why: impl Into<Arc<str>>) -> Client {
-        Client { dispatcher: Arc::clone(&self.dispatcher), why: why.into() }
+        Client { why: why.into(), ..self.clone() }
+    }
+
+    /// Returns the key store.
+    pub fn keys(&self) -> Keys {
+        Keys::new(Arc::clone(&self.keys), Arc::clone(&self.why))
+    }
+
+    /// Returns the lock with the name `key`. If acquiring it creates the key, releasing it deletes the key. An existing
+    /// key keeps its value.
+    pub fn lock(&self, key: &str) -> Lock {
+        Lock::new(self.keys(), key)
     }
 
     /// Registers `instance` and keeps it registered with a background task. See [`Registration`].
@@ -233,7 +252,7 @@ impl Client {
         let advertised = Node::from_urls(&member.rest, &member.rest).ok_or_else(|| refused("invalid URL"))?;
         let node = self.dispatcher.nodes().direct_address_of(&advertised).map_err(refused)?;
         let dispatcher = self.dispatcher.sibling(node, timeout.min(builder::CALL_TIMEOUT_MAX));
-        Ok(Client { dispatcher: Arc::new(dispatcher), why: Arc::clone(&self.why) })
+        Ok(Client::new(dispatcher, Arc::clone(&self.why)))
     }
 
     /// Adds a node as a learner, which replicates the log but does not vote. Returns the new member list.

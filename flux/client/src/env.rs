@@ -134,7 +134,7 @@ fn instance<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Instance, Err
 }
 
 /// Returns the kernel's host name. Shells set `HOSTNAME` but often do not export it.
-fn machine() -> Option<String> {
+pub(crate) fn machine() -> Option<String> {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
     Some(name.trim().to_owned()).filter(|name| !name.is_empty())
 }

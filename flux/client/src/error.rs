@@ -45,7 +45,7 @@ pub enum Code {
     Precondition,
     /// `reg_rev` did not match, because a newer registration holds the id.
     Superseded,
-    /// The lease has expired. Register again.
+    /// The lease has expired, or a lock is lost. Register or acquire again.
     LeaseLost,
     /// The write's sequence number has left the registry's deduplication window, so its outcome is unknown. The write
     /// may be sent again as a new request.
@@ -105,6 +105,13 @@ impl Error {
             "PERMISSION_DENIED" => Error { kind: ErrorKind::PermissionDenied, ..Error::invalid(message) },
             _ => Error::new(Code::named(name).unwrap_or(fallback), message),
         }
+    }
+
+    /// Converts the error of one call in a pipeline or a batch.
+    pub(crate) fn from_call(error: proto::registry::v1::CallError) -> Error {
+        Error::from_registry(&error.code, Code::Internal, error.message)
+            .retryable(Some(error.retryable))
+            .no_effect(Some(error.had_no_effect))
     }
 
     /// Creates an error for a failed TLS handshake.

@@ -96,6 +96,25 @@ impl Dispatcher {
         Dispatcher::new(vec![node], Arc::clone(&self.connections), self.name.clone(), limit)
     }
 
+    /// Returns a dispatcher for the same nodes that opens its own connections.
+    pub(crate) fn with_new_connections(&self) -> Dispatcher {
+        let nodes = self.nodes().clone();
+        let configured = nodes.order_configured(Instant::now());
+        let dispatcher =
+            Dispatcher::new(configured, self.connections.separate(), self.name.clone(), self.limit);
+        Dispatcher { nodes: Mutex::new(nodes), ..dispatcher }
+    }
+
+    /// Returns whether the node that the next call tries first is known to speak gRPC.
+    pub(crate) fn uses_grpc(&self) -> bool {
+        let order = self.nodes().order(Instant::now());
+        order.first().and_then(|node| self.connections.cached(node)) == Some(Transport::Grpc)
+    }
+
+    pub(crate) fn identity(&self) -> &str {
+        &self.identity
+    }
+
     pub(crate) fn credentials(&self) -> &Credentials {
         &self.connections.credentials
     }
@@ -199,6 +218,21 @@ impl Dispatcher {
         limit: Duration,
     ) -> Result<Answer<C::Reply>, Error> {
         self.call_as(&mut self.credentials().bearer(), &call, limit).await
+    }
+
+    /// Sends `call` with failover, in what remains of the client's timeout after a wait in the client.
+    pub(crate) async fn call_until<C: Call>(
+        &self,
+        call: &C,
+        deadline: Instant,
+    ) -> Result<Answer<C::Reply>, Error> {
+        // Errors show the time, so it is rounded.
+        let left_us = deadline.saturating_duration_since(Instant::now()).as_micros() as u64;
+        let left = Duration::from_millis(left_us.div_ceil(10_000) * 10);
+        if left.is_zero() {
+            return Err(Error::new(Code::Unavailable, exhausted_message(self.limit)));
+        }
+        self.call_within(&mut self.credentials().bearer(), call, left, self.limit * 2 / 5).await
     }
 
     /// Sends `call` with the token `bearer`. If that is denied and the token file has another one, it replaces `bearer`

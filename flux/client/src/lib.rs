@@ -18,7 +18,9 @@ mod follower;
 mod instance;
 #[doc(hidden)]
 pub mod internal;
+mod keys;
 mod leader_hint;
+mod lock;
 mod log;
 mod metrics;
 mod participant;
@@ -58,6 +60,11 @@ pub use flux_records::follow::{Assignment, CopyReport, CopyState};
 pub use flux_records::{Placement, check_version};
 pub use follower::{FOLLOWER_KEY, Follower};
 pub use instance::{Instance, Status, TTL_DEFAULT, WEIGHT_DEFAULT};
+pub use keys::{
+    FailedCheck, KEY_BYTES_MAX, KeyChange, KeyEntry, KeySelector, KeyUpdate, KeyWatch, Keys, OperationResult,
+    Transaction, TransactionOutcome, VALUE_BYTES_MAX, check_key,
+};
+pub use lock::{Acquisition, Lock, LockGuard};
 pub use participant::{Participant, Report};
 // The balancer counts with this. It is not part of the stable API.
 #[doc(hidden)]

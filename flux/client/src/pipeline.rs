@@ -1,7 +1,7 @@
 //! The pipeline handle, which queues writes and heartbeats for one shared gRPC stream.
 
 mod queue;
-mod sequence_window;
+pub(crate) mod sequence_window;
 mod stream_task;
 
 use std::sync::Arc;

@@ -132,6 +132,11 @@ impl Connections {
         })
     }
 
+    /// Returns separate connections with the same settings.
+    pub(crate) fn separate(&self) -> Arc<Connections> {
+        Connections::new(self.choice, Arc::clone(&self.credentials), self.metrics.clone())
+    }
+
     pub(crate) fn grpc(&self) -> &grpc::Grpc {
         &self.grpc
     }
@@ -266,7 +271,7 @@ impl Connections {
         }
     }
 
-    fn cached(&self, node: &Node) -> Option<Transport> {
+    pub(crate) fn cached(&self, node: &Node) -> Option<Transport> {
         self.lock().detected.get(node).copied()
     }
 

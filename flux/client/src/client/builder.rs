@@ -152,6 +152,6 @@ impl Builder {
         let connections = Connections::new(self.transport, credentials, metrics);
         let mut dispatcher = Dispatcher::new(nodes, connections, self.name, self.call_timeout);
         dispatcher.numbers_writes = self.numbers_writes;
-        Ok(Client { dispatcher: Arc::new(dispatcher), why: "".into() })
+        Ok(Client::new(dispatcher, "".into()))
     }
 }

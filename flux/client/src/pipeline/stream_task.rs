@@ -225,7 +225,7 @@ impl StreamTask {
                 }
                 response = stream.responses.message() => match response {
                     Ok(Some(response)) => {
-                        if matches!(&response.result, Some(Reply::Error(error)) if rejection(error.clone()).is_denial()) {
+                        if matches!(&response.result, Some(Reply::Error(error)) if Error::from_call(error.clone()).is_denial()) {
                             self.dispatcher.credentials().check_token_file().await;
                         }
                         self.on_response(response, &mut stream);
@@ -326,7 +326,7 @@ impl StreamTask {
             self.dispatcher.observe_revision(&stream.cluster_id, header.revision);
         }
         if let Reply::Error(error) = reply {
-            return self.on_error(response.seq, rejection(error), stream);
+            return self.on_error(response.seq, Error::from_call(error), stream);
         }
         // A call that timed out has already received its error.
         let Some(pending) = self.finish(response.seq) else { return };
@@ -480,10 +480,4 @@ async fn open(dispatcher: &Dispatcher, node: &Node, bearer: &Bearer) -> Result<O
 fn connect_timed_out(node: &Node) -> Failure {
     let why = format!("{}: no response before the call's deadline", node.grpc);
     Failure::no_response(Error::new(Code::Timeout, why))
-}
-
-fn rejection(error: wire::CallError) -> Error {
-    Error::from_registry(&error.code, Code::Internal, error.message)
-        .retryable(Some(error.retryable))
-        .no_effect(Some(error.had_no_effect))
 }
