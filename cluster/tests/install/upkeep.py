@@ -152,7 +152,7 @@ class Cluster:
         assert "working majority" in failure(self.b, "registryctl recover --yes")
         for port in ("10.0.0.1", "10.0.0.3"):
             self.site.set_link(port, "down")
-        assert "registryctl recover" in failure(self.b, "registryctl doctor")
+        eventually("doctor names the command", lambda: "registryctl recover" in self.b.output("registryctl doctor"))
 
         def recover() -> None:
             assert "not confirmed" in failure(self.b, "echo n | script -qec 'registryctl recover' /dev/null")
@@ -166,9 +166,14 @@ class Cluster:
     def move_the_only_node(self) -> None:
         address(self.b, "add", 2)
         command = "registryctl hosts address --nodes 10.0.0.2"
-        assert command in self.b.run("registryctl hosts address 10.0.0.2 2>&1")
-        self.d.run(command)
-        address(self.b, "delete", 12)
+        self.b.run("registryctl install wiki --route wiki.example.com --version v1 -- /srv/server")
+
+        def move() -> None:
+            assert command in self.b.run("registryctl hosts address 10.0.0.2 2>&1")
+            self.d.run(command)
+            address(self.b, "delete", 12)
+
+        under_load(self.b, url(2, "wiki.example.com"), move)
         self.await_health(2, 14)
 
     def grow_again(self) -> None:

@@ -3,6 +3,7 @@
 //! The other nodes seek a silent member at the address in its host's record, so the node keeps its id and its data.
 
 mod peers;
+mod relay;
 mod text;
 
 use std::net::IpAddr;
@@ -76,7 +77,12 @@ async fn change(
         return Ok(record);
     }
     failpoint::reach("address-recorded");
-    let old: Vec<String> = earlier(layout)?.iter().map(IpAddr::to_string).collect();
+    let addresses = earlier(layout)?;
+    // Forwarded clients come from this host's address, which a rule for anonymous access may trust.
+    let has_rules = !parse(&layout.read(layout::NODE_CONFIG)?.unwrap_or_default())["anonymous"].is_null();
+    let is_only_node = layout.endpoints()? == [record.endpoint()];
+    let _relay = (is_only_node && !has_rules).then(|| relay::start(&addresses, record.address));
+    let old: Vec<String> = addresses.iter().map(IpAddr::to_string).collect();
     if layout.is_system && record.has_balancer() {
         Box::pin(restart_balancer(session, layout, &record)).await?;
     }
@@ -119,10 +125,9 @@ async fn move_host(
             result => result?,
         }
     } else if marker.is_none() {
-        let known = layout.endpoints()?;
-        if flags.nodes.iter().all(|address| known.contains(&peers::endpoint(*address))) {
+        if flags.nodes.is_empty() {
             Box::pin(await_cluster(session, layout, changes, flags, &new)).await?;
-            return Ok((new, layout.has(MARKER)));
+            return Ok((new, false));
         }
         changes.write(MARKER, "", 0o600, None)?;
     }
@@ -194,7 +199,8 @@ fn check(layout: &Layout, old: &Record, new: &Record) -> Result<(), CliError> {
         });
     }
     // The balancer keeps its ports, and a repetition may find the node on the new ones.
-    let mut moving = new.clone();
+    // Consul's API may since have been set to listen on all addresses.
+    let mut moving = Record { consul: None, ..new.clone() };
     moving.roles.retain(|role| role == NODE && !layout.has(MARKER));
     checks::ports(layout, &moving, false).map_err(|error| match error {
         CliError::Usage { what, .. } => {
@@ -331,12 +337,8 @@ async fn await_cluster(
                 }
             },
         };
-        if needs_peers && !others.is_empty() {
-            changes.are_kept = true;
-            changes.write(MARKER, &layout.read(MARKER)?.unwrap_or_default(), 0o600, None)?;
-            if peers::set(layout, changes, &others)? {
-                restart(session, layout, "flux-registry").await?;
-            }
+        if needs_peers && !others.is_empty() && peers::set(layout, changes, &others)? {
+            restart(session, layout, "flux-registry").await?;
         }
         if Instant::now() >= deadline {
             let hint = format!(
