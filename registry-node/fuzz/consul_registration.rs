@@ -4,7 +4,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use registry_catalog::SpecLimits;
-use registry_formats::consul::registration;
+use registry_formats::consul::{registration, session, txn};
 use registry_fuzz::{CALLER, check_accepted, consul_record};
 
 fuzz_target!(|body: &[u8]| {
@@ -21,4 +21,5 @@ fuzz_target!(|body: &[u8]| {
         check.add_to(&stored.spec, &limits).into_iter().for_each(check_accepted);
     }
     let _ = (registration::check_update(body), registration::removal(body));
+    let _ = (session::parse(body), txn::parse(body));
 });

@@ -198,9 +198,14 @@ impl From<Problem> for Rejection {
 /// Reads a whole request body. Fails with 413 above `Limits::message_bytes_max`, and with 400 after
 /// `Limits::body_timeout`.
 pub async fn read_body(limits: &Limits, body: Body) -> Result<Bytes, Rejection> {
+    read_body_up_to(limits, body, limits.message_bytes_max).await
+}
+
+/// Like [`read_body`], with another limit on the size.
+pub async fn read_body_up_to(limits: &Limits, body: Body, bytes_max: usize) -> Result<Bytes, Rejection> {
     let late = |_| Problem::malformed("timed out reading the request body");
     let headers = HeaderMap::new();
-    let read = api::read(&headers, body, limits.message_bytes_max);
+    let read = api::read(&headers, body, bytes_max);
     Ok(timeout(limits.body_timeout, read).await.map_err(late)??)
 }
 

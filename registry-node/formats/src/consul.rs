@@ -2,6 +2,7 @@
 //!
 //! `registration` turns a request into a spec, and [`Instance`] presents any record in Consul's terms. `view` has the
 //! JSON objects, and `listing` builds the response of each read from them. [`Query`] and `filter` read the parameters.
+//! `kv`, `txn` and `session` cover the key-value store.
 
 mod address;
 pub mod attribute;
@@ -9,13 +10,16 @@ mod boolean;
 pub mod duration;
 pub mod filter;
 mod instance;
+pub mod kv;
 pub mod listing;
 pub mod node;
 mod query;
 pub mod registration;
+pub mod session;
 #[cfg(test)]
 mod tests;
 mod thresholds;
+pub mod txn;
 pub mod view;
 pub mod weights;
 

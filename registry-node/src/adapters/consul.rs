@@ -1,17 +1,20 @@
 //! Consul's HTTP API, on a listener of its own. `docs/reference/consul-api.md` lists the endpoints.
 //!
 //! `call` authenticates each request and reads its query. `reads` serves the catalog and health endpoints from a cache,
-//! `agent` and `external` serve registrations, and `servers` describes the registry itself. `empty` and `unsupported`
-//! answer the rest. Errors are plain text, as in Consul.
+//! `agent` and `external` serve registrations, and `servers` describes the registry itself. `kv`, `txn` and
+//! `sessions` serve the key-value store. `empty` and `unsupported` answer the rest. Errors are plain text, as in Consul.
 
 mod agent;
 mod blocking;
 mod call;
 mod empty;
 mod external;
+mod kv;
 mod reads;
 mod reply;
 mod servers;
+mod sessions;
+mod txn;
 mod unsupported;
 
 use std::{ops::Deref, sync::Arc};
@@ -48,7 +51,9 @@ pub fn router(context: Context) -> Router {
         .merge(agent::routes())
         .merge(external::routes())
         .merge(empty::routes())
-        .merge(unsupported::routes())
+        .merge(kv::routes())
+        .merge(txn::routes())
+        .merge(sessions::routes())
         .fallback(unsupported::path)
         .method_not_allowed_fallback(unsupported::method)
         .layer(middleware::from_fn_with_state(consul.clone(), call::admit))

@@ -3,6 +3,7 @@
 mod backup;
 mod consul_agent;
 mod consul_critical;
+mod consul_keys;
 mod consul_reads;
 mod deploys;
 mod dns;

@@ -6,8 +6,8 @@
 
 mod check;
 mod external;
-mod fields;
-mod near_miss;
+pub(super) mod fields;
+pub(super) mod near_miss;
 #[cfg(test)]
 mod tests;
 
@@ -276,7 +276,7 @@ fn refuse_unsupported(fields: &Fields) -> Result<(), Error> {
     refuse_tenancy(fields)
 }
 
-fn refuse_tenancy(fields: &Fields) -> Result<(), Error> {
+pub(super) fn refuse_tenancy(fields: &Fields) -> Result<(), Error> {
     for name in ["Namespace", "Partition"] {
         if !matches!(fields.text(name)?, "" | "default") {
             return Err(fields.invalid(name, "is not supported; remove it, or use \"default\""));

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use registry_core::{consensus, registry::Error};
+use registry_core::{
+    consensus,
+    registry::{Consistency, Error, Header},
+};
 use registry_formats::consul::Query;
 use tokio::time::{Instant, sleep_until};
 
@@ -15,6 +18,9 @@ use crate::adapters::Operation;
 
 /// The index of a result that never changes.
 const INDEX: u64 = 1;
+
+/// How long a stale query of the store waits without a quorum, so that its client does not ask in a tight loop.
+const LEADERLESS_WAIT: Duration = Duration::from_secs(2);
 
 /// Returns when a blocking query ends. Up to 1/16 is added at random, so that clients do not all return together.
 pub(super) fn deadline(wait: Duration) -> Instant {
@@ -34,11 +40,33 @@ pub(super) async fn respond_unchanging(
     response: Response,
 ) -> Result<Response, Failure> {
     query.allows_stale()?;
-    let blocking = query.blocking()?;
-    if let Some(blocking) = blocking {
+    if let Some(blocking) = query.blocking()? {
         until_shutdown(consul, sleep_until(deadline(blocking.wait))).await?;
     }
-    let mut response = (read_headers(INDEX, &consul.gate.header()), response).into_response();
-    response.extensions_mut().insert(Operation(if blocking.is_some() { "watch" } else { "list" }));
-    Ok(response)
+    Ok(respond_at(INDEX, &consul.gate.header(), query, response))
+}
+
+/// Adds the headers of a read at `index` to `response`.
+pub(super) fn respond_at(index: u64, header: &Header, query: &Query, response: Response) -> Response {
+    let mut response = (read_headers(index.max(INDEX), header), response).into_response();
+    let is_blocking = matches!(query.blocking(), Ok(Some(_)));
+    response.extensions_mut().insert(Operation(if is_blocking { "watch" } else { "list" }));
+    response
+}
+
+/// Waits for a `change` of keys or sessions, which takes the deadline. It fails without a quorum, so that the holder of
+/// a lock learns of a partition. A stale read goes ahead then.
+pub(super) async fn wait_for_store<F: Future<Output = Result<(), Error>>>(
+    consul: &Consul,
+    wait: Duration,
+    consistency: Consistency,
+    change: impl FnOnce(Instant) -> F,
+) -> Result<(), Error> {
+    let end = deadline(wait);
+    match until_shutdown(consul, change(end)).await? {
+        Err(Error::Consensus(consensus::Error::NoLeader)) if matches!(consistency, Consistency::Stale) => {
+            until_shutdown(consul, sleep_until(end.min(Instant::now() + LEADERLESS_WAIT))).await
+        }
+        result => result,
+    }
 }

@@ -10,7 +10,7 @@ use axum::{
 };
 use registry_core::{
     access::Credential,
-    registry::{Client, Registry},
+    registry::{Client, Consistency, Registry},
 };
 use registry_formats::consul::{Query, quote};
 
@@ -28,6 +28,13 @@ pub struct Call {
     /// The caller's address, which stands for its Consul agent.
     pub peer: Option<IpAddr>,
     pub query: Query,
+}
+
+impl Call {
+    /// Reads are linearizable unless the query allows a stale one.
+    pub fn consistency(&self) -> Result<Consistency, Failure> {
+        Ok(if self.query.allows_stale()? { Consistency::Stale } else { Consistency::Linearizable })
+    }
 }
 
 impl<S: Sync> FromRequestParts<S> for Call {

@@ -127,10 +127,10 @@ async fn read(
     endpoint: Endpoint,
     transfer: Transfer,
 ) -> Result<Response, Failure> {
+    let consistency = call.consistency()?;
     let Call { registry, peer, query } = call;
     let listing =
         Arc::new(Listing::new(endpoint, &query)?.with_agent(peer).with_servers(|| servers(&registry)));
-    let consistency = if query.allows_stale()? { Consistency::Stale } else { Consistency::Linearizable };
     let blocking = query.blocking()?;
     if let Some(Blocking { index, wait }) = blocking {
         let change = Box::pin(registry.wait_for_change(listing.service(), index, deadline(wait), peer));

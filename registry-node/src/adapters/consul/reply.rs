@@ -1,10 +1,15 @@
 //! Responses in Consul's form: JSON, the headers of a read, and errors as plain text.
 
+use std::{convert::Infallible, iter};
+
 use axum::{
     Json,
+    body::Body,
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use futures_util::{StreamExt, stream};
+use registry_catalog::keys::KeyError;
 use registry_core::{
     consensus,
     registry::{Error, Header},
@@ -12,7 +17,10 @@ use registry_core::{
 use registry_formats::consul;
 use serde::Serialize;
 
-use crate::adapters::Rejection;
+use crate::{adapters::Rejection, http::slow_consumer::in_chunks};
+
+/// The size at which a part of a list ends.
+const PART_BYTES: usize = 64 << 10;
 
 const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
@@ -56,7 +64,7 @@ impl From<Error> for Failure {
             Error::Invalid { .. } => StatusCode::BAD_REQUEST,
             Error::NotFound { .. } => StatusCode::NOT_FOUND,
             Error::Precondition { .. } | Error::Superseded { .. } => StatusCode::CONFLICT,
-            Error::Unsupported { .. } => StatusCode::NOT_IMPLEMENTED,
+            Error::Unsupported { .. } | Error::KeysUnsupported => StatusCode::NOT_IMPLEMENTED,
             Error::Consensus(consensus::Error::Overloaded { .. }) => StatusCode::TOO_MANY_REQUESTS,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
@@ -67,6 +75,16 @@ impl From<Error> for Failure {
 impl From<consul::Error> for Failure {
     fn from(error: consul::Error) -> Failure {
         Failure::bad_request(error.0)
+    }
+}
+
+impl From<KeyError> for Failure {
+    fn from(error: KeyError) -> Failure {
+        let status = match error {
+            KeyError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            KeyError::Invalid(_) => StatusCode::BAD_REQUEST,
+        };
+        Failure::new(status, error.to_string())
     }
 }
 
@@ -86,6 +104,39 @@ impl IntoResponse for Failure {
 /// Responds with `value` as JSON.
 pub fn json(value: &impl Serialize) -> Response {
     Json(value).into_response()
+}
+
+/// Responds with a JSON list, whose elements `write` encodes. A long list is encoded in parts as the client reads it, so
+/// that it takes little memory and does not hold up other tasks.
+pub fn json_list<T: Send + 'static>(
+    items: Vec<T>,
+    write: impl Fn(&mut Vec<u8>, &T) -> serde_json::Result<()> + Send + 'static,
+) -> Response {
+    let (mut items, mut separator) = (items.into_iter(), b'[');
+    let mut parts = iter::from_fn(move || {
+        let mut part = Vec::new();
+        while part.len() < PART_BYTES {
+            let item = items.next()?;
+            part.push(std::mem::replace(&mut separator, b','));
+            write(&mut part, &item).expect("writing to memory cannot fail");
+            if items.as_slice().is_empty() {
+                part.push(b']');
+                break;
+            }
+        }
+        Some(part)
+    })
+    .peekable();
+    let first = parts.next().unwrap_or_else(|| b"[]".to_vec());
+    let body = if parts.peek().is_none() {
+        Body::from(first)
+    } else {
+        in_chunks(Body::from_stream(stream::iter(iter::once(first).chain(parts)).then(|part| async move {
+            tokio::task::yield_now().await;
+            Ok::<_, Infallible>(part)
+        })))
+    };
+    ([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
 }
 
 /// Returns the headers of a read at `index`. Some clients fail without any one of them.

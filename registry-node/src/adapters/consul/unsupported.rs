@@ -1,22 +1,12 @@
 //! Answers the parts of Consul's API that the registry does not have.
 
-use axum::{
-    Router,
-    extract::{Request, State},
-    http::{StatusCode, Uri},
-    response::{IntoResponse, Response},
-    routing::get,
-};
+use axum::{extract::Request, http::StatusCode};
 use registry_formats::consul::quote;
-use tracing::warn;
 
-use super::{Consul, blocking, call::Call, reply::Failure};
+use super::reply::Failure;
 
 /// The feature behind each prefix of an unsupported path under `/v1/`.
 const FEATURES: &[(&str, &str)] = &[
-    ("kv", "writing to the key-value store"),
-    ("txn", "transactions"),
-    ("session", "sessions and locks"),
     ("event", "firing user events"),
     ("query", "prepared queries"),
     ("acl", "ACL management (use `registryctl token`)"),
@@ -47,28 +37,11 @@ const NAMED: &[&str] = &[
     "health/checks",
     "health/node",
     "health/state",
+    "session/info",
+    "session/node",
+    "session/renew",
+    "session/destroy",
 ];
-
-pub(super) fn routes() -> Router<Consul> {
-    let kv = || get(read_key).put(path).delete(path);
-    Router::new().route("/v1/kv/", kv()).route("/v1/kv/{*key}", kv())
-}
-
-/// Reports that the key does not exist. Clients such as Fabio watch optional keys. Others start without their
-/// configuration and report nothing, so the node counts and logs these reads.
-async fn read_key(State(consul): State<Consul>, call: Call, uri: Uri) -> Result<Response, Failure> {
-    let reads = consul.metrics.consul_key_read();
-    if consul.0.key_warning.is_due() {
-        consul.0.key_warning.restart();
-        warn!(
-            key = %quote(uri.path().trim_start_matches("/v1/kv/")),
-            client = call.peer.map(tracing::field::display),
-            reads,
-            "a client reads Consul's key-value store, which is always empty here: it gets no configuration from the registry"
-        );
-    }
-    blocking::respond_unchanging(&consul, &call.query, StatusCode::NOT_FOUND.into_response()).await
-}
 
 /// Responds to a path without a handler.
 pub(super) async fn path(request: Request) -> Failure {

@@ -9,15 +9,15 @@ use tokio::{task::JoinHandle, time::Instant};
 use super::{Adapters, ROOT, call};
 use crate::{node::until, wire::Reply};
 
-async fn get(base: &str, path: &str) -> Reply {
+pub(super) async fn get(base: &str, path: &str) -> Reply {
     call(base, &format!("GET /v1/{path}"), &[], "").await
 }
 
-fn index(reply: &Reply) -> u64 {
+pub(super) fn index(reply: &Reply) -> u64 {
     reply.header("x-consul-index").parse().unwrap_or_else(|_| panic!("no index: {reply:?}"))
 }
 
-fn text(reply: &Reply) -> String {
+pub(super) fn text(reply: &Reply) -> String {
     String::from_utf8_lossy(&reply.body).into_owned()
 }
 
@@ -38,7 +38,7 @@ async fn metric(rest: &str, name: &str) -> f64 {
 }
 
 /// Starts a blocking query on a node, and waits until the node holds it.
-async fn block(adapters: &Adapters, node: usize, path: &str, index: u64) -> JoinHandle<Reply> {
+pub(super) async fn block(adapters: &Adapters, node: usize, path: &str, index: u64) -> JoinHandle<Reply> {
     let node = &adapters.nodes[node];
     let before = metric(&node.rest, "registry_watchers").await;
     let (base, path) = (node.consul.clone(), format!("{path}index={index}&wait=5m"));
@@ -191,8 +191,6 @@ async fn reads_have_consuls_shapes_and_errors() {
         ("GET /v1/health/service/a%0Ab", 400, "control character"),
         ("GET /v1/health/state/fine", 400, "invalid state"),
         ("GET /v1/status/peers?filter=x", 400, "does not support filter"),
-        ("PUT /v1/kv/key", 501, "key-value store"),
-        ("PUT /v1/session/create", 501, "sessions"),
         ("GET /v1/health/ingress/web", 501, "service mesh"),
         ("GET /v1/instances", 404, "no route"),
         ("POST /v1/catalog/services", 405, "not allowed"),

@@ -1,5 +1,4 @@
-//! What `registryctl` and the SDK do for clients that take no part in barriers, the settings behind it, and
-//! what `doctor` says about such clients.
+//! What `registryctl` and the SDK do for clients that take no part in barriers, and the settings behind it.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +10,7 @@ use super::{Adapters, call};
 use crate::node::until;
 
 /// Runs `registryctl` against the first node. It must succeed. Returns its standard output and error.
-async fn ctl(adapters: &Adapters, line: &str) -> (String, String) {
+pub(super) async fn ctl(adapters: &Adapters, line: &str) -> (String, String) {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let words = ["registryctl", "--endpoints", &adapters.nodes[0].rest].into_iter().chain(line.split(' '));
     let code = flux::cli::run(words, &mut out, &mut err, CancellationToken::new()).await;
@@ -126,19 +125,4 @@ async fn previous_shares_are_named_and_restored_with_min_drain() {
         json!([stored["traffic"], stored["previous_traffic"], stored["min_drain_ms"]]),
         json!([{ "v8": 100 }, [{ "v9": 100 }, { "v1": 100 }], 70_000])
     );
-}
-
-#[tokio::test]
-async fn key_reads_are_counted_logged_once_and_reported_by_doctor() {
-    let adapters = Adapters::start(1, &[]).await;
-    assert!(!ctl(&adapters, "doctor").await.0.contains("key-value"));
-    for _ in 0..3 {
-        let reply = call(&adapters.nodes[0].consul, "GET /v1/kv/config/shop/?recurse", &[], "").await;
-        assert_eq!(reply.status, 404);
-    }
-    let (report, _) = ctl(&adapters, "doctor").await;
-    assert!(report.contains("3 reads of Consul's key-value store"), "{report}");
-    let node = &adapters.cluster.nodes[0];
-    node.until_logged("config/shop/").await;
-    assert_eq!(node.log().matches("key-value store").count(), 1);
 }

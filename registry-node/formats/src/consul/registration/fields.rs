@@ -40,6 +40,16 @@ impl<'a> Fields<'a> {
         names.iter().find(|name| self.is_set(name)).map_or(Ok(()), |name| Err(self.invalid(name, why)))
     }
 
+    /// Fails if a field that is not among `known` is set.
+    pub fn refuse_unknown(&self, known: &[&str]) -> Result<(), Error> {
+        match self.keys().find(|key| !known.iter().any(|name| Self::is_same_key(key, name))) {
+            Some(key) => {
+                Err(self.invalid(&quote(key), format_args!("is not a field; use {}", known.join(", "))))
+            }
+            None => Ok(()),
+        }
+    }
+
     pub fn is_set(&self, name: &str) -> bool {
         self.spellings(name).any(|value| !is_zero(value))
     }
@@ -82,6 +92,10 @@ impl<'a> Fields<'a> {
     pub fn number(&self, name: &str) -> Result<u16, Error> {
         let read = |value: &Value| value.as_u64()?.try_into().ok();
         Ok(self.typed(name, "a whole number from 0 to 65535", read)?.unwrap_or_default())
+    }
+
+    pub fn unsigned(&self, name: &str) -> Result<u64, Error> {
+        Ok(self.typed(name, "a whole number below 2^64", Value::as_u64)?.unwrap_or_default())
     }
 
     /// Reads a string in Go's syntax, or a number of nanoseconds. A duration of zero counts as missing.
@@ -164,7 +178,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Returns the field's value. Several spellings of its key must agree, apart from empty values.
-    fn get(&self, name: &str) -> Result<Option<&'a Value>, Error> {
+    pub fn get(&self, name: &str) -> Result<Option<&'a Value>, Error> {
         let mut set = self.spellings(name).filter(|value| !is_zero(value));
         match set.next() {
             Some(first) if set.any(|other| other != first) => {

@@ -88,6 +88,19 @@ pub const REMOVAL: Shape = Shape {
     others: &[],
 };
 
+/// The body of `session/create`.
+pub const SESSION: Shape = Shape {
+    wanted: &[
+        ("TTL", &["sessionttl"]),
+        ("Behavior", &[]),
+        ("LockDelay", &[]),
+        ("Checks", &[]),
+        ("NodeChecks", &[]),
+        ("ServiceChecks", &[]),
+    ],
+    others: &[],
+};
+
 impl Shape {
     /// Fails if a field is missing while an unknown one has a similar name.
     pub fn check(&self, fields: &Fields) -> Result<(), Error> {
