@@ -17,12 +17,15 @@
 //! Format 4 also adds frames with the rows of tables, after the tokens. Format 5 has the same frames. It keeps older
 //! readers from dropping the settings `internal` and `max_requests`.
 
+mod keys;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Read};
 
 use prost::Message;
 
+pub use self::keys::{KEYS_TABLE, SavedKey};
 use crate::registry::v1::{
     BackupEnd, BackupHead, BackupNeeds, BackupRecords, BackupRows, BackupSettings, BackupSettingsEntries,
     BackupTokens, Instance, ServiceSettings, SettingsEntry, StoredToken, TableRow,
@@ -72,7 +75,7 @@ const ITEMS_PER_FRAME: usize = 64;
 /// The number of [`SettingsEntry`] items in a frame. Each has at most 45 KiB.
 const ENTRIES_PER_FRAME: usize = 16;
 
-/// The number of rows in a frame. Each has at most 26 KiB.
+/// The most rows in a frame. A key can have 513 KiB, so the frame also ends at [`FRAME_BYTES`].
 const ROWS_PER_FRAME: usize = 32;
 
 /// What a backup holds besides instances.
@@ -183,19 +186,23 @@ impl Encoder {
         for tokens in extras.tokens.chunks(ITEMS_PER_FRAME) {
             frame(&mut bytes, TOKENS, &BackupTokens { tokens: tokens.to_vec() });
         }
+        encoder.crc = crc32c::crc32c(&bytes);
         for BackupRows { table, rows } in &extras.tables {
-            for rows in rows.chunks(ROWS_PER_FRAME) {
-                frame(&mut bytes, ROWS, &BackupRows { table: table.clone(), rows: rows.to_vec() });
+            let mut rows = rows.iter().cloned();
+            while let Some(frame) = encoder.rows(table, &mut rows) {
+                bytes.extend(frame);
             }
         }
-        encoder.crc = crc32c::crc32c(&bytes);
         (encoder, bytes)
     }
 
     /// Takes one frame's worth of `rows` and returns the next bytes of the file, or `None` if there are no more rows.
     /// Call it before the first record. [`Extras::tables`] must have had an entry for the table, which needs no rows.
     pub fn rows(&mut self, table: &str, rows: &mut impl Iterator<Item = TableRow>) -> Option<Vec<u8>> {
-        let rows: Vec<TableRow> = rows.take(ROWS_PER_FRAME).collect();
+        let mut size = 0;
+        let next =
+            || if size < FRAME_BYTES { rows.next().inspect(|row| size += row.encoded_len()) } else { None };
+        let rows: Vec<TableRow> = std::iter::from_fn(next).take(ROWS_PER_FRAME).collect();
         (!rows.is_empty()).then(|| {
             let mut bytes = Vec::new();
             frame(&mut bytes, ROWS, &BackupRows { table: table.to_owned(), rows });

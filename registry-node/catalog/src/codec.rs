@@ -10,7 +10,7 @@ mod foreign;
 mod routes;
 mod tables;
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use registry_envelope::{self as envelope, Kind};
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,7 @@ pub use self::{
 };
 use super::{
     metadata::Metadata,
+    types::keys::{commands::KeyCommand, outcomes::KeyOutcome},
     types::rows::Table,
     types::{Command, Foreign, Health, Invalid, Outcome, Proposal, Refusal, Status, Traffic},
 };
@@ -29,14 +30,14 @@ use super::{
 /// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1. Version 3
 /// adds those of level 2, and appends the identity to both and the guard to a proposal. Version 4 adds the
 /// variant of level 3, and appends the foreign part of the spec to both. Version 5 adds the variants of level 4, and
-/// versions 6 and 7 those of levels 5 and 6.
-const VERSION: u16 = 7;
+/// versions 6 to 8 those of levels 5 to 7.
+const VERSION: u16 = 8;
 
 /// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
 /// differently, needs the next level. It must not be replicated until
 /// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
 /// supports it.
-pub const FEATURE_LEVEL: u32 = 6;
+pub const FEATURE_LEVEL: u32 = 7;
 
 /// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
 pub const DEPLOYS_LEVEL: u32 = 1;
@@ -59,10 +60,15 @@ pub const LEVEL_5: u32 = 5;
 /// The feature level that adds the settings `internal` and `max_requests`, and the host role `internal`.
 pub const LEVEL_6: u32 = 6;
 
+/// The feature level that adds the [`keys`](super::keys) and the grants for them.
+pub const LEVEL_7: u32 = 7;
+
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let (identity, foreign) = (proposal.cause.identity.as_str(), proposal.command.foreign());
     let version = match proposal.command {
+        Command::Keys(_) => 8,
+        Command::CreateToken { ref token, .. } if token.grants.needs_level_7() => 8,
         _ if foreign.and_then(Foreign::level_4_feature).is_some() => 5,
         Command::SetSettings { ref change, .. } if change.needs_level_6() => 7,
         Command::SetSettings { ref change, .. } if change.needs_level_4() => 5,
@@ -125,6 +131,7 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 /// Returns the lowest version that can encode `outcome`.
 pub fn outcome_version(outcome: &Outcome) -> u16 {
     match outcome {
+        Outcome::Keys(_) => 8,
         _ if outcome.foreign().and_then(Foreign::level_4_feature).is_some() => 5,
         Outcome::SettingsSet { settings, .. } if settings.needs_level_6() => 7,
         Outcome::SettingsSet { settings, .. } if settings.needs_level_4() => 5,
@@ -305,6 +312,8 @@ pub enum CommandV1<'a> {
         internal: Option<bool>,
         max_requests: Option<u32>,
     },
+    /// Since version 8.
+    Keys(Arc<KeyCommand>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -419,6 +428,8 @@ pub enum OutcomeV1<'a> {
         settings: SettingsV7<'a>,
         revision: u64,
     },
+    /// Since version 8.
+    Keys(Cow<'a, KeyOutcome>),
 }
 
 /// Settings that have one of the last two fields.

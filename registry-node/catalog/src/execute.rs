@@ -6,7 +6,7 @@ use failpoints::Bug;
 
 use super::{
     Catalog, Command, DEPLOYS_LEVEL, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, Outcome,
-    Provenance, Record, Refusal, Spec, Status, clip_output, hash::SpecHash, tables::Table,
+    Provenance, Record, Refusal, Spec, Status, clip_output, hash::SpecHash, keys::KeyBatch, tables::Table,
 };
 
 impl Catalog {
@@ -17,8 +17,12 @@ impl Catalog {
         command: &Command,
         hash: Option<SpecHash>,
         cause: &Arc<Provenance>,
-    ) -> (Outcome, Vec<Event>) {
-        match command {
+    ) -> (Outcome, Vec<Event>, Option<KeyBatch>) {
+        let (outcome, events) = match command {
+            Command::Keys(command) => {
+                let (outcome, batch) = self.execute_keys(entry_term, command, &cause.identity);
+                return (outcome, Vec::new(), batch);
+            }
             Command::Register { spec, expected } => self.register(spec, hash, *expected, cause),
             Command::Deregister { id, reg_rev } => self.deregister(id, *reg_rev, cause),
             Command::SetStatus { id, status, reg_rev } => self.set_status(id, *status, *reg_rev, cause),
@@ -74,7 +78,9 @@ impl Catalog {
                     Err(refusal) => refused(refusal),
                 }
             }
-        }
+        };
+        let batch = self.end_failed_sessions(&events);
+        (outcome, events, batch)
     }
 
     /// Returns the stored record if `spec` is foreign and registering it would change nothing.

@@ -39,6 +39,7 @@ impl Catalog {
             // These are not limited to services, so a guard never allows them.
             Command::Expire { .. }
             | Command::SetFeatureLevel { .. }
+            | Command::Keys(_)
             | Command::CreateToken { .. }
             | Command::RevokeToken { .. } => false,
         }

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::{
     codec::{CommandV1, ForeignV4, OutcomeV1, RecordTailV1, RecordV1, SpecV1},
-    types::{Command, Foreign, Outcome, Record, Spec},
+    types::{Command, Foreign, Outcome, Record, Spec, keys::commands::KeyCommand},
 };
 
 /// Version of the definition of [`Catalog::hash`](super::Catalog::hash). Hashes of different versions are not
@@ -67,9 +67,23 @@ pub fn with_identity(hash: u64, identity: &str) -> u64 {
 pub fn command_digest(command: &Command, spec: Option<SpecHash>) -> u64 {
     let hash = match (command, spec) {
         (Command::Register { expected, .. }, Some(spec)) => hash_on(spec.in_first, expected),
+        (Command::Keys(command), _) => key_command_digest(command),
         _ => hash_on(FNV_OFFSET, &CommandV1::from(command)),
     };
     with_foreign(hash, command.foreign())
+}
+
+/// Returns a digest of what the client has sent. A retry through another node differs in the other fields.
+pub fn key_command_digest(command: &KeyCommand) -> u64 {
+    match command {
+        KeyCommand::Commit { digest, .. } => *digest,
+        KeyCommand::Txn { ops, .. } => item_hash(tag::KEY_TXN, ops),
+        KeyCommand::CreateSession { spec, .. } => item_hash(tag::KEY_SESSION, spec),
+        KeyCommand::Lock { key, value, session, queue, .. } => {
+            item_hash(tag::KEY_LOCK, &(key, value, session, queue))
+        }
+        _ => item_hash(tag::KEYS, command),
+    }
 }
 
 /// Hashes an outcome. `spec` is the hash of the registered spec, if already computed.
@@ -109,6 +123,10 @@ pub mod tag {
     pub const TABLE: u64 = 17;
     pub const ROW: u64 = 18;
     pub const DELETED_ROW: u64 = 19;
+    pub const KEYS: u64 = 20;
+    pub const KEY_TXN: u64 = 21;
+    pub const KEY_SESSION: u64 = 22;
+    pub const KEY_LOCK: u64 = 23;
 }
 
 /// Hashes the encoding of an item of the kind `tag`.

@@ -10,7 +10,7 @@
 //! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order, with
 //! `conflict` for the names that services share. [`routes`] decides which service owns a host. `revisions`
 //! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs. `cow_map`
-//! is the map that makes a catalog cheap to clone.
+//! is the map that makes a catalog cheap to clone. [`keys`] is the store of keys, sessions and locks.
 //!
 //! [`history`] (recent events), [`lessor`] (lease deadlines), [`barriers`] (acknowledgements) and [`traffic`] are pure too, but are
 //! not replicated.
@@ -24,6 +24,7 @@ mod grants;
 mod guard;
 mod hash;
 pub mod history;
+pub mod keys;
 pub mod lessor;
 mod lookup;
 mod maintenance;
@@ -47,8 +48,8 @@ mod tests;
 use std::sync::Arc;
 
 pub use codec::{
-    AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, decode_foreign,
-    decode_outcome, decode_proposal, encode_foreign, encode_outcome, encode_proposal,
+    AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7,
+    decode_foreign, decode_outcome, decode_proposal, encode_foreign, encode_outcome, encode_proposal,
 };
 pub use conflict::{Conflict, EXTERNAL_ATTRIBUTE};
 use cow_map::CowMap;
@@ -98,6 +99,7 @@ pub struct Catalog {
     settings: SettingsTable,
     tokens: TokenTable,
     tables: Tables,
+    keys: keys::Keys,
     /// Wrapping sum of [`hash::record_hash`] over `records`. It is independent of order, and a removal subtracts from
     /// it.
     records_hash: u64,
@@ -131,26 +133,31 @@ impl Catalog {
         let numbered = origin.as_deref().filter(|_| !failpoints::is(Bug::NoDedupe));
         let ticket = numbered.map(|origin| (origin, hash::command_digest(command, spec)));
         if let Some(outcome) = ticket.and_then(|(origin, digest)| self.sessions.recall(origin, digest)) {
-            return Applied { revision: self.revision, outcome, events: Vec::new() };
+            if let Command::Keys(command) = command {
+                self.keys.discard(command);
+            }
+            return Applied { revision: self.revision, outcome, events: Vec::new(), keys: None };
         }
         let refusal = guard.as_ref().and_then(|guard| self.refusal(guard, &cause.identity, command));
-        let (outcome, events) = match refusal {
-            Some(refusal) => (Outcome::Refused(refusal), Vec::new()),
+        let (outcome, events, keys) = match refusal {
+            Some(refusal) => (Outcome::Refused(refusal), Vec::new(), None),
             None => self.execute(entry_term, command, spec, cause),
         };
         if self.feature_level >= HEALTH_LEVEL {
             events.iter().for_each(|event| self.update_service_revision(event));
         }
-        if let Some((origin, digest)) = ticket {
+        if let Some((origin, digest)) = ticket.filter(|_| outcome.is_final()) {
             // A registration that is merged with the stored record stores another spec than the one that was hashed.
             let spec = spec.filter(|_| {
                 matches!((command, &outcome), (Command::Register { spec, .. }, Outcome::Registered(record))
                     if Arc::ptr_eq(spec, &record.spec))
             });
-            self.sessions.remember(origin, self.revision, Done::new(digest, outcome.clone(), spec));
+            // Writes of keys must count too, or a new client could be the first to be evicted.
+            let used = self.revision.saturating_add(self.keys.revision() - 1);
+            self.sessions.remember(origin, used, Done::new(digest, outcome.clone(), spec));
         }
         let events = if failpoints::is(Bug::HashOrder) { failpoints::in_hash_order(events) } else { events };
-        Applied { revision: self.revision, outcome, events }
+        Applied { revision: self.revision, outcome, events, keys }
     }
 
     /// Returns the current revision, which each command that changes a record increments.
@@ -298,6 +305,7 @@ impl Catalog {
             self.tokens.hash(),
             self.revisions.hash(),
             self.tables.hash(),
+            self.keys.hash(),
         ];
         hash::mix(parts.into_iter().fold(0, u64::wrapping_add))
     }

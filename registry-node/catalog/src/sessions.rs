@@ -60,7 +60,7 @@ impl Eq for Sessions {}
 /// The deduplication state of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
-    /// The catalog revision at the client's last write.
+    /// The revisions that the catalog and the key store had taken at the client's last write.
     pub used: u64,
     /// The highest evicted sequence number, or 0 if none was evicted.
     pub forgotten: u64,
@@ -101,8 +101,7 @@ impl Sessions {
         (origin.seq <= session.forgotten).then_some(Outcome::Refused(Refusal::StaleSequence))
     }
 
-    /// Stores the outcome of a command that [`Sessions::recall`] did not find. `revision` is the current catalog
-    /// revision.
+    /// Stores the outcome of a command that [`Sessions::recall`] did not find. `revision` becomes [`Session::used`].
     pub fn remember(&mut self, origin: &Origin, revision: u64, done: Done) {
         let Origin { client, seq } = origin;
         let session = match self.clients.get_mut(client) {

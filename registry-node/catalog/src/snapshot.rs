@@ -7,6 +7,7 @@ mod items;
 use std::sync::Arc;
 
 use compact_str::CompactString;
+use failpoints::Bug;
 use registry_envelope::{self as envelope, Kind};
 
 pub use self::encode::Chunks;
@@ -22,9 +23,9 @@ use super::{
 };
 
 /// The newest snapshot version. Version 2 adds removed nodes, and its hash covers the whole catalog. The hash of version
-/// 1 covers only the revision and records. Versions 3 to 8 add the items of feature levels 1 to 6.
+/// 1 covers only the revision and records. Versions 3 to 9 add the items of feature levels 1 to 7.
 /// A catalog is written with the lowest version from 2 that has all of its items.
-const VERSION: u16 = 8;
+const VERSION: u16 = 9;
 
 /// An error in restoring a catalog from snapshot chunks.
 #[derive(Debug, thiserror::Error)]
@@ -87,12 +88,14 @@ pub struct Restoring {
     identity: CompactString,
     /// The foreign part of the next item's record.
     foreign: Option<Arc<Foreign>>,
+    /// The pieces so far of a record of the key store.
+    pieces: Vec<u8>,
 }
 
 impl Restoring {
     /// Adds the next chunk. After an error, the restore must be abandoned.
     pub fn add(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
-        let Self { catalog, header, chunks, identity: next_identity, foreign: next_foreign } = self;
+        let Self { catalog, header, chunks, identity: next_identity, foreign: next_foreign, pieces } = self;
         let chunk = *chunks;
         *chunks += 1;
         let unreadable = |source| RestoreError::Chunk { chunk, source };
@@ -164,6 +167,13 @@ impl Restoring {
                 ItemV1::Row { table, key, value, mod_rev } => {
                     catalog.tables.get_mut(table).insert(key.into(), Row { value: value.into(), mod_rev });
                 }
+                ItemV1::KeyPiece { bytes, is_last } => {
+                    pieces.extend_from_slice(&bytes);
+                    if is_last {
+                        catalog.keys.restore_item(pieces).map_err(unreadable)?;
+                        pieces.clear();
+                    }
+                }
                 ItemV1::DeletedRow { table, key, revision } => {
                     catalog.tables.get_mut(table).insert_deletion(revision, key.into());
                 }
@@ -175,7 +185,11 @@ impl Restoring {
     /// Verifies and returns the catalog after the last chunk has been added.
     pub fn finish(self) -> Result<Catalog, RestoreError> {
         let (version, header) = self.header.ok_or(RestoreError::Header { found: 0 })?;
-        header.confirm(version, self.catalog)
+        let mut catalog = header.confirm(version, self.catalog)?;
+        if failpoints::is(Bug::KeysNotLoaded) {
+            catalog.keys = Default::default();
+        }
+        Ok(catalog)
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod commands;
 mod foreign;
+pub(crate) mod keys;
 pub(crate) mod routes;
 pub(crate) mod rows;
 

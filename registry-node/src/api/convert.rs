@@ -222,7 +222,7 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
     let mut unfinished = Some(encoder);
     let rest = std::iter::from_fn(move || {
         let encoder = unfinished.as_mut()?;
-        let rows = tables.iter_mut().find_map(|(table, rows)| encoder.rows(table.as_str(), rows));
+        let rows = tables.iter_mut().find_map(|(table, rows)| encoder.rows(table, rows));
         let frame =
             rows.or_else(|| records.find_map(|record| encoder.record(backup::saved_instance(&record))));
         frame.or_else(|| unfinished.take().map(Encoder::finish)).map(Bytes::from)

@@ -11,6 +11,7 @@ use flux_input::escape::printable_json;
 use registry_catalog::{
     Applied, CheckKind, Command, Foreign, Health, Outcome, Proposal, Protocol, Record, Scope, Spec, Status,
     Token,
+    keys::{KeyCommand, KeyResult},
 };
 use registry_core::consensus::{Content, EntryId, Peer, StoreReport};
 use registry_storage::StoreKind;
@@ -165,7 +166,7 @@ fn command_line(position: usize, proposal: &Proposal, applied: Option<&Applied>)
         "position": position,
         "command": command(&proposal.command),
         "revision": applied.map(|applied| applied.revision),
-        "changed": applied.map(|applied| !applied.events.is_empty()),
+        "changed": applied.map(|applied| !applied.events.is_empty() || applied.keys.is_some()),
         "outcome": applied.map(|applied| outcome(&applied.outcome)),
         "client": proposal.origin.as_ref().map(|origin| &origin.client),
         "seq": proposal.origin.as_ref().map(|origin| origin.seq),
@@ -175,6 +176,27 @@ fn command_line(position: usize, proposal: &Proposal, applied: Option<&Applied>)
         "identity": identity(&proposal.cause.identity),
         "guard": proposal.guard.as_ref().map(|guard| guard.scopes().iter().map(Scope::to_string).collect::<Vec<_>>()),
     })
+}
+
+/// Omits the values, which may be secrets.
+fn key_command(command: &KeyCommand) -> Value {
+    let mut fields = match command {
+        KeyCommand::Txn { ops, .. } => {
+            let ops = ops.iter().map(|op| json!({ "do": op.action.name(), "key": op.key }));
+            json!({ "operations": ops.collect::<Vec<_>>() })
+        }
+        KeyCommand::CreateSession { id, .. } | KeyCommand::EndSession { id, .. } => json!({ "session": id }),
+        KeyCommand::Lock { key, session, .. } | KeyCommand::Unlock { key, session } => {
+            json!({ "key": key, "session": session })
+        }
+        KeyCommand::Expire { term, timers } => json!({ "term": term, "timers": timers }),
+        KeyCommand::Stage { upload, .. } | KeyCommand::Commit { upload, .. } => {
+            json!({ "upload": format!("{upload:016x}") })
+        }
+        KeyCommand::EndWait | KeyCommand::Resume { .. } => json!({}),
+    };
+    fields["do"] = command.name().into();
+    fields
 }
 
 fn command(command: &Command) -> Value {
@@ -212,6 +234,7 @@ fn command(command: &Command) -> Value {
             json!({ "do": "create_token", "token": token(created), "restored": restored })
         }
         Command::RevokeToken { name } => json!({ "do": "revoke_token", "name": name }),
+        Command::Keys(command) => key_command(command),
         Command::SetRoutes(change) => {
             let routes: Vec<_> =
                 change.put.iter().map(|route| json!({ "id": route.id, "name": route.name })).collect();
@@ -257,6 +280,11 @@ fn outcome(outcome: &Outcome) -> &'static str {
         Outcome::Left { found: false } => "not_found",
         Outcome::SettingsSet { .. } => "settings_set",
         Outcome::RowsWritten(_) => "rows_written",
+        Outcome::Keys(outcome) => match outcome.result {
+            KeyResult::Failed(_) | KeyResult::Refused(_) => "refused",
+            KeyResult::Ended { found: false } => "not_found",
+            _ => "keys_written",
+        },
         Outcome::TokenCreated => "token_created",
         Outcome::TokenRevoked { found: true } => "token_revoked",
         Outcome::TokenRevoked { found: false } => "not_found",

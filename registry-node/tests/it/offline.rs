@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::node::{Cluster, TEST_TIMEOUT};
 use super::wire::call;
 
-fn registry_node(args: &[&str]) -> Output {
+pub fn registry_node(args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_registry-node"));
     // The commands must ignore a node's environment variables.
     command.args(args).env("REGISTRY_ID", "3").env("REGISTRY_DIR", "elsewhere");

@@ -1,6 +1,7 @@
 //! Restores that are interrupted, repeated, or sent to an older cluster. The node runs in the test's process, so that the
 //! test can choose its feature level and lose its responses.
 
+mod keys;
 mod rules;
 mod sizes;
 

@@ -8,7 +8,7 @@
 //! | `index` | What a restore remembers of the backup and of the cluster |
 //! | `rules` | What a restore does with each record |
 //! | `restore`, `job` | The order of a restore's steps, and their shared state |
-//! | `instances`, `rows`, `settings`, `tokens` | The steps |
+//! | `instances`, `keys`, `rows`, `settings`, `tokens` | The steps |
 
 mod file;
 mod flags;
@@ -16,6 +16,7 @@ mod index;
 mod inspect;
 mod instances;
 mod job;
+mod keys;
 mod level;
 mod listing;
 mod record;

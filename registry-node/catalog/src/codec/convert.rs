@@ -90,6 +90,7 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
             Command::CreateToken { token, restored } => {
                 CommandV1::CreateToken { token: Box::new(token.as_ref().into()), restored: *restored }
             }
+            Command::Keys(command) => CommandV1::Keys(command.clone()),
             Command::SetRoutes(change) => CommandV1::SetRoutes(Box::new(change.as_ref().into())),
             Command::WriteRows { table, writes } => {
                 CommandV1::WriteRows { table: *table, writes: writes.iter().map(Into::into).collect() }
@@ -177,6 +178,7 @@ impl CommandV1<'_> {
             CommandV1::CreateToken { token, restored } => {
                 Command::CreateToken { token: Arc::new((*token).try_into()?), restored }
             }
+            CommandV1::Keys(command) => Command::Keys(command),
             CommandV1::SetRoutes(change) => Command::SetRoutes(Arc::new((*change).try_into()?)),
             CommandV1::WriteRows { table, writes } => {
                 Command::WriteRows { table, writes: writes.into_iter().map(Into::into).collect() }
@@ -331,6 +333,7 @@ impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
             Outcome::RowsWritten(Written { revision, mod_revs }) => {
                 OutcomeV1::RowsWritten { revision: *revision, mod_revs: Cow::Borrowed(mod_revs) }
             }
+            Outcome::Keys(outcome) => OutcomeV1::Keys(Cow::Borrowed(outcome)),
             Outcome::TokenCreated => OutcomeV1::TokenCreated,
             Outcome::TokenRevoked { found } => OutcomeV1::TokenRevoked { found: *found },
         }
@@ -364,6 +367,7 @@ impl OutcomeV1<'_> {
             OutcomeV1::RowsWritten { revision, mod_revs } => {
                 Outcome::RowsWritten(Written { revision, mod_revs: mod_revs.into_owned() })
             }
+            OutcomeV1::Keys(outcome) => Outcome::Keys(outcome.into_owned()),
             OutcomeV1::TokenCreated => Outcome::TokenCreated,
             OutcomeV1::TokenRevoked { found } => Outcome::TokenRevoked { found },
         })

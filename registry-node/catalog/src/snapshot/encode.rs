@@ -9,7 +9,7 @@ use super::{
     items::{HeaderV1, ItemV1},
 };
 use crate::{
-    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, Participant, Record,
+    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, Participant, Record,
     codec::{self, RecordV1},
     tables::Table,
 };
@@ -18,6 +18,8 @@ use crate::{
 /// chunks in memory whatever its cache size, so small chunks save memory. A page must also stay below 128 KiB, from
 /// which sled writes it to a file of its own.
 const CHUNK_BYTES: usize = 2 << 10;
+/// The most bytes of a record of the key store in one item, which then nearly fills a chunk.
+const PIECE_BYTES: usize = CHUNK_BYTES - 48;
 
 /// An iterator that encodes the chunks of a snapshot. See [`Catalog::chunks`].
 pub struct Chunks<'a> {
@@ -50,7 +52,7 @@ impl Iterator for Chunks<'_> {
 impl Catalog {
     /// Encodes the catalog as chunks of at most 2 KiB. A larger item gets its own chunk. The order is header, records
     /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings, tokens, service
-    /// revisions, tables. Equal catalogs produce equal chunks.
+    /// revisions, tables, keys. Equal catalogs produce equal chunks.
     pub fn chunks(&self) -> Chunks<'_> {
         Chunks { version: self.snapshot_version(), items: Box::new(self.items().fuse()), payload: Vec::new() }
     }
@@ -63,6 +65,9 @@ impl Catalog {
     /// Returns the lowest version from 2 that has all items that this catalog can have.
     fn snapshot_version(&self) -> u16 {
         // From level 3, the level decides, which saves a pass over the items.
+        if self.feature_level >= LEVEL_7 {
+            return 9;
+        }
         if self.feature_level >= LEVEL_6 {
             return 8;
         }
@@ -94,6 +99,7 @@ impl Catalog {
             .chain(only_if(self.tokens.version() > 0, self.token_items()))
             .chain(only_if(self.feature_level >= HEALTH_LEVEL, self.revision_items()))
             .chain(Table::ALL.into_iter().flat_map(|table| self.table_items(table)))
+            .chain(self.keys.encode_items().flat_map(key_pieces))
     }
 
     fn table_items(&self, table: Table) -> impl Iterator<Item = ItemV1<'_>> {
@@ -171,6 +177,13 @@ impl Catalog {
             self.revisions.iter().map(|(name, revision)| ItemV1::ServiceRevision { name, revision });
         once(ItemV1::AbsentRevision(self.revisions.absent())).chain(services)
     }
+}
+
+fn key_pieces<'a>(record: Vec<u8>) -> impl Iterator<Item = ItemV1<'a>> {
+    (0..record.len()).step_by(PIECE_BYTES).map(move |start| {
+        let end = record.len().min(start + PIECE_BYTES);
+        ItemV1::KeyPiece { bytes: record[start..end].into(), is_last: end == record.len() }
+    })
 }
 
 fn only_if<I: Iterator>(condition: bool, items: I) -> impl Iterator<Item = I::Item> {

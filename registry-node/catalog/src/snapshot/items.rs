@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     codec::{ForeignV4, OutcomeV1, RecordV1, SettingsV5, SettingsV7, TokenV3},
+    keys::Value,
     tables::Table,
     types::Traffic,
 };
@@ -109,6 +110,11 @@ pub enum ItemV1<'a> {
         service: &'a str,
         settings: SettingsV7<'a>,
     },
+    /// Since version 9. A piece of a record of the key store, which can be far larger than a chunk.
+    KeyPiece {
+        bytes: Value,
+        is_last: bool,
+    },
 }
 
 impl ItemV1<'_> {
@@ -125,6 +131,7 @@ impl ItemV1<'_> {
             Self::Foreign(_) | Self::AbsentRevision(_) | Self::ServiceRevision { .. } => 5,
             Self::SettingsV5 { .. } | Self::Table { .. } | Self::Row { .. } | Self::DeletedRow { .. } => 6,
             Self::SettingsV7 { .. } => 8,
+            Self::KeyPiece { .. } => 9,
         }
     }
 }

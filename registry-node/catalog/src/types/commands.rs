@@ -7,6 +7,10 @@ use compact_str::CompactString;
 use super::{Foreign, Health, InstanceId, Provenance, Record, ServiceName, Spec, Status};
 use crate::{
     Guard, Settings, SettingsChange, Token,
+    types::keys::{
+        commands::KeyCommand,
+        outcomes::{KeyBatch, KeyOutcome, KeyRefusal, KeyResult},
+    },
     types::routes::RoutesChange,
     types::rows::{RowWrite, Table, Written},
 };
@@ -120,6 +124,14 @@ pub enum Command {
     },
     /// Changes the routes of a service, all or none. Needs feature level 4.
     SetRoutes(Arc<RoutesChange>),
+    /// Changes the key store. Needs feature level 7.
+    Keys(Arc<KeyCommand>),
+}
+
+impl From<KeyCommand> for Command {
+    fn from(command: KeyCommand) -> Command {
+        Command::Keys(Arc::new(command))
+    }
 }
 
 impl Command {
@@ -206,9 +218,16 @@ pub enum Outcome {
     },
     /// The rows have been changed.
     RowsWritten(Written),
+    /// The result of a command of the key store.
+    Keys(KeyOutcome),
 }
 
 impl Outcome {
+    /// Returns whether a retry with the same sequence number gets this outcome too.
+    pub(crate) fn is_final(&self) -> bool {
+        !matches!(self, Outcome::Keys(KeyOutcome { result: KeyResult::Refused(KeyRefusal::UploadLost), .. }))
+    }
+
     /// Returns the identity that last changed the outcome's record. Empty if there is no record or no identity.
     pub(crate) fn identity(&self) -> &str {
         self.record().map_or("", |record| &record.changed.identity)
@@ -316,6 +335,8 @@ pub struct Applied {
     pub outcome: Outcome,
     /// The events for watchers: none, or all events of `revision`.
     pub events: Vec<Event>,
+    /// The changes of the key store, if its revision has moved.
+    pub keys: Option<KeyBatch>,
 }
 
 impl Event {

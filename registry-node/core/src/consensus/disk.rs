@@ -14,6 +14,7 @@ use self::monitor::{DiskMonitor, disk_slow};
 use super::{
     error::Error,
     node::{Node, RETRY},
+    store::snapshot_spacing::SnapshotSpacing,
     types::Types,
 };
 use crate::ordered_watch;
@@ -25,13 +26,19 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Disk {
     node: Arc<Node>,
     store: Store,
+    spacing: SnapshotSpacing,
     /// Receives the reason each time a snapshot is skipped for lack of disk space.
     snapshot_disk_full: ordered_watch::Receiver<String>,
 }
 
 impl Disk {
-    pub fn new(node: Arc<Node>, store: Store, snapshot_disk_full: ordered_watch::Receiver<String>) -> Self {
-        Self { node, store, snapshot_disk_full }
+    pub fn new(
+        node: Arc<Node>,
+        store: Store,
+        spacing: SnapshotSpacing,
+        snapshot_disk_full: ordered_watch::Receiver<String>,
+    ) -> Self {
+        Self { node, store, spacing, snapshot_disk_full }
     }
 
     /// Spawns the task that checks the disk until the node stops.
@@ -61,6 +68,7 @@ impl Disk {
         let wanted = (*applied.borrow()).map_or(0, |id| id.index);
         let deadline = Instant::now() + SNAPSHOT_TIMEOUT;
         loop {
+            self.spacing.demand();
             // Raft ignores the trigger while it builds a snapshot, and that snapshot may end before `wanted`.
             raft.trigger().snapshot().await.map_err(|e| Error::NotReady { why: e.to_string() })?;
             let reaches = |m: &RaftMetrics<Types>| m.snapshot.is_some_and(|s| s.index >= wanted);

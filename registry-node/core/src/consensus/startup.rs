@@ -88,8 +88,8 @@ impl Consensus {
         if failpoints::is(Bug::AppliedIndexApart) {
             machine.skip_entries_through(log.committed());
         }
-        let (applied, checkpoints, snapshot_disk_full) =
-            (machine.applied(), machine.checkpoints(), machine.snapshot_disk_full());
+        let (applied, checkpoints, spacing, snapshot_disk_full) =
+            (machine.applied(), machine.checkpoints(), machine.spacing(), machine.snapshot_disk_full());
         let peers = Peers::new(config, bootstrapped.cluster_id.clone(), dial);
         let network = Network::new(config, peers.clone());
         let settings = Config { enable_elect: recovered.quarantine.is_none(), ..settings(config)? };
@@ -122,7 +122,7 @@ impl Consensus {
         level.halt_if_outdated().await;
         let reads = Reads::start(node.clone(), leadership.clone());
         let members = Members::new(node.clone(), leadership.clone(), reads.clone(), level.clone());
-        let disk = Disk::new(node.clone(), store.clone(), snapshot_disk_full);
+        let disk = Disk::new(node.clone(), store.clone(), spacing, snapshot_disk_full);
         let integrity =
             Integrity::new(node.clone(), leadership.clone(), reads.clone(), store.clone(), checkpoints);
 

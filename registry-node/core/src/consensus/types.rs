@@ -135,13 +135,13 @@ pub type Chunks = Vec<Bytes>;
 pub type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Payload>;
 
 /// The snapshot data type for openraft.
-#[expect(clippy::large_enum_variant, reason = "there is one value per snapshot")]
 pub enum Payload {
     /// A local snapshot on disk. Its chunks are read lazily, because openraft requests the snapshot between applying
     /// two entries, and again after every failed transfer.
     Stored(Store, SnapshotHandle),
-    /// A snapshot received from a leader, with its decoded catalog.
-    Received(Catalog, Chunks),
+    /// A snapshot received from a leader. It is encoded again for the disk, because keeping its chunks would double
+    /// the memory.
+    Received(Box<Catalog>),
 }
 
 impl Payload {
@@ -149,7 +149,7 @@ impl Payload {
     pub fn bytes(&self) -> u64 {
         match self {
             Self::Stored(_, kept) => kept.bytes,
-            Self::Received(_, chunks) => chunks.iter().map(|chunk| chunk.len() as u64).sum(),
+            Self::Received(catalog) => catalog.chunks().map(|chunk| chunk.len() as u64).sum(),
         }
     }
 
@@ -157,7 +157,7 @@ impl Payload {
     pub async fn chunks(self) -> io::Result<Option<Chunks>> {
         match self {
             Self::Stored(store, kept) => store.load_snapshot(&kept).await,
-            Self::Received(_, chunks) => Ok(Some(chunks)),
+            Self::Received(catalog) => Ok(Some(catalog.chunks().map(Bytes::from).collect())),
         }
     }
 }

@@ -1,8 +1,10 @@
 //! Reads, writes and barriers of the catalog's tables, on any node. The features that own the tables build their calls
-//! on these. `feed` serves the followers of a table, and `backup` saves and restores rows.
+//! on these. `feed` serves the followers of a table, and `backup` saves and restores rows. `saved_keys` does that for
+//! the key store, which a backup holds as a table.
 
 mod backup;
 mod feed;
+mod saved_keys;
 
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ mod convert;
 
 use std::time::Duration;
 
-use proto::registry::v1 as pb;
+use proto::{backup::KEYS_TABLE, registry::v1 as pb};
 use registry_catalog::{
     barriers::TableBarrier,
     tables::{RowWrite, Table, WRITES_MAX},
@@ -67,9 +67,12 @@ pub async fn restore_rows(
         return Err(invalid("rows", why));
     }
     let caller = client.caller(String::new(), "restored from a backup".to_owned())?;
-    let answer = match request.table.parse()? {
-        Table::Routes => Box::pin(super::routes::restore(registry, rows, replace, caller)).await?,
-        table => registry.restore_rows(table, rows.into_iter().map(write).collect(), replace, caller).await?,
+    let answer = match request.table.parse::<Table>() {
+        _ if request.table == KEYS_TABLE => Box::pin(registry.restore_keys(rows, replace, caller)).await?,
+        Ok(Table::Routes) => Box::pin(super::routes::restore(registry, rows, replace, caller)).await?,
+        table => {
+            registry.restore_rows(table?, rows.into_iter().map(write).collect(), replace, caller).await?
+        }
     };
     let mut response = pb::RestoreRowsResponse::default();
     response.header = Some(header(&answer.header));

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use proto::registry::v1 as pb;
+use proto::{backup::KEYS_TABLE, registry::v1 as pb};
 use registry_catalog::{Foreign, LEVEL_4, Record, decode_foreign, encode_foreign, tables::Table};
 use registry_core::registry::{Backup, Error};
 
@@ -34,21 +34,24 @@ pub fn instances_level(records: &[Arc<Record>]) -> u32 {
 pub type SavedRows = Box<dyn Iterator<Item = pb::TableRow> + Send>;
 
 /// Returns the rows to save, for each table that has any.
-pub fn saved_rows(backup: &Backup) -> Vec<(Table, SavedRows)> {
+pub fn saved_rows(backup: &Backup) -> Vec<(&'static str, SavedRows)> {
     let row = |(key, value): (Arc<str>, Arc<[u8]>)| {
         let mut row = pb::TableRow::default();
         (row.key, row.value) = (key.to_string(), value.to_vec());
         row
     };
-    let saved = |table: Table| -> Option<(Table, SavedRows)> {
-        let mut rows: SavedRows = match table {
-            Table::Routes => Box::new(backup.routes().map(row)),
-            _ => Box::new(backup.rows(table).map(row)),
-        };
-        let first = rows.next()?;
-        Some((table, Box::new(std::iter::once(first).chain(rows))))
+    let of_table = |table: Table| -> (&'static str, SavedRows) {
+        match table {
+            Table::Routes => (table.as_str(), Box::new(backup.routes().map(row))),
+            _ => (table.as_str(), Box::new(backup.rows(table).map(row))),
+        }
     };
-    Table::ALL.into_iter().filter_map(saved).collect()
+    let unless_empty = |(name, mut rows): (&'static str, SavedRows)| -> Option<(&'static str, SavedRows)> {
+        let first = rows.next()?;
+        Some((name, Box::new(std::iter::once(first).chain(rows))))
+    };
+    let keys: SavedRows = Box::new(backup.keys());
+    Table::ALL.into_iter().map(of_table).chain([(KEYS_TABLE, keys)]).filter_map(unless_empty).collect()
 }
 
 /// Removes the foreign part from a saved instance and returns it.

@@ -1,7 +1,7 @@
 //! openraft's network layer: the clients for Raft RPCs, their timeouts, and the leader's handling of the responses.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
     task::Poll,
     time::Duration,
 };
@@ -19,7 +19,10 @@ use openraft::{
     },
 };
 use proto::raft::v1::{self as pb, append_response::Result as Answer, raft_client::RaftClient};
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::{Mutex, mpsc},
+    time::Instant,
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
@@ -37,7 +40,7 @@ use crate::{
         codec,
         error::Error,
         store::{stale_stream::StaleFlag, state_machine::StateMachine},
-        types::{Address, Payload, Snapshot, Types, Vote, quorum_silence},
+        types::{Address, Chunks, LogId, Payload, Snapshot, Types, Vote, quorum_silence},
     },
 };
 
@@ -57,12 +60,21 @@ struct Inner {
     raft: OnceLock<Raft<Types, StateMachine>>,
     reverts: Reverts,
     refusals: Refusals,
+    /// The last log id and the chunks of the snapshot being sent. Transfers to several peers share them.
+    outgoing: Mutex<(Option<LogId>, Weak<Chunks>)>,
 }
 
 impl Network {
     pub fn new(config: &Config, peers: Peers) -> Self {
         let (raft, reverts, refusals) = (OnceLock::new(), Reverts::default(), Refusals::default());
-        Self(Arc::new(Inner { timers: config.timers, peers, raft, reverts, refusals }))
+        Self(Arc::new(Inner {
+            timers: config.timers,
+            peers,
+            raft,
+            reverts,
+            refusals,
+            outgoing: Mutex::default(),
+        }))
     }
 
     /// Sets the local Raft instance, which is needed to repair peers that have lost their log.
@@ -73,6 +85,17 @@ impl Network {
     /// Fails with [`Error::DiskFull`] while too few voters have disk space for this leader to commit.
     pub fn check_quorum_space(&self) -> Result<(), Error> {
         self.0.raft.get().map_or(Ok(()), |raft| self.0.refusals.check(raft))
+    }
+
+    /// Returns the chunks of a snapshot, or `None` if a newer one has replaced it.
+    async fn chunks_of(&self, snapshot: Snapshot) -> std::io::Result<Option<Arc<Chunks>>> {
+        let (mut outgoing, last) = (self.0.outgoing.lock().await, snapshot.meta.last_log_id);
+        if let Some(chunks) = outgoing.1.upgrade().filter(|_| outgoing.0 == last) {
+            return Ok(Some(chunks));
+        }
+        let chunks = snapshot.snapshot.chunks().await?.map(Arc::new);
+        *outgoing = (last, chunks.as_ref().map(Arc::downgrade).unwrap_or_default());
+        Ok(chunks)
     }
 
     fn link(&self, id: u64, address: &Address, purpose: Purpose) -> Link {
@@ -316,7 +339,7 @@ impl RaftNetworkV2<Types> for Link {
         };
         let (to, chunks) = mpsc::channel(1);
         let too_late = async {
-            send_snapshot(meta, snapshot.snapshot, to).await?;
+            send_snapshot(&self.network, meta, snapshot, to).await?;
             let timeout = SNAPSHOT_TIMEOUT + Duration::from_secs(total_bytes / INSTALLED_PER_SECOND);
             tokio::time::sleep(timeout).await;
             Err(snapshot_error(format!("the peer did not install the snapshot within {timeout:?}")))
@@ -370,8 +393,9 @@ fn unreachable(why: impl std::fmt::Display) -> RPCError<Types> {
 
 /// Feeds a snapshot into the request stream, at the rate at which the peer accepts chunks.
 async fn send_snapshot(
+    network: &Network,
     meta: pb::SnapshotMeta,
-    payload: Payload,
+    snapshot: Snapshot,
     to: mpsc::Sender<pb::SnapshotChunk>,
 ) -> Result<(), StreamingError<Types>> {
     // Send the metadata first, so that the snapshot is not read for an unreachable peer, and rarely for one that
@@ -380,9 +404,9 @@ async fn send_snapshot(
     // Read all chunks now. On a slow link, the next snapshot can replace this one on disk before the transfer ends.
     let (what, done) = (ErrorSubject::Snapshot(None), ErrorVerb::Read);
     let unreadable = |error| StorageError::<Types>::from_io_error(what, done, error);
-    let chunks = payload.chunks().await.map_err(unreadable)?;
-    for data in chunks.ok_or_else(|| snapshot_error("replaced by a newer snapshot"))? {
-        taken(&to, pb::SnapshotChunk { data, ..Default::default() }).await?;
+    let chunks = network.chunks_of(snapshot).await.map_err(unreadable)?;
+    for data in chunks.ok_or_else(|| snapshot_error("replaced by a newer snapshot"))?.iter() {
+        taken(&to, pb::SnapshotChunk { data: data.clone(), ..Default::default() }).await?;
     }
     taken(&to, pb::SnapshotChunk { last: true, ..Default::default() }).await
 }

@@ -9,7 +9,7 @@ use tonic::Status;
 use crate::consensus::{
     node::Node,
     peer::message::{malformed_message, stopped},
-    types::{Chunks, LogId, Payload, Vote},
+    types::{LogId, Payload, Vote},
 };
 
 /// Maximum size of a received snapshot. No catalog within the limits is this large.
@@ -39,12 +39,12 @@ pub async fn receive(
         return Err(Status::resource_exhausted(format!("a snapshot of {total_bytes} bytes is too large")));
     }
     let unreadable = |error| malformed_message("the snapshot", error);
-    let (mut chunks, mut catalog) = (Chunks::new(), Restoring::default());
+    let mut catalog = Restoring::default();
     let mut bytes = 0;
     while let Some(chunk) = stream.try_next().await? {
         if chunk.last {
             return match bytes == total_bytes {
-                true => Ok(Payload::Received(catalog.finish().map_err(unreadable)?, chunks)),
+                true => Ok(Payload::Received(Box::new(catalog.finish().map_err(unreadable)?))),
                 false => Err(Status::data_loss(format!(
                     "incomplete snapshot: received {bytes} of {total_bytes} bytes"
                 ))),
@@ -55,7 +55,6 @@ pub async fn receive(
             return Err(Status::invalid_argument("the snapshot exceeds its declared size"));
         }
         catalog.add(&chunk.data).map_err(unreadable)?;
-        chunks.push(chunk.data);
         tokio::task::yield_now().await;
     }
     Err(Status::data_loss("the snapshot ended early"))

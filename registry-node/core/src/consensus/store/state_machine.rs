@@ -12,11 +12,14 @@ use registry_catalog::Catalog;
 use registry_storage::{self as storage, Full, Store};
 use tracing::{info, warn};
 
-use super::hash_checkpoints::{CHECKPOINT_INTERVAL, HashCheckpoints};
+use super::{
+    hash_checkpoints::{CHECKPOINT_INTERVAL, HashCheckpoints},
+    snapshot_spacing::SnapshotSpacing,
+};
 use crate::{
     consensus::{
         codec,
-        types::{Chunks, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types},
+        types::{LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types},
     },
     ordered_watch,
     watch::WatchableStore,
@@ -33,6 +36,7 @@ pub struct StateMachine {
     applied: ordered_watch::Sender<Option<LogId>>,
     membership: StoredMembership,
     checkpoints: HashCheckpoints,
+    spacing: SnapshotSpacing,
     snapshot_disk_full: ordered_watch::Sender<String>,
     /// Entries below this index are skipped. Always 0 unless [`Bug::AppliedIndexApart`] is injected.
     skipped: u64,
@@ -54,12 +58,13 @@ impl StateMachine {
             membership: StoredMembership::default(),
             checkpoints: HashCheckpoints::default(),
             snapshot_disk_full,
+            spacing: SnapshotSpacing::default(),
             skipped: 0,
         };
         if let Some(snapshot) = snapshot {
             let meta = codec::decode_snapshot_meta(&snapshot.meta)
                 .map_err(|e| format!("failed to decode the snapshot metadata: {e}"))?;
-            let catalog = Catalog::from_chunks(&snapshot.chunks)
+            let catalog = Catalog::from_chunks(snapshot.chunks)
                 .map_err(|e| format!("failed to decode the snapshot: {e}"))?;
             machine.adopt(&meta, catalog);
         }
@@ -79,6 +84,11 @@ impl StateMachine {
     /// Returns the catalog hashes recorded while applying entries.
     pub fn checkpoints(&self) -> HashCheckpoints {
         self.checkpoints.clone()
+    }
+
+    /// Returns the handle through which an operator demands a snapshot.
+    pub fn spacing(&self) -> SnapshotSpacing {
+        self.spacing.clone()
     }
 
     /// Subscribes to the reason for each snapshot that is skipped for lack of disk space.
@@ -105,7 +115,7 @@ impl StateMachine {
 /// Checks that the disk has space for a snapshot. If space is low, computes the exact size, because records and their
 /// stored outcomes can be many times larger than the estimate.
 async fn check_snapshot_space(watchable: &WatchableStore, store: &Store) -> Result<(), Full> {
-    let usual = watchable.read(Catalog::len) as u64 * RECORD_BYTES;
+    let usual = watchable.read(|catalog| catalog.len() as u64 * RECORD_BYTES + 2 * catalog.keys().bytes());
     if store.space().for_replication(usual + AMPLE).is_ok() {
         return Ok(());
     }
@@ -160,9 +170,13 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok(())
     }
 
-    /// Returns `None` while there is no space for a snapshot. A failed snapshot would stop the node, but a delay is
-    /// harmless.
+    /// Returns `None` while it is too early for a snapshot, or there is no space for it. A failed snapshot would stop
+    /// the node, but a delay is harmless.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        if !force && !self.spacing.allows(&self.store, self.watchable.read(|catalog| catalog.keys().bytes()))
+        {
+            return None;
+        }
         let space = check_snapshot_space(&self.watchable, &self.store).await;
         if let Err(full) = &space {
             warn!(%full, "skipping the snapshot");
@@ -178,17 +192,19 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, payload: Payload) -> io::Result<()> {
-        let (catalog, chunks) = match payload {
-            Payload::Received(catalog, chunks) => (catalog, chunks),
+        let catalog = match payload {
+            Payload::Received(catalog) => *catalog,
             Payload::Stored(..) => {
                 let chunks = payload
                     .chunks()
                     .await?
                     .ok_or_else(|| invalid("the snapshot was replaced by a newer one"))?;
-                (Catalog::from_chunks(&chunks).map_err(invalid)?, chunks)
+                Catalog::from_chunks(chunks).map_err(invalid)?
             }
         };
-        self.store.save_snapshot(to_store(meta, chunks)).await?;
+        self.store
+            .stream_snapshot(index_of(meta), codec::encode_snapshot_meta(meta), catalog.chunks())
+            .await?;
         info!(revision = catalog.revision(), instances = catalog.len(), "installed a snapshot");
         self.adopt(meta, catalog);
         Ok(())
@@ -207,10 +223,6 @@ fn invalid(what: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {
 
 fn index_of(meta: &SnapshotMeta) -> u64 {
     meta.last_log_id.map_or(0, |id| id.index)
-}
-
-fn to_store(meta: &SnapshotMeta, chunks: Chunks) -> storage::Snapshot {
-    storage::Snapshot { index: index_of(meta), meta: codec::encode_snapshot_meta(meta), chunks }
 }
 
 /// Writes a copy of the catalog at one log id to disk as a snapshot.

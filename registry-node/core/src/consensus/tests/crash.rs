@@ -13,7 +13,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use openraft::{
     EntryPayload,
     storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt, RaftSnapshotBuilder, RaftStateMachine},
@@ -215,8 +214,7 @@ impl Node {
             Op::Install(_) => {
                 let last_membership = StoredMembership::new(Some(id(1, 1, 0)), membership());
                 let meta = SnapshotMeta { last_log_id: after.snapshot, last_membership };
-                let chunks = after.catalog.to_chunks().into_iter().map(Bytes::from).collect();
-                let payload = Payload::Received(after.catalog.clone(), chunks);
+                let payload = Payload::Received(Box::new(after.catalog.clone()));
                 self.machine.install_snapshot(&meta, payload).await
             }
         }

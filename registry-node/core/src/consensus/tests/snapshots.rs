@@ -2,12 +2,14 @@
 
 use std::{cell::RefCell, future::pending, sync::atomic::Ordering, time::Duration};
 
-use bytes::Bytes;
 use http_body_util::BodyExt;
 use openraft::{RaftNetworkFactory, RaftNetworkV2, errors::StreamingError, network::RPCOption};
 use prost::Message;
 use proto::raft::v1 as pb;
-use registry_catalog::Catalog;
+use registry_catalog::{
+    Catalog, Proposal,
+    keys::{Action, KeyCommand, Op},
+};
 use registry_storage::Space;
 use tokio::{
     task::yield_now,
@@ -83,7 +85,7 @@ async fn snapshot_is_refused_without_disk_space() {
     assert!(matches!(refused, Err(Error::DiskFull { .. })), "{refused:?}");
 }
 
-/// Sends a snapshot of ten chunks to a peer that takes `pace` for each.
+/// Sends a snapshot to a peer that takes `pace` for each frame.
 async fn send_to_slow_peer(pace: Duration) -> Result<(), StreamingError<Types>> {
     let vote = Vote::new_committed(1, 1);
     let peer = service_fn(move |request: http::Request<Body>| async move {
@@ -96,9 +98,11 @@ async fn send_to_slow_peer(pace: Duration) -> Result<(), StreamingError<Types>> 
     });
     let mut network = network_to(BoxCloneSyncService::new(peer));
     let mut link = network.new_snapshot_client(2, &Address::default()).await;
-    // The chunks are too large to be coalesced.
-    let chunks = vec![Bytes::from(vec![0; 40_000]); 10];
-    let payload = Payload::Received(Catalog::default(), chunks);
+    // This takes ten frames even if the chunks are coalesced.
+    let ops = vec![Op::new("k", Action::Put { value: vec![0; 400_000].into(), flags: 0, expected: None })];
+    let mut catalog = Catalog::default();
+    catalog.apply(1, &Proposal::new(KeyCommand::Txn { ops, bytes_max: u64::MAX }.into(), Default::default()));
+    let payload = Payload::Received(Box::new(catalog));
     let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: payload };
     link.full_snapshot(vote, snapshot, pending(), RPCOption::new(TEST_TIMEOUT)).await.map(drop)
 }
@@ -131,7 +135,7 @@ async fn receiving_snapshot_yields_to_other_tasks() {
     let order = RefCell::new(Vec::new());
     let receives = async {
         let received = receive(&mut stream, total_bytes).await.expect("it is whole");
-        assert!(matches!(received, Payload::Received(received, _) if received == catalog));
+        assert!(matches!(received, Payload::Received(received) if *received == catalog));
         order.borrow_mut().push("received");
     };
     let others = async {
