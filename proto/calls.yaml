@@ -433,6 +433,126 @@ Logs.ServeLogs:
   rest:
     PUT /v1/services/{service}/logs/{id}: { id: serveLogs, summary: Offer a supervisor's output, errors: [409] }
 
+Keys.GetKey:
+  label: get_key
+  grant: key_read
+  limit: none
+  sdk: { label: keys, retry: read }
+  rest:
+    GET /v1/key: { id: getKey, summary: Read a key, required: [key], errors: [409] }
+
+Keys.ListKeys:
+  label: list_keys
+  grant: key_read
+  limit: none
+  sdk: { label: keys, retry: read }
+  rest:
+    GET /v1/keys: { id: listKeys, summary: List keys, errors: [409, 410] }
+
+Keys.PutKey:
+  label: put_key
+  grant: key_write
+  limit: none
+  sdk: { label: keys, retry: numbered }
+  rest:
+    PUT /v1/key: { id: putKey, summary: Write a key, required: [key], errors: [409, 412] }
+
+Keys.DeleteKey:
+  label: delete_key
+  grant: key_write
+  limit: none
+  sdk: { label: keys, retry: numbered }
+  rest:
+    DELETE /v1/key: { id: deleteKey, summary: Delete keys, errors: [409, 412] }
+
+Keys.Transact:
+  label: transact
+  grant: key_write
+  limit: none
+  sdk: { label: keys, retry: numbered }
+  rest:
+    POST /v1/keys/transaction: { id: transact, summary: Run a transaction, required: [operations], errors: [409] }
+
+Keys.BatchKeys:
+  label: batch_keys
+  grant: key_read
+  limit: none
+  sdk: { label: keys, retry: safe } # The SDK numbers every write.
+  rest:
+    POST /v1/keys/batch: { id: batchKeys, summary: Read and write several keys, errors: [409] }
+
+Keys.WatchKeys:
+  label: watch_keys
+  grant: key_read
+  limit: stream
+  sdk: { label: keys, retry: read, waitMs: self.wait_ms }
+  rest:
+    GET /v1/keys/watch: { id: watchKeys, summary: Watch keys, errors: [409] }
+
+Locks.CreateSession:
+  label: create_session
+  grant: key_write
+  limit: none
+  sdk: { label: locks, retry: numbered }
+  rest:
+    POST /v1/sessions: { id: createSession, summary: Create a session, required: [ttlMs], errors: [409] }
+
+Locks.RenewSession:
+  label: renew_session
+  grant: key_write
+  limit: none
+  sdk: { label: locks, retry: safe }
+  rest:
+    POST /v1/sessions/{id}/renew: { id: renewSession, summary: Renew a session, errors: [409] }
+
+Locks.EndSession:
+  label: end_session
+  grant: key_write
+  limit: none
+  sdk: { label: locks, retry: safe }
+  rest:
+    DELETE /v1/sessions/{id}: { id: endSession, summary: End a session, errors: [409] }
+
+Locks.ListSessions:
+  label: list_sessions
+  grant: key_read
+  limit: none
+  sdk: { label: locks, retry: read }
+  rest:
+    GET /v1/sessions: { id: listSessions, summary: List sessions, errors: [409] }
+
+Locks.AcquireLock:
+  label: acquire_lock
+  grant: key_write
+  limit: stream
+  sdk: { label: locks, retry: safe, waitMs: self.wait_ms }
+  rest:
+    POST /v1/locks/acquire: { id: acquireLock, summary: Acquire a lock, required: [key, session], errors: [404, 409] }
+
+Locks.ReleaseLock:
+  label: release_lock
+  grant: key_write
+  limit: none
+  sdk: { label: locks, retry: safe }
+  rest:
+    POST /v1/locks/release: { id: releaseLock, summary: Release a lock, required: [key, session], errors: [409] }
+
+Locks.ListLocks:
+  label: list_locks
+  grant: key_read
+  limit: none
+  sdk: { label: locks, retry: read }
+  rest:
+    GET /v1/locks: { id: listLocks, summary: List the held locks, errors: [409] }
+
+Locks.EndLockWait:
+  label: end_lock_wait
+  grant: admin
+  limit: none
+  sdk: { label: locks, retry: safe }
+  rest:
+    POST /v1/locks/end-wait: { id: endLockWait, summary: End the wait after a recovery, errors: [409] }
+
 Pauses.SetPause:
   label: set_pause
   grant: operate

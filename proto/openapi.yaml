@@ -30,6 +30,8 @@ document:
     - { name: Placements, description: The hosts that should run each service. }
     - { name: Logs, description: The output of programs. }
     - { name: Pauses, description: Holding or refusing the requests of a service. }
+    - { name: Keys, description: The key-value store. }
+    - { name: Locks, description: Sessions and their locks. }
     - { name: Overview, description: Views of the whole cluster. }
     - { name: Admin, description: "Members, leadership and backups." }
     - { name: Auth, description: Tokens and the caller's identity. }
@@ -45,6 +47,7 @@ document:
       FollowerCopy: { required: [state] }
       FollowerTaskReport: { required: [state] }
       Instance: { required: [id, service, url] }
+      KeyOperation: { required: [action, key] }
       Obstacle: { required: [instanceId, kind] }
       RowWrite: { required: [key] }
       StoredToken: { required: [info, sha256] }
@@ -258,7 +261,7 @@ fields:
   TrafficSample.instance_id: *name
   ReadRowsRequest.table: &table { enum: [routes, deploys, certificates, hosts, pauses, placements] }
   WriteRowsRequest.table: *table
-  RestoreRowsRequest.table: *table
+  RestoreRowsRequest.table: { enum: [routes, deploys, certificates, hosts, pauses, placements, keys] }
   WaitTableRequest.table: *table
   ListReportsRequest.table: *table
   UpdateSettingsRequest.min_ready: { maximum: 3000 }
@@ -275,6 +278,7 @@ fields:
       anyOf:
         - pattern: '^((read|register|balance|operate|deploy|logs|admin)(:(\*|[^,*\x00-\x1f\x7f-\x9f]{1,256}\*?))?|certificates(:\*)?)$'
         - { pattern: '^route(:(\*|(\*\.)?[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*\.?))?$', maxLength: 259 }
+        - pattern: '^kv-(read|write)(:(\*|[^,*\x00-\x1f\x7f-\x9f]{1,256}\*?))?$'
     examples: [["register:web"]]
   RevokeTokenRequest.name: *token
   TokenInfo.name: *token
@@ -303,3 +307,51 @@ fields:
   JoinHostRequest.host_token: { minLength: 32 }
   JoinHostRequest.balancer_token_sha256: *sha256
   JoinHostResponse.sealed: *base64
+  GetKeyRequest.key: &storeKey { minLength: 1, maxLength: 1024, pattern: *printable, examples: [app/mode] }
+  ListKeysRequest.prefix: &prefix { maxLength: 1024, pattern: *printable }
+  KeyOperation.action: { enum: [get, list, put, delete, delete_prefix, check_revision, check_fence] }
+  TransactRequest.operations: { minItems: 1, maxItems: 128, examples: [[{ action: get, key: app/mode }]] }
+  BatchKeysRequest.gets: { maxItems: 256 }
+  BatchKeysRequest.puts: { maxItems: 256 }
+  CreateSessionRequest.ttl_ms: { minimum: 1000, maximum: 86400000 }
+  CreateSessionRequest.lock_delay_ms: *day
+  EndSessionRequest.delay_ms: *day
+  PutKeyRequest.key: *storeKey
+  KeyOperation.key: *storeKey
+  AcquireLockRequest.key: *storeKey
+  ReleaseLockRequest.key: *storeKey
+  DeleteKeyRequest.key: *prefix
+  DeleteKeyRequest.prefix: *prefix
+  WatchKeysRequest.key: *prefix
+  WatchKeysRequest.prefix: *prefix
+  ListLocksRequest.prefix: *prefix
+  PutKeyRequest.value: *base64
+  KeyOperation.value: *base64
+  AcquireLockRequest.value: *base64
+  CreateSessionRequest.name: { maxLength: 4096 }
+  CreateSessionRequest.host: *label
+  RenewSessionRequest.id: *name
+  EndSessionRequest.id: &session { minLength: 1, maxLength: 64, pattern: *printable }
+  AcquireLockRequest.session: *session
+  ReleaseLockRequest.session: *session
+  PutKeyRequest.by: *short
+  PutKeyRequest.why: *short
+  PutKeyRequest.client: *short
+  DeleteKeyRequest.by: *short
+  DeleteKeyRequest.why: *short
+  DeleteKeyRequest.client: *short
+  TransactRequest.by: *short
+  TransactRequest.why: *short
+  TransactRequest.client: *short
+  CreateSessionRequest.by: *short
+  CreateSessionRequest.why: *short
+  CreateSessionRequest.client: *short
+  ReleaseLockRequest.by: *short
+  ReleaseLockRequest.why: *short
+  ReleaseLockRequest.client: *short
+  EndSessionRequest.by: *short
+  EndSessionRequest.why: *short
+  AcquireLockRequest.by: *short
+  AcquireLockRequest.why: *short
+  EndLockWaitRequest.by: *short
+  EndLockWaitRequest.why: *short

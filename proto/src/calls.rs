@@ -57,6 +57,10 @@ pub enum Grant {
     BalanceOrOperate,
     /// `certificates`.
     Certificates,
+    /// `kv-read` for the key. A list has only what the caller may read.
+    KeyRead,
+    /// `kv-write` for the keys that the request changes, or for any key if it names none.
+    KeyWrite,
     /// `admin` for all services.
     Admin,
 }

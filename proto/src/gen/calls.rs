@@ -396,6 +396,171 @@ pub static HOSTS_REVOKE_SERVICE_TOKENS: Call = Call {
     compresses: false,
 };
 
+/// `Keys.BatchKeys`.
+pub static KEYS_BATCH_KEYS: Call = Call {
+    grpc: Some("/registry.v1.Keys/BatchKeys"),
+    rest: &[Route { method: "POST", path: "/v1/keys/batch" }],
+    label: Some("batch_keys"),
+    is_legacy: false,
+    grant: Grant::KeyRead,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Keys.DeleteKey`.
+pub static KEYS_DELETE_KEY: Call = Call {
+    grpc: Some("/registry.v1.Keys/DeleteKey"),
+    rest: &[Route { method: "DELETE", path: "/v1/key" }],
+    label: Some("delete_key"),
+    is_legacy: false,
+    grant: Grant::KeyWrite,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Keys.GetKey`.
+pub static KEYS_GET_KEY: Call = Call {
+    grpc: Some("/registry.v1.Keys/GetKey"),
+    rest: &[Route { method: "GET", path: "/v1/key" }],
+    label: Some("get_key"),
+    is_legacy: false,
+    grant: Grant::KeyRead,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Keys.ListKeys`.
+pub static KEYS_LIST_KEYS: Call = Call {
+    grpc: Some("/registry.v1.Keys/ListKeys"),
+    rest: &[Route { method: "GET", path: "/v1/keys" }],
+    label: Some("list_keys"),
+    is_legacy: false,
+    grant: Grant::KeyRead,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Keys.PutKey`.
+pub static KEYS_PUT_KEY: Call = Call {
+    grpc: Some("/registry.v1.Keys/PutKey"),
+    rest: &[Route { method: "PUT", path: "/v1/key" }],
+    label: Some("put_key"),
+    is_legacy: false,
+    grant: Grant::KeyWrite,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Keys.Transact`.
+pub static KEYS_TRANSACT: Call = Call {
+    grpc: Some("/registry.v1.Keys/Transact"),
+    rest: &[Route { method: "POST", path: "/v1/keys/transaction" }],
+    label: Some("transact"),
+    is_legacy: false,
+    grant: Grant::KeyWrite,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Keys.WatchKeys`.
+pub static KEYS_WATCH_KEYS: Call = Call {
+    grpc: Some("/registry.v1.Keys/WatchKeys"),
+    rest: &[Route { method: "GET", path: "/v1/keys/watch" }],
+    label: Some("watch_keys"),
+    is_legacy: false,
+    grant: Grant::KeyRead,
+    limit: Limit::Stream,
+    compresses: false,
+};
+
+/// `Locks.AcquireLock`.
+pub static LOCKS_ACQUIRE_LOCK: Call = Call {
+    grpc: Some("/registry.v1.Locks/AcquireLock"),
+    rest: &[Route { method: "POST", path: "/v1/locks/acquire" }],
+    label: Some("acquire_lock"),
+    is_legacy: false,
+    grant: Grant::KeyWrite,
+    limit: Limit::Stream,
+    compresses: false,
+};
+
+/// `Locks.CreateSession`.
+pub static LOCKS_CREATE_SESSION: Call = Call {
+    grpc: Some("/registry.v1.Locks/CreateSession"),
+    rest: &[Route { method: "POST", path: "/v1/sessions" }],
+    label: Some("create_session"),
+    is_legacy: false,
+    grant: Grant::KeyWrite,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Locks.EndLockWait`.
+pub static LOCKS_END_LOCK_WAIT: Call = Call {
+    grpc: Some("/registry.v1.Locks/EndLockWait"),
+    rest: &[Route { method: "POST", path: "/v1/locks/end-wait" }],
+    label: Some("end_lock_wait"),
+    is_legacy: false,
+    grant: Grant::Admin,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Locks.EndSession`.
+pub static LOCKS_END_SESSION: Call = Call {
+    grpc: Some("/registry.v1.Locks/EndSession"),
+    rest: &[Route { method: "DELETE", path: "/v1/sessions/{id}" }],
+    label: Some("end_session"),
+    is_legacy: false,
+    grant: Grant::KeyWrite,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Locks.ListLocks`.
+pub static LOCKS_LIST_LOCKS: Call = Call {
+    grpc: Some("/registry.v1.Locks/ListLocks"),
+    rest: &[Route { method: "GET", path: "/v1/locks" }],
+    label: Some("list_locks"),
+    is_legacy: false,
+    grant: Grant::KeyRead,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Locks.ListSessions`.
+pub static LOCKS_LIST_SESSIONS: Call = Call {
+    grpc: Some("/registry.v1.Locks/ListSessions"),
+    rest: &[Route { method: "GET", path: "/v1/sessions" }],
+    label: Some("list_sessions"),
+    is_legacy: false,
+    grant: Grant::KeyRead,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Locks.ReleaseLock`.
+pub static LOCKS_RELEASE_LOCK: Call = Call {
+    grpc: Some("/registry.v1.Locks/ReleaseLock"),
+    rest: &[Route { method: "POST", path: "/v1/locks/release" }],
+    label: Some("release_lock"),
+    is_legacy: false,
+    grant: Grant::KeyWrite,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Locks.RenewSession`.
+pub static LOCKS_RENEW_SESSION: Call = Call {
+    grpc: Some("/registry.v1.Locks/RenewSession"),
+    rest: &[Route { method: "POST", path: "/v1/sessions/{id}/renew" }],
+    label: Some("renew_session"),
+    is_legacy: false,
+    grant: Grant::KeyWrite,
+    limit: Limit::None,
+    compresses: false,
+};
+
 /// `Logs.ListLogSources`.
 pub static LOGS_LIST_LOG_SOURCES: Call = Call {
     grpc: Some("/registry.v1.Logs/ListLogSources"),
@@ -984,6 +1149,21 @@ pub static ALL: &[&Call] = &[
     &HOSTS_REMOVE_HOST,
     &HOSTS_REVOKE_INVITATION,
     &HOSTS_REVOKE_SERVICE_TOKENS,
+    &KEYS_BATCH_KEYS,
+    &KEYS_DELETE_KEY,
+    &KEYS_GET_KEY,
+    &KEYS_LIST_KEYS,
+    &KEYS_PUT_KEY,
+    &KEYS_TRANSACT,
+    &KEYS_WATCH_KEYS,
+    &LOCKS_ACQUIRE_LOCK,
+    &LOCKS_CREATE_SESSION,
+    &LOCKS_END_LOCK_WAIT,
+    &LOCKS_END_SESSION,
+    &LOCKS_LIST_LOCKS,
+    &LOCKS_LIST_SESSIONS,
+    &LOCKS_RELEASE_LOCK,
+    &LOCKS_RENEW_SESSION,
     &LOGS_LIST_LOG_SOURCES,
     &LOGS_READ_LOGS,
     &LOGS_SERVE_LOGS,
@@ -1045,6 +1225,8 @@ pub static SERVICES: &[&str] = &[
     "registry.v1.Catalog",
     "registry.v1.Deploys",
     "registry.v1.Hosts",
+    "registry.v1.Keys",
+    "registry.v1.Locks",
     "registry.v1.Logs",
     "registry.v1.Overview",
     "registry.v1.Pauses",

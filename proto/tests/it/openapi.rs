@@ -100,8 +100,9 @@ fn add_request(operation: &mut Value, method: &str, path: &str, route: &Route, f
             body["properties"][json_name] = schema;
             continue;
         }
+        let required = in_path || route.required.contains(&json_name);
         let mut parameter =
-            json!({ "name": name, "in": if in_path { "path" } else { "query" }, "required": in_path });
+            json!({ "name": name, "in": if in_path { "path" } else { "query" }, "required": required });
         if let Some(description) = schema.as_object_mut().and_then(|schema| schema.remove("description")) {
             parameter["description"] = description;
         }

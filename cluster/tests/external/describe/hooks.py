@@ -26,6 +26,10 @@ RULES_BEYOND_SCHEMA = (
     "^request_id: is empty; a request that queues",
     "^steps: (must be increasing|has 11 steps, with the one to 100)",
     "^traffic: has a sample whose failures exceed its attempts",
+    "^key: give exactly one of key, prefix and all",
+    "^prefix: is given with key",
+    "^expected_revision: applies to one key",
+    r"^operations\[\d+\]\.\w+: (is missing|does not apply to)",
     # The limit applies to the grants that differ in meaning.
     r"grants: has \d+ entries; at most 32",
     # Rules that depend on the catalog.
@@ -35,7 +39,7 @@ RULES_BEYOND_SCHEMA = (
     "^seq: was used for another request",
     "^(settings_)?revision: .* but the cluster is at",
     # A schema counts characters, and has no ranges for the 64-bit integers that JSON carries as strings.
-    r"has \d+ bytes; at most",
+    r"has \d+ bytes; (at most|the limit is)",
     r"entries of up to \d+ bytes",
     r"^key: has \d{4} bytes; use 1 to",
     r"^problems: has a key above \d+ bytes",
@@ -87,7 +91,7 @@ def is_within(value: Any, maximum: int) -> bool:
 @schemathesis.hook
 def before_call(_context: schemathesis.HookContext, case: schemathesis.Case, **_arguments: Any) -> None:
     operation = case.operation.definition.raw.get("operationId")
-    if case.operation.definition.raw.get("tags", [""])[0] not in ("Registry", "Deploys", "Tables"):
+    if case.operation.definition.raw.get("tags", [""])[0] not in ("Registry", "Deploys", "Tables", "Keys", "Locks"):
         return
     query = dict(case.query or {})
     for name in WAITS:
@@ -96,6 +100,8 @@ def before_call(_context: schemathesis.HookContext, case: schemathesis.Case, **_
             query[name] = 1
     if operation == "watch" and str(query.get("wait", "1"))[:1].isdigit():
         query["wait"] = "1ms"
+    if operation == "acquireLock" and isinstance(case.body, dict) and is_within(case.body.get("waitMs"), 2**32 - 1):
+        case.body = {**case.body, "waitMs": 1}
     if operation in BARRIERS:
         if not isinstance(case.body, dict):
             query["deadline_ms"] = 1
@@ -148,6 +154,11 @@ def filter_failure(_context: schemathesis.HookContext, failure: Any, case: schem
         case "RejectedPositiveData":
             return not any(re.search(rule, response.json()["detail"]) for rule in RULES_BEYOND_SCHEMA)
         case "AcceptedNegativeData":
+            if case.operation.definition.raw.get("operationId") == "batchKeys":
+                # A batch rejects each of its requests in that request's result.
+                results = response.json().get("gets", []) + response.json().get("puts", [])
+                if any(result.get("error", {}).get("code") == "INVALID" for result in results):
+                    return False
             return not is_other_spelling(case, response)
         case _:
             return True

@@ -940,6 +940,438 @@ impl Request for wire::RevokeServiceTokensRequest {
     }
 }
 
+impl Call for wire::BatchKeysRequest {
+    type Reply = wire::BatchKeysResponse;
+}
+
+impl Request for wire::BatchKeysRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::KEYS_BATCH_KEYS,
+            label: "keys",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::KEYS_BATCH_KEYS, &[]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::BatchKeysResponse| &reply.header)
+    }
+}
+
+impl Call for wire::DeleteKeyRequest {
+    type Reply = wire::DeleteKeyResponse;
+}
+
+impl Request for wire::DeleteKeyRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::KEYS_DELETE_KEY,
+            label: "keys",
+            is_read_only: false,
+            is_idempotent: !self.client.is_empty(),
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::KEYS_DELETE_KEY, &[])
+            .query("key", &self.key)
+            .query("prefix", &self.prefix)
+            .query("all", &self.all)
+            .query("expected_revision", &self.expected_revision)
+            .query("by", &self.by)
+            .query("why", &self.why)
+            .query("client", &self.client)
+            .query("seq", &self.seq)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::DeleteKeyResponse| &reply.header)
+    }
+}
+
+impl Call for wire::GetKeyRequest {
+    type Reply = wire::GetKeyResponse;
+}
+
+impl Request for wire::GetKeyRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::KEYS_GET_KEY,
+            label: "keys",
+            is_read_only: true,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::KEYS_GET_KEY, &[])
+            .query("key", &self.key)
+            .query("consistency", &self.consistency())
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::GetKeyResponse| &reply.header)
+    }
+}
+
+impl Call for wire::ListKeysRequest {
+    type Reply = wire::ListKeysResponse;
+}
+
+impl Request for wire::ListKeysRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::KEYS_LIST_KEYS,
+            label: "keys",
+            is_read_only: true,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::KEYS_LIST_KEYS, &[])
+            .query("prefix", &self.prefix)
+            .query("consistency", &self.consistency())
+            .query("keys_only", &self.keys_only)
+            .query("page_size", &self.page_size)
+            .query("page_token", &self.page_token)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ListKeysResponse| &reply.header)
+    }
+}
+
+impl Call for wire::PutKeyRequest {
+    type Reply = wire::PutKeyResponse;
+}
+
+impl Request for wire::PutKeyRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::KEYS_PUT_KEY,
+            label: "keys",
+            is_read_only: false,
+            is_idempotent: !self.client.is_empty(),
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::KEYS_PUT_KEY, &[]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::PutKeyResponse| &reply.header)
+    }
+}
+
+impl Call for wire::TransactRequest {
+    type Reply = wire::TransactResponse;
+}
+
+impl Request for wire::TransactRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::KEYS_TRANSACT,
+            label: "keys",
+            is_read_only: false,
+            is_idempotent: !self.client.is_empty(),
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::KEYS_TRANSACT, &[]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::TransactResponse| &reply.header)
+    }
+}
+
+impl Call for wire::WatchKeysRequest {
+    type Reply = wire::WatchKeysResponse;
+}
+
+impl Request for wire::WatchKeysRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::KEYS_WATCH_KEYS,
+            label: "keys",
+            is_read_only: true,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: self.wait_ms,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::KEYS_WATCH_KEYS, &[])
+            .query("key", &self.key)
+            .query("prefix", &self.prefix)
+            .query("after_revision", &self.after_revision)
+            .query("cluster_id", &self.cluster_id)
+            .query("wait_ms", &self.wait_ms)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::WatchKeysResponse| &reply.header)
+    }
+}
+
+impl Call for wire::AcquireLockRequest {
+    type Reply = wire::AcquireLockResponse;
+}
+
+impl Request for wire::AcquireLockRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::LOCKS_ACQUIRE_LOCK,
+            label: "locks",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: self.wait_ms,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::LOCKS_ACQUIRE_LOCK, &[]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::AcquireLockResponse| &reply.header)
+    }
+}
+
+impl Call for wire::CreateSessionRequest {
+    type Reply = wire::CreateSessionResponse;
+}
+
+impl Request for wire::CreateSessionRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::LOCKS_CREATE_SESSION,
+            label: "locks",
+            is_read_only: false,
+            is_idempotent: !self.client.is_empty(),
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::LOCKS_CREATE_SESSION, &[]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::CreateSessionResponse| &reply.header)
+    }
+}
+
+impl Call for wire::EndLockWaitRequest {
+    type Reply = wire::EndLockWaitResponse;
+}
+
+impl Request for wire::EndLockWaitRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::LOCKS_END_LOCK_WAIT,
+            label: "locks",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::LOCKS_END_LOCK_WAIT, &[]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::EndLockWaitResponse| &reply.header)
+    }
+}
+
+impl Call for wire::EndSessionRequest {
+    type Reply = wire::EndSessionResponse;
+}
+
+impl Request for wire::EndSessionRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::LOCKS_END_SESSION,
+            label: "locks",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::LOCKS_END_SESSION, &[&self.id])
+            .query("stopped", &self.stopped)
+            .query("by", &self.by)
+            .query("why", &self.why)
+            .query("delay_ms", &self.delay_ms)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::EndSessionResponse| &reply.header)
+    }
+}
+
+impl Call for wire::ListLocksRequest {
+    type Reply = wire::ListLocksResponse;
+}
+
+impl Request for wire::ListLocksRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::LOCKS_LIST_LOCKS,
+            label: "locks",
+            is_read_only: true,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::LOCKS_LIST_LOCKS, &[])
+            .query("prefix", &self.prefix)
+            .query("page_token", &self.page_token)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ListLocksResponse| &reply.header)
+    }
+}
+
+impl Call for wire::ListSessionsRequest {
+    type Reply = wire::ListSessionsResponse;
+}
+
+impl Request for wire::ListSessionsRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::LOCKS_LIST_SESSIONS,
+            label: "locks",
+            is_read_only: true,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::LOCKS_LIST_SESSIONS, &[])
+            .query("page_token", &self.page_token)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ListSessionsResponse| &reply.header)
+    }
+}
+
+impl Call for wire::ReleaseLockRequest {
+    type Reply = wire::ReleaseLockResponse;
+}
+
+impl Request for wire::ReleaseLockRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::LOCKS_RELEASE_LOCK,
+            label: "locks",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::LOCKS_RELEASE_LOCK, &[]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ReleaseLockResponse| &reply.header)
+    }
+}
+
+impl Call for wire::RenewSessionRequest {
+    type Reply = wire::RenewSessionResponse;
+}
+
+impl Request for wire::RenewSessionRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::LOCKS_RENEW_SESSION,
+            label: "locks",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::LOCKS_RENEW_SESSION, &[&self.id]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::RenewSessionResponse| &reply.header)
+    }
+}
+
 impl Call for wire::ListLogSourcesRequest {
     type Reply = wire::ListLogSourcesResponse;
 }
