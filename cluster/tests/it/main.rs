@@ -31,6 +31,8 @@ mod faults;
 #[cfg(feature = "system-tests")]
 mod hosts;
 #[cfg(feature = "system-tests")]
+mod keys;
+#[cfg(feature = "system-tests")]
 mod lifecycle;
 #[cfg(feature = "system-tests")]
 mod load;

@@ -44,7 +44,7 @@ use futures_util::future::LocalBoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use self::commands::{
-    balancers, barriers, certs, cluster, deploys, doctor, leases, logs, prometheus, read, routes, service,
+    balancers, barriers, certs, cluster, deploys, doctor, kv, leases, logs, prometheus, read, routes, service,
     snapshot, tls, tokens, write,
 };
 use self::console::{Console, printable};
@@ -167,6 +167,13 @@ enum Command {
     Balancers(balancers::Balancers),
     /// List the automatic certificates, with their expiry, next attempt and last error.
     Certs(certs::Certs),
+    /// Read, write and watch keys, and list the held locks.
+    #[command(subcommand, after_help = kv::HELP)]
+    Kv(kv::Command),
+    /// Run a command while holding a lock, so that it runs on one host at a time.
+    #[command(after_help = supervisor::LOCK_HELP)]
+    #[cfg(target_os = "linux")]
+    Lock(supervisor::Lock),
     /// Manage leases.
     #[command(subcommand)]
     Leases(leases::Command),
@@ -198,7 +205,7 @@ enum Command {
 impl Command {
     fn is_supervisor(&self) -> bool {
         #[cfg(target_os = "linux")]
-        if let Command::Run(_) = self {
+        if let Command::Run(_) | Command::Lock(_) = self {
             return true;
         }
         false
@@ -225,7 +232,7 @@ struct Session<'a> {
 /// Runs one `registryctl` command and returns its exit code.
 ///
 /// `args` starts with the program name. Data is written to `out` and messages to `err`. Cancelling `stop` interrupts
-/// the command. For `watch`, `logs --follow` and an established `register --keep`, that is the normal way to end, and
+/// the command. For `watch`, `kv watch`, `logs --follow` and an established `register --keep`, that is the normal way to end, and
 /// the exit code is 0.
 ///
 /// | Exit code | Meaning |
@@ -241,7 +248,7 @@ struct Session<'a> {
 /// | 8 | A deploy waits for `promote` or `rollback` |
 /// | 130 | Interrupted |
 ///
-/// The `run` command otherwise returns the exit code of its program. It installs a handler for SIGHUP. `exec` changes the
+/// `run` and `lock` otherwise return the exit code of their program, and install a handler for SIGHUP. `exec` changes the
 /// user and the directory of this process, and replaces it with its command.
 pub async fn run<A>(
     args: impl IntoIterator<Item = A>,
@@ -389,6 +396,9 @@ async fn dispatch(
         Command::Logs(what) if what.follow => {
             stop.run_until_cancelled(Box::pin(logs::run(session, what))).await.unwrap_or(Ok(()))
         }
+        Command::Kv(command @ kv::Command::Watch(_)) => {
+            stop.run_until_cancelled(Box::pin(kv::run(session, command))).await.unwrap_or(Ok(()))
+        }
         Command::Register(register) if register.keeps() => write::keep(session, register).await,
         #[cfg(target_os = "linux")]
         Command::Run(flags) if args.check_handover => {
@@ -396,6 +406,8 @@ async fn dispatch(
         }
         #[cfg(target_os = "linux")]
         Command::Run(flags) => Box::pin(supervisor::run(session, flags)).await,
+        #[cfg(target_os = "linux")]
+        Command::Lock(flags) => Box::pin(supervisor::lock(session, flags)).await,
         #[cfg(target_os = "linux")]
         Command::Host(
             command @ (install::Command::Exec(_)
@@ -431,6 +443,8 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         #[cfg(target_os = "linux")]
         Command::Run(flags) => Box::pin(supervisor::run(session, flags)).await,
         #[cfg(target_os = "linux")]
+        Command::Lock(flags) => Box::pin(supervisor::lock(session, flags)).await,
+        #[cfg(target_os = "linux")]
         Command::Reload(what) => supervisor::reload(session, what).await,
         Command::Deploy(what) => deploys::start(session, what).await,
         Command::Deploys(what) => deploys::list(session, what).await,
@@ -446,6 +460,7 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Certs(what) => certs::run(session, what).await,
         Command::Maintenance(target) => write::set_status(session, target, Status::Maintenance).await,
         Command::Up(target) => write::set_status(session, target, Status::Up).await,
+        Command::Kv(command) => Box::pin(kv::run(session, command)).await,
         Command::Leases(command) => leases::run(session, command).await,
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Snapshot(command) => snapshot::run(session, command).await,

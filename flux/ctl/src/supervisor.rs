@@ -7,7 +7,7 @@
 //! | `variables`, `container`, `oom` | A release's variables, its image, and its rank when memory runs out |
 //! | `prepare` | What root does for each release of an installed service |
 //! | `calls` | `--internal` and `--uses` |
-//! | `exec` | One command in the place of a copy |
+//! | `exec`, `lock` | One command in the place of a copy, or under a lock |
 //! | `startup`, `host` | The first version, and the loop that carries out the [plan](flux_records::plan) |
 //! | `replica`, `work`, `context` | The life of one copy, the work before it, and what they share with the loop |
 //! | `entry`, `slot`, `memory` | A copy's record in the registry, what its successor inherits, and what outlasts `run` |
@@ -36,6 +36,7 @@ mod host;
 mod inheritance;
 mod launch;
 mod listener;
+mod lock;
 mod memory;
 mod oom;
 pub(crate) mod prepare;
@@ -74,6 +75,7 @@ pub(crate) use self::family::take_over_process;
 pub(crate) use self::flags::{HELP, Run};
 pub(crate) use self::handover::{BUSY, check as check_handover};
 use self::inheritance::Process;
+pub(crate) use self::lock::{LOCK_HELP, Lock, lock};
 pub(crate) use self::readiness::{FAILED, NOT_READY};
 pub(crate) use self::reload::{Reload, reload};
 use self::signals::Signals;

@@ -1,0 +1,79 @@
+//! `registryctl kv`.
+
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use super::{client, ctl, one_node, run, run_with, soon};
+use crate::support::with_cluster;
+
+#[test]
+fn values_keep_their_bytes_and_conditions_have_exit_codes() {
+    with_cluster(one_node("kv_commands"), async |cluster| {
+        client(cluster).await;
+        let mut watch = ctl(cluster, "kv watch a/ -o json").spawn().unwrap();
+        let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+        assert!(soon(lines.next_line()).await.unwrap().unwrap().contains("reset"));
+
+        run_with(cluster, "kv put a/bytes -", b"\xff\0\r\n").await.ok();
+        assert_eq!(run(cluster, "kv get a/bytes").await.ok(), b"\xff\0\r\n");
+        let created = run(cluster, "kv put a/n -1 --cas 0 -o json").await.json();
+        std::fs::write(cluster.dir().join("large"), vec![0; flux::VALUE_BYTES_MAX + 1]).unwrap();
+        for (line, code, message) in [
+            ("kv put a/n 2 --cas 0", 6, "revision"),
+            ("kv put a/n 2 --lock l --fence 1", 6, "not held"),
+            ("kv put a/n -", 2, "nothing was written"),
+            ("kv put a/n @large", 2, "--file large"),
+            ("kv put a/n --file large", 2, "512 KiB"),
+            ("kv delete a/n --cas 1", 6, "revision"),
+            ("kv delete --prefix", 2, ""),
+            ("kv delete a/", 3, "does not exist"),
+            ("kv get a", 3, "does not exist"),
+            ("lock a/n -- true", 0, ""),
+        ] {
+            assert_eq!(run(cluster, line).await.ends(code, message), b"", "{line}");
+        }
+        assert_eq!(run(cluster, "kv get a/n --stale").await.ok(), b"-1");
+        run(cluster, &format!("kv put a/n 2 --cas {}", created["mod_rev"])).await.ok();
+        assert_eq!(run(cluster, "kv list a/b -o json").await.json()["entries"][0]["value_bytes"], 4);
+        assert_eq!(run(cluster, "kv delete --prefix a/").await.ok(), b"deleted 2 keys\n");
+
+        for expected in [
+            json!(["put", "a/bytes", null]),
+            json!(["put", "a/n", "-1"]),
+            json!(["put", "a/n", "2"]),
+            json!(["delete", "a/bytes", null]),
+            json!(["delete", "a/n", null]),
+        ] {
+            let event: Value = soon(lines.next_line()).await.unwrap().unwrap().parse().unwrap();
+            assert_eq!(json!([event["type"], event["key"], event["entry"]["value"]]), expected);
+        }
+    });
+}
+
+#[test]
+fn import_checks_the_whole_file_and_export_returns_it() {
+    with_cluster(one_node("kv_import"), async |cluster| {
+        client(cluster).await;
+        let record = |key: &str, value: &str| json!({ "key": key, "flags": u64::MAX, "value": value });
+        for (bad, message) in [
+            (record("z", "not base64"), "is not base64"),
+            (record("a", "AAAA"), "appears twice"),
+            (record("", ""), "entry 2"),
+            (json!({ "key": "z" }), "missing field `value`"),
+            (json!({ "key": "z", "value": "", "namespace": "n" }), "unknown field `namespace`"),
+        ] {
+            let file = json!([record("a", ""), bad]).to_string();
+            run_with(cluster, "kv import", file.as_bytes()).await.ends(2, message);
+        }
+        assert_eq!(run(cluster, "kv export").await.json(), json!([]));
+
+        // More operations and bytes than a transaction takes, and more than a page.
+        let size = |nth: usize| if (130..134).contains(&nth) { 500_000 } else { nth * 4 };
+        let file: Value =
+            (0..140).map(|nth| record(&format!("é/{nth:03}/"), &"/".repeat(size(nth)))).collect();
+        let imported =
+            run_with(cluster, "kv import --timeout-s 30", format!("\u{feff}{file:#}").as_bytes()).await;
+        assert_eq!(imported.ok(), b"imported 140 keys\n");
+        assert!(run(cluster, "kv export").await.json() == file, "the export differs");
+    });
+}

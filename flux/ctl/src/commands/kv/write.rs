@@ -1,0 +1,158 @@
+//! `kv put` and `kv delete`.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use flux_client::{Answer, OperationResult, Transaction, VALUE_BYTES_MAX};
+use serde_json::json;
+
+use super::{failed, input, no_key};
+use crate::console::printable;
+use crate::output::line;
+use crate::{CliError, Session};
+
+#[derive(Debug, Args)]
+pub(crate) struct Put {
+    /// The key.
+    key: String,
+    /// The value, or - for standard input. Other users can see it in the process list.
+    #[arg(required_unless_present = "file", allow_negative_numbers = true)]
+    value: Option<OsString>,
+    /// Take the value from this file, byte for byte.
+    #[arg(long, conflicts_with = "value")]
+    file: Option<PathBuf>,
+    /// A number to store beside the value, as Consul's clients do.
+    #[arg(long, value_name = "NUMBER", default_value = "0")]
+    flags: u64,
+    #[command(flatten)]
+    options: KeyWriteOptions,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Delete {
+    /// The key. If it is a lock, its holder loses it.
+    #[arg(required_unless_present = "all", value_parser = NonEmptyStringValueParser::new())]
+    key: Option<String>,
+    /// Delete all keys that start with KEY, including locks.
+    #[arg(long, alias = "recurse", conflicts_with = "cas")]
+    prefix: bool,
+    /// Delete every key of the store, including locks.
+    #[arg(long, conflicts_with_all = ["key", "prefix", "cas", "lock", "fence"])]
+    all: bool,
+    #[command(flatten)]
+    options: KeyWriteOptions,
+}
+
+#[derive(Debug, Args)]
+struct KeyWriteOptions {
+    /// Exit with 6 unless the key has this revision. 0 means that it must not exist.
+    #[arg(long, value_name = "REVISION")]
+    cas: Option<u64>,
+    /// Exit with 6 unless this lock is still held with --fence.
+    #[arg(long, value_name = "NAME", requires = "fence")]
+    lock: Option<String>,
+    /// The fencing number for --lock.
+    #[arg(long, value_name = "NUMBER", requires = "lock")]
+    fence: Option<u64>,
+    /// The reason, for the audit log.
+    #[arg(long)]
+    why: Option<String>,
+}
+
+impl KeyWriteOptions {
+    fn keys(&self, session: &Session<'_>) -> flux_client::Keys {
+        session.client.because(self.why.as_deref().unwrap_or_default()).keys()
+    }
+
+    /// Starts a transaction with the conditions for a change to `key`.
+    fn begin(&self, session: &Session<'_>, key: &str) -> Transaction {
+        let mut transaction = self.keys(session).transaction();
+        if let Some((lock, fence)) = self.lock.as_ref().zip(self.fence) {
+            transaction = transaction.check_fence(lock, fence);
+        }
+        match self.cas {
+            Some(revision) => transaction.check_revision(key, revision),
+            None => transaction,
+        }
+    }
+
+    /// Returns one field of the last operation's result.
+    async fn commit(
+        &self,
+        what: &str,
+        transaction: Transaction,
+        field: fn(&OperationResult) -> u64,
+    ) -> Result<Answer<u64>, CliError> {
+        let answer = transaction.commit().await.map_err(|error| failed(what, error))?;
+        let (why, hint) = match (&answer.value, &self.lock) {
+            (Ok(results), _) => {
+                let value = results.last().map_or(0, field);
+                return Ok(answer.map(|_| value));
+            }
+            (Err(checks), Some(lock)) if checks.iter().any(|check| check.index == 0) => (
+                format!("the lock {lock:?} is not held with this fencing number"),
+                "`registryctl kv locks` shows its holder",
+            ),
+            (Err(checks), _) => (
+                checks.iter().map(|check| check.message.as_str()).collect::<Vec<_>>().join("; "),
+                "`registryctl kv get KEY -o json` shows the key's value and its revision, `mod_rev`",
+            ),
+        };
+        Err(CliError::Refused { what: format!("{what}: {why}"), hint: hint.to_owned() })
+    }
+}
+
+pub(super) async fn put(session: &mut Session<'_>, what: &Put) -> Result<(), CliError> {
+    let (value, Put { key, options, .. }) = (value(session, what).await?, what);
+    let transaction = options.begin(session, key).put_with_flags(key, value, what.flags);
+    let answer = options.commit("cannot write the key", transaction, |it| it.mod_rev).await?;
+    let text = if session.output.json {
+        line(&json!({ "revision": answer.revision, "key": key, "mod_rev": answer.value }))
+    } else {
+        format!("{} has revision {}\n", printable(key), answer.value)
+    };
+    session.print(&text)
+}
+
+async fn value(session: &Session<'_>, what: &Put) -> Result<Vec<u8>, CliError> {
+    let Some(value) = what.value.as_deref().filter(|value| *value != "-") else {
+        let path = what.file.as_deref().unwrap_or(Path::new("-"));
+        return input::read(session, path, VALUE_BYTES_MAX, "512 KiB for a value").await;
+    };
+    // `consul kv put` would read that file.
+    match value.to_str().and_then(|value| value.strip_prefix('@')).filter(|path| Path::new(path).is_file()) {
+        Some(path) => Err(CliError::Usage {
+            what: format!("the value @{path} may mean the file {path}"),
+            hint: format!("give `--file {path}` for its contents, or pass the text on standard input with -"),
+        }),
+        None => Ok(value.as_bytes().to_vec()),
+    }
+}
+
+pub(super) async fn delete(session: &mut Session<'_>, what: &Delete) -> Result<(), CliError> {
+    let (options, failure) = (&what.options, "cannot delete");
+    let answer = match &what.key {
+        Some(key) if what.prefix => {
+            options.commit(failure, options.begin(session, key).delete_prefix(key), |it| it.deleted).await?
+        }
+        Some(key) => {
+            match options.commit(failure, options.begin(session, key).delete(key), |it| it.deleted).await? {
+                answer if answer.value == 0 => return Err(no_key(key)),
+                answer => answer,
+            }
+        }
+        None if what.all => {
+            options.keys(session).delete_all().await.map_err(|error| failed(failure, error))?
+        }
+        None => return Err(CliError::Usage { what: "give a key, or --all".to_owned(), hint: String::new() }),
+    };
+    let text = match answer.value {
+        deleted if session.output.json => line(&json!({ "revision": answer.revision, "deleted": deleted })),
+        1 => "deleted 1 key\n".to_owned(),
+        deleted => format!("deleted {deleted} keys\n"),
+    };
+    session.print(&text)
+}
