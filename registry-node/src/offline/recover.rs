@@ -153,6 +153,7 @@ impl Plan {
         let revision = catalog.revision().saturating_add(REVISION_GAP);
         let mut beginning = catalog.clone();
         beginning.skip_to(revision);
+        beginning.recover_keys((registry_core::sim_context::wall_ms() + 1) * 1_000);
         Ok(Self {
             lost: lost(report, last),
             survivor,
@@ -180,6 +181,13 @@ impl Plan {
         );
         for line in &self.lost {
             told.push_str(&format!("- {line}\n"));
+        }
+        if let Some(wait) = self.beginning.keys().recovery_wait() {
+            told.push_str(&format!(
+                "- Lost: all sessions and their locks. No lock is granted for {} s after the start, because clients may\n  \
+                 still hold theirs. If they have all stopped, run `registryctl kv end-wait`.\n",
+                wait.as_millis().div_ceil(1_000)
+            ));
         }
         told.push_str(&format!(
             "- The other nodes can never join with their old directories. Proceed only if a majority of the nodes is\n  \
@@ -263,7 +271,16 @@ pub(super) fn execute(
         catalog: plan.beginning.clone(),
         log_store,
     };
-    force_new_cluster(&new, &beginning)?;
+    if let Err(error) = force_new_cluster(&new, &beginning) {
+        let is_full = rustix::fs::statvfs(&new).is_ok_and(|disk| disk.f_bavail == 0);
+        let _ = discard(&new); // the next run tries again
+        return Err(match is_full {
+            true => io::Error::other(format!(
+                "{error}: the disk is full. Free space for a second copy of the data"
+            )),
+            false => error,
+        });
+    }
     hand_over(&new, dir, &fs::metadata(dir)?)?;
     after(Step::Built)?;
 

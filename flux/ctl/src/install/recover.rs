@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use flux_client::ErrorKind;
 use futures_util::future::join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -96,6 +96,9 @@ async fn recover(
     let works = !members.is_empty() && session.client.services().await.is_ok();
     if !works {
         let mut others = layout.endpoints()?;
+        if members.is_empty() {
+            others.extend(Box::pin(stored_endpoints(layout)).await);
+        }
         others.extend(members.into_iter().map(|member| member.rest));
         others.retain(|endpoint| *endpoint != record.endpoint());
         Box::pin(check_silence(session, others)).await?;
@@ -123,6 +126,22 @@ async fn recover(
     let removed = Box::pin(remove_lost_hosts(session, flags.keep_hosts)).await?;
     changes.remove(MARKER)?;
     Ok(Outcome::Recovered { removed })
+}
+
+/// Returns the members in a stopped node's data, which may be newer than `client.env`. The plan reports unreadable data.
+async fn stored_endpoints(layout: &Layout) -> Vec<String> {
+    let mut command = offline(layout, "inspect");
+    let output = command.args(["-o", "json"]).output();
+    let Ok(Ok(output)) = timeout(REWRITE_TIMEOUT, output).await else { return Vec::new() };
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let members = report["members"].as_array().into_iter().flatten();
+    members.filter_map(|member| member["rest"].as_str()).map(str::to_owned).collect()
+}
+
+fn offline(layout: &Layout, verb: &str) -> Command {
+    let mut command = Command::new(if layout.is_system { "/usr/bin/registry-node" } else { "registry-node" });
+    command.arg(verb).arg(layout.path(layout::NODE_DATA)).stdin(Stdio::null()).kill_on_drop(true);
+    command
 }
 
 /// Fails if another node runs. It may have later writes, or may have been recovered already.
@@ -194,9 +213,8 @@ async fn run_offline(session: &Session<'_>, layout: &Layout, applies: bool) -> R
     if layout.is_system {
         units::control(session, "stop", UNIT).await?;
     }
-    let mut command = Command::new(if layout.is_system { "/usr/bin/registry-node" } else { "registry-node" });
-    command.arg("recover").arg(layout.path(layout::NODE_DATA)).args(applies.then_some("--yes"));
-    let why = match timeout(REWRITE_TIMEOUT, command.stdin(Stdio::null()).kill_on_drop(true).output()).await {
+    let mut command = offline(layout, "recover");
+    let why = match timeout(REWRITE_TIMEOUT, command.args(applies.then_some("--yes")).output()).await {
         Ok(Ok(output)) => {
             // A directory that is in use gives the same code as a plan, but no output.
             let expected = if applies { 0 } else { UNCONFIRMED };

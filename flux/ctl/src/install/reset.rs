@@ -228,7 +228,8 @@ fn describe(session: &Session<'_>, record: &Record, standing: &Standing, service
 /// Stops units, also for later boots.
 async fn stop(session: &Session<'_>, layout: &Layout, names: &[&str]) -> Result<(), CliError> {
     for unit in names.iter().filter(|_| layout.is_system) {
-        units::control(session, "disable", unit).await?;
+        let disabled = units::systemctl(&["disable", "--no-reload", *unit]).await;
+        disabled.map_err(|why| CliError::Other(format!("cannot disable {unit}: {why}")))?;
         units::control(session, "stop", unit).await?;
         let _ = units::systemctl(&["reset-failed", *unit]).await; // fails if the unit is not loaded
     }
