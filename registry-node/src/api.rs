@@ -78,6 +78,14 @@ struct Parts {
     metrics: Arc<Metrics>,
     heads: watch::Heads,
     refusals: overload::Refusals,
+    inherited: Inherited,
+}
+
+/// The settings that a joining node copies from this one.
+#[derive(Clone, Copy, Default)]
+pub struct Inherited {
+    pub consul_port: Option<u16>,
+    pub run_checks: bool,
 }
 
 impl Deref for Api {
@@ -89,9 +97,9 @@ impl Deref for Api {
 }
 
 impl Api {
-    fn new(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Api {
+    fn new(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>, inherited: Inherited) -> Api {
         let refusals = overload::Refusals::new(metrics.clone());
-        Api(Arc::new(Parts { gate, limits, metrics, heads: watch::Heads::default(), refusals }))
+        Api(Arc::new(Parts { gate, limits, metrics, heads: watch::Heads::default(), refusals, inherited }))
     }
 
     /// Converts an error to a problem that includes the current leader, if known.
@@ -119,8 +127,8 @@ impl Api {
 }
 
 /// Builds the handler for the client ports. It is the [`router`], with a shorter path for unary gRPC calls.
-pub fn handler(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Handler {
-    let api = Api::new(gate, metrics, limits);
+pub fn handler(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>, inherited: Inherited) -> Handler {
+    let api = Api::new(gate, metrics, limits, inherited);
     let Served { router, unary } = Served::all();
     let router = Handler::from(routes(api.clone(), router));
     Handler::new(move |request| {
@@ -133,7 +141,7 @@ pub fn handler(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Handle
 
 /// Builds the router for the client ports. The path distinguishes REST from gRPC.
 pub fn router(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>) -> Router {
-    routes(Api::new(gate, metrics, limits), Served::all().router)
+    routes(Api::new(gate, metrics, limits, Inherited::default()), Served::all().router)
 }
 
 fn routes(api: Api, calls: Router<Api>) -> Router {

@@ -29,6 +29,7 @@ pub struct Listeners {
     /// The listeners and their connections.
     pub tasks: TaskTracker,
     context: Arc<OnceLock<Context>>,
+    inherited: api::Inherited,
 }
 
 impl Listeners {
@@ -60,7 +61,13 @@ impl Listeners {
             let udp = udp.with_context(|| format!("cannot listen on {address} for DNS over UDP"))?;
             tasks.spawn(adapters::dns::serve(udp, tcp, Arc::clone(&context), stop.clone()));
         }
-        Ok(Listeners { startup, tasks, context })
+        // A listener on another address may be meant for fewer clients than a new node's would reach.
+        let consul = settings.consul.filter(|address| address.ip() == config.rest.ip());
+        let inherited = api::Inherited {
+            consul_port: consul.map(|address| address.port()),
+            run_checks: settings.run_checks,
+        };
+        Ok(Listeners { startup, tasks, context, inherited })
     }
 
     /// Passes all later requests to the registry.
@@ -68,7 +75,7 @@ impl Listeners {
         let Context { gate, limits, metrics, settings, .. } = context.clone();
         // First, so that the adapters work once `/readyz` succeeds.
         self.context.get_or_init(|| context);
-        self.startup.finish(api::handler(gate, metrics, limits));
+        self.startup.finish(api::handler(gate, metrics, limits, self.inherited));
         for (adapter, address) in
             [("consul", settings.consul), ("eureka", settings.eureka), ("dns", settings.dns)]
         {

@@ -7,7 +7,7 @@ use serde_json::json;
 use testkit::http::{self, Client};
 
 use super::machine::{HTTP_PORT, Machine, Outcome, SITE, text};
-use crate::support::{TIMEOUT, eventually, fresh_dir, run};
+use crate::support::{TIMEOUT, eventually, fresh_dir, own_address, run};
 
 #[test]
 fn bad_invitations_give_clear_errors_and_leave_nothing_behind() {
@@ -146,6 +146,25 @@ fn host_gets_only_the_roles_services_and_routes_of_its_invitation() {
         assert_eq!(worker.read("etc/flux/services/shop-web.env"), "OWN=1\n");
         worker.ctl("uninstall shop-web --delete-variables").await.ok();
         assert!(super::files(&worker.path("etc/flux/services")).is_empty());
+    });
+}
+
+#[test]
+fn consul_port_passes_to_a_new_node_and_moves_with_its_host() {
+    run(async {
+        let (first, invitation) = Machine::first("consul", "--consul").await;
+        first.ctl("init --consul 8501").await.fails(6, "with --consul 8500");
+        let second = Machine::new("consul", "second");
+        let taken = TcpListener::bind((second.address, 8500)).expect("the port is free");
+        second.join(&invitation).await.fails(6, "Consul's API needs");
+        drop(taken);
+        second.join(&invitation).await.ok();
+        let moved = own_address();
+        first.ctl(&format!("hosts address {moved}")).await.ok();
+        for (machine, address) in [(&first, moved), (&second, second.address)] {
+            let config = machine.read("etc/flux/registry-node.yaml");
+            assert!(config.contains(&format!("\nconsul: {address}:8500\nrunChecks: true\n")), "{config}");
+        }
     });
 }
 

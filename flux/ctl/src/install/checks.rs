@@ -138,6 +138,8 @@ pub(super) fn ports(layout: &Layout, record: &Record, has_tls: bool) -> Result<(
     let mut needed = Vec::new();
     if record.has(NODE) {
         needed.extend([REST_PORT, GRPC_PORT, PEER_PORT].map(|port| (record.at(port), "the registry", "")));
+        let remedy = if record.command() == "init" { ", or give --consul another port" } else { "" };
+        needed.extend(record.consul.map(|consul| (record.at(consul.port), "Consul's API", remedy)));
     }
     if record.has(BALANCER) {
         let listeners =
@@ -152,7 +154,12 @@ pub(super) fn ports(layout: &Layout, record: &Record, has_tls: bool) -> Result<(
     for (at, &(address, user, remedy)) in needed.iter().enumerate() {
         let port = address.port();
         if needed[..at].iter().any(|(other, ..)| other.port() == port) {
-            let hint = "give another --http-port, --https-port or --internal-port".to_owned();
+            let is_consul =
+                record.command() == "init" && record.consul.is_some_and(|consul| consul.port == port);
+            let hint = match is_consul {
+                true => "give --consul another port".to_owned(),
+                false => "give another --http-port, --https-port or --internal-port".to_owned(),
+            };
             return Err(CliError::Usage { what: format!("port {port} would be used twice"), hint });
         }
         if bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {

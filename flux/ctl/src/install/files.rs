@@ -121,6 +121,10 @@ impl Files<'_> {
         for (key, port) in [("rest", REST_PORT), ("grpc", GRPC_PORT), ("peer", PEER_PORT)] {
             add(&mut text, key, &scalar(&record.at(port).to_string()));
         }
+        if let Some(consul) = record.consul {
+            add(&mut text, "consul", &scalar(&record.at(consul.port).to_string()));
+            add(&mut text, "runChecks", &consul.run_checks.to_string());
+        }
         text += "\n";
         let paths = [
             ("tlsCa", layout::CA),

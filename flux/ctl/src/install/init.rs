@@ -17,7 +17,7 @@ use super::changes::Changes;
 use super::files::Files;
 use super::invitation::Invitation;
 use super::layout::{self, Layout};
-use super::record::{BALANCER, Cluster, HostFlags, NODE, Origin, Record, SERVICES};
+use super::record::{BALANCER, Cluster, ConsulApi, HostFlags, NODE, Origin, Record, SERVICES};
 use super::secret::{self, sha256};
 use super::shared::Shared;
 use super::{checks, start};
@@ -51,6 +51,9 @@ pub(crate) struct Init {
     /// CA certificates that verify the ACME directory [default: the system's].
     #[arg(long, value_name = "FILE", requires = "acme_email")]
     acme_ca_file: Option<PathBuf>,
+    /// Serve Consul's API on this port of every node, and run its clients' health checks. Without a value, the port is 8500.
+    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "8500", value_parser = clap::value_parser!(u16).range(1..))]
+    consul: Option<u16>,
 }
 
 pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Init) -> Result<(), CliError> {
@@ -63,11 +66,11 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Init
     let has_tls = matches!(record.origin, Origin::Init { acme_email: Some(_), .. });
     flags.host.warn_about_ports(session, &record, has_tls);
     start::describe(session, layout, &record);
-    report(session, layout, &record).await?;
-    let Some(backup) = backup else {
+    if backup.is_none() {
         key::remind(session, layout);
-        return Ok(());
-    };
+    }
+    report(session, layout, &record).await?;
+    let Some(backup) = backup else { return Ok(()) };
     // This follows the invitation, because a service may need one on another host.
     Box::pin(backup.install_services(session, layout)).await
 }
@@ -148,6 +151,9 @@ impl Init {
         };
         let flag =
             self.host.conflict(record).or_else(|| differs("--acme-email", &self.acme_email, acme_email));
+        let [given, own] = [self.consul, record.consul.map(|consul| consul.port)]
+            .map(|port| port.map(|port| port.to_string()));
+        let flag = flag.or_else(|| differs("--consul", &given, &own));
         let flag = flag.or_else(|| differs("--acme-directory", &self.acme_directory, acme_directory))?;
         Some(format!("this host is already initialised, with {flag}"))
     }
@@ -210,6 +216,8 @@ fn found(
         acme_directory: acme("directory"),
     };
     (record.roles, record.node_id) = ([NODE, BALANCER, SERVICES].map(str::to_owned).into(), 1);
+    record.consul =
+        flags.consul.map(|port| ConsulApi { port, run_checks: true }).or_else(|| backup?.host().consul);
     checks::ports(layout, &record, shared.acme.is_some())?;
 
     let mut pending = record.pending.take().expect("a new record has secrets");
@@ -252,6 +260,13 @@ async fn report(session: &mut Session<'_>, layout: &Layout, record: &Record) -> 
         }
         (None, _) => "the balancer serves only plain HTTP, because there is no --acme-email".to_owned(),
     });
+    if let Some(consul) = record.consul {
+        session.log(&format!(
+            "Consul's clients need CONSUL_HTTP_ADDR=https://{}, CONSUL_CACERT={} and a token in CONSUL_HTTP_TOKEN",
+            record.at(consul.port),
+            layout.shown(layout::CA)
+        ));
+    }
     if layout.is_system && record.address.is_loopback() {
         session.log(&format!(
             "warning: no other machine can reach {}, so this cluster cannot grow",

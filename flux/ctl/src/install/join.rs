@@ -20,7 +20,7 @@ use super::files::Files;
 use super::invitation::Invitation;
 use super::layout::{self, Layout, connect, failed};
 use super::pin::{Pinned, fetch_ca};
-use super::record::{BALANCER, Cluster, HostFlags, NODE, Origin, Pending, Record};
+use super::record::{BALANCER, Cluster, ConsulApi, HostFlags, NODE, Origin, Pending, Record};
 use super::secret::sha256;
 use super::{checks, remove, start};
 use crate::output::{line, unix_ms};
@@ -172,6 +172,8 @@ impl Joining<'_> {
         let checked =
             self.call(session, &record, true).await?.map_err(|error| failed("cannot join", &error))?;
         record.roles = checked.host.unwrap_or_default().roles;
+        let consul_port = u16::try_from(checked.consul_port).ok().filter(|port| *port != 0);
+        record.consul = consul_port.map(|port| ConsulApi { port, run_checks: checked.run_checks });
         self.backup.map_or(Ok(()), |backup| backup.check_roles(&record))?;
         if old.is_none_or(|old| old.pending.is_some()) {
             // It would be another cluster's.

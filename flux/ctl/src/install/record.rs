@@ -60,12 +60,22 @@ pub(super) struct Record {
     /// `None` on a host of an earlier release, until `hosts internal`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) internal_port: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) consul: Option<ConsulApi>,
     pub(super) roles: Vec<String>,
     /// 0 without a node.
     pub(super) node_id: u64,
     pub(super) origin: Origin,
     /// Set until the command has succeeded.
     pub(super) pending: Option<Pending>,
+}
+
+/// How the host's node serves Consul's API.
+#[derive(Clone, Copy, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ConsulApi {
+    pub(super) port: u16,
+    pub(super) run_checks: bool,
 }
 
 #[derive(Clone, Deserialize, Serialize)]
@@ -130,6 +140,7 @@ impl HostFlags {
             http_port: self.http_port.or(former.map(|it| it.http_port)).unwrap_or(80),
             https_port: self.https_port.or(former.map(|it| it.https_port)).unwrap_or(443),
             internal_port: self.internal_port.or(former.map_or(Some(INTERNAL_PORT), |it| it.internal_port)),
+            consul: None,
             roles: Vec::new(),
             node_id: 0,
             origin,

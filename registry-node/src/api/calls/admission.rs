@@ -44,5 +44,7 @@ async fn join_host(
     let address = Connection::of(extensions).map(|via| via.peer.ip());
     let mut answer = Box::pin(api.gate.join_host(request, address)).await?;
     answer.value.header = Some(convert::header(&answer.header));
+    answer.value.consul_port = api.inherited.consul_port.map_or(0, u32::from);
+    answer.value.run_checks = api.inherited.run_checks;
     Ok(answer.value)
 }
