@@ -92,7 +92,7 @@ pub struct Args {
     /// Maximum election timeout in milliseconds
     #[arg(long, env = "REGISTRY_ELECTION_MAX_MS", default_value_t = 600, value_parser = millis::<u64>(0..=TIMER_MS_MAX))]
     pub election_max_ms: u64,
-    /// Take a snapshot after this many log entries, or after 64 MiB of entries
+    /// Take a snapshot after this many log entries, or after 64 MiB of entries. A large key store lengthens the interval
     #[arg(long, env = "REGISTRY_SNAPSHOT_EVERY", default_value_t = 10_000, value_parser = number::<u64>(1..=u64::MAX))]
     pub snapshot_every: u64,
     /// Log entries to keep after a snapshot, so that a slightly lagging node can catch up from the log
@@ -169,6 +169,9 @@ pub struct LimitArgs {
     /// Maximum record size in bytes, counted as the length of its strings plus 8 bytes per string
     #[arg(long, env = "REGISTRY_RECORD_BYTES_MAX", default_value_t = 16 << 10, value_parser = bytes::<u64>(1_024..=24 << 10))]
     pub record_bytes_max: u64,
+    /// Maximum size of the key-value store in bytes. Give all nodes the same value
+    #[arg(long, env = "REGISTRY_KEY_STORE_BYTES_MAX", default_value_t = 64 << 20, value_parser = bytes::<u64>(1_024..=512 << 20))]
+    pub key_store_bytes_max: u64,
     /// Omit `service_registry_instance_alive`, which has one series per instance, from /metrics
     #[arg(long, env = "REGISTRY_NO_INSTANCE_METRICS", value_parser = clap::builder::BoolishValueParser::new())]
     pub no_instance_metrics: bool,
@@ -371,6 +374,7 @@ impl Args {
             instance_metrics: !args.no_instance_metrics,
             deploy_waits_max: args.deploy_waits_max as usize,
             participant_lost_after: Duration::from_millis(args.participant_lost_ms),
+            key_store_bytes_max: args.key_store_bytes_max,
             ..Limits::default()
         }
     }

@@ -74,6 +74,14 @@ groups:
           summary: The disk of registry node {{ $labels.instance }} is too slow for the election timeout.
           runbook: docs/reference/alerts.md#slow-disk
 
+      - alert: RegistryKeyStoreNearlyFull
+        expr: registry_key_store_bytes{job="registry"} > 0.9 * registry_key_store_limit_bytes
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The key store is nearly at the limit of registry node {{ $labels.instance }}.
+          runbook: docs/reference/alerts.md#key-store-nearly-full
+
       - alert: RegistryMassExpiry
         expr: registry_expiry_brake{job="registry"} == 1
         labels: { severity: warning }

@@ -109,6 +109,21 @@ tests:
               summary: The disk of registry node n1 is too slow for the election timeout.
               runbook: docs/reference/alerts.md#slow-disk
 
+  - name: the key store fills up
+    interval: 1m
+    input_series:
+      - { series: 'registry_key_store_bytes{job="registry", instance="n1"}', values: '90x6 91x10' }
+      - { series: 'registry_key_store_limit_bytes{job="registry", instance="n1"}', values: '100x17' }
+    alert_rule_test:
+      - { alertname: RegistryKeyStoreNearlyFull, eval_time: 7m, exp_alerts: [] }
+      - alertname: RegistryKeyStoreNearlyFull
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: warning }
+            exp_annotations:
+              summary: The key store is nearly at the limit of registry node n1.
+              runbook: docs/reference/alerts.md#key-store-nearly-full
+
   - name: many leases expire
     interval: 1m
     input_series:

@@ -1,6 +1,7 @@
-//! Grants: which role a caller has for which services or hosts.
+//! Grants: which role a caller has for which services, hosts or keys.
 
 mod hosts;
+mod keys;
 
 use std::{fmt, str::FromStr, sync::Arc};
 
@@ -33,11 +34,15 @@ pub enum Role {
     Certificates,
     /// Reading the output of programs.
     Logs,
+    /// Reading and watching keys. Its scope is [`Scope::Keys`].
+    KeyRead,
+    /// Reading, writing and locking keys.
+    KeyWrite,
 }
 
 impl Role {
     /// All roles.
-    pub const ALL: [Role; 9] = [
+    pub const ALL: [Role; 11] = [
         Role::Read,
         Role::Register,
         Role::Balance,
@@ -47,6 +52,8 @@ impl Role {
         Role::Route,
         Role::Certificates,
         Role::Logs,
+        Role::KeyRead,
+        Role::KeyWrite,
     ];
 
     /// Returns the name that users write.
@@ -61,14 +68,18 @@ impl Role {
             Role::Route => "route",
             Role::Certificates => "certificates",
             Role::Logs => "logs",
+            Role::KeyRead => "kv-read",
+            Role::KeyWrite => "kv-write",
         }
     }
 
     /// Returns whether this role allows all that `other` does. Among the roles for services, each includes `read`,
-    /// and `admin` includes all.
+    /// and `admin` includes all. `kv-write` includes `kv-read`.
     pub fn includes(self, other: Role) -> bool {
-        let for_services = !self.is_for_hosts() && !other.is_for_hosts();
-        self == other || (for_services && (self == Role::Admin || other == Role::Read))
+        let for_services = self.is_for_services() && other.is_for_services();
+        self == other
+            || (self, other) == (Role::KeyWrite, Role::KeyRead)
+            || (for_services && (self == Role::Admin || other == Role::Read))
     }
 
     /// Returns whether the role applies to hosts instead of services.
@@ -76,12 +87,21 @@ impl Role {
         matches!(self, Role::Route | Role::Certificates)
     }
 
+    /// Returns whether the role applies to services.
+    pub fn is_for_services(self) -> bool {
+        !self.is_for_hosts() && !self.is_for_keys()
+    }
+
+    fn is_for_keys(self) -> bool {
+        matches!(self, Role::KeyRead | Role::KeyWrite)
+    }
+
     fn needs_level_4(self) -> bool {
         matches!(self, Role::Deploy | Role::Route | Role::Certificates)
     }
 }
 
-/// The services or hosts that a grant applies to.
+/// The services, hosts or keys that a grant applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
     /// Every service.
@@ -92,6 +112,8 @@ pub enum Scope {
     Prefix(CompactString),
     /// Some hosts, and no service.
     Hosts(HostScope),
+    /// The keys that start with this text, which may be empty, and no service.
+    Keys(CompactString),
 }
 
 impl Scope {
@@ -101,7 +123,7 @@ impl Scope {
             Scope::All => true,
             Scope::Service(name) => name == service,
             Scope::Prefix(prefix) => service.as_str().starts_with(prefix.as_str()),
-            Scope::Hosts(_) => false,
+            Scope::Hosts(_) | Scope::Keys(_) => false,
         }
     }
 
@@ -109,7 +131,8 @@ impl Scope {
     fn covers(&self, other: &Scope) -> bool {
         match (self, other) {
             (Scope::Hosts(hosts), Scope::Hosts(other)) => hosts.covers(other),
-            (_, Scope::Hosts(_)) => false,
+            (Scope::Keys(prefix), Scope::Keys(other)) => other.starts_with(prefix.as_str()),
+            (_, Scope::Hosts(_) | Scope::Keys(_)) => false,
             (_, Scope::Service(service)) => self.matches(service),
             (Scope::Prefix(prefix), Scope::Prefix(other)) => other.starts_with(prefix.as_str()),
             _ => *self == Scope::All,
@@ -124,11 +147,12 @@ impl fmt::Display for Scope {
             Scope::Service(name) => write!(out, "{name}"),
             Scope::Prefix(prefix) => write!(out, "{prefix}*"),
             Scope::Hosts(hosts) => write!(out, "{hosts}"),
+            Scope::Keys(prefix) => out.write_str(prefix),
         }
     }
 }
 
-/// A role for some services, written `role`, `role:service` or `role:prefix*`, or a role for some hosts.
+/// A role for some services, written `role`, `role:service` or `role:prefix*`, or a role for some hosts or keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Grant {
     /// The operations allowed.
@@ -152,11 +176,15 @@ impl FromStr for Grant {
         let Some(role) = Role::ALL.into_iter().find(|known| known.as_str() == role) else {
             return Err(invalid(
                 "which has an unknown role: use read, register, balance, operate, deploy, logs or admin, optionally \
-                 followed by :SERVICE or :PREFIX*; route, optionally followed by :HOST or :*.DOMAIN; or certificates",
+                 followed by :SERVICE or :PREFIX*; route, optionally followed by :HOST or :*.DOMAIN; kv-read or \
+                 kv-write, optionally followed by :PREFIX; or certificates",
             ));
         };
         if role == Role::Certificates && scope != "*" {
             return Err(invalid("which cannot be limited: write certificates"));
+        }
+        if role.is_for_keys() {
+            return Ok(Grant { role, scope: keys::parse_scope(scope).map_err(|problem| invalid(&problem))? });
         }
         if role.is_for_hosts() {
             let problem = "which names no host: write route:shop.example.com or route:*.example.com, without a \
@@ -193,6 +221,7 @@ impl fmt::Display for Grant {
         let role = self.role.as_str();
         match &self.scope {
             Scope::All | Scope::Hosts(HostScope::All) => out.write_str(role),
+            Scope::Keys(prefix) if prefix.is_empty() => out.write_str(role),
             scope => write!(out, "{role}:{scope}"),
         }
     }
@@ -253,7 +282,7 @@ impl Grants {
         self.scopes(role).next().is_some()
     }
 
-    /// Returns whether the caller may do all that `wanted` allows. Only `admin` for all services implies a role for hosts.
+    /// Returns whether the caller may do all that `wanted` allows. Only `admin` for all services implies a role for hosts or keys.
     pub fn covers(&self, wanted: &Grant) -> bool {
         self.allows_all(Role::Admin) || self.scopes(wanted.role).any(|scope| scope.covers(&wanted.scope))
     }

@@ -4,7 +4,7 @@ mod tls;
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use registry_catalog::{FEATURE_LEVEL, SpecLimits};
+use registry_catalog::{FEATURE_LEVEL, SpecLimits, keys::STORE_BYTES_DEFAULT};
 use registry_storage::StoreKind;
 
 pub use self::tls::{Tls, TlsConfigs, TlsFiles, TlsMode};
@@ -166,6 +166,8 @@ pub struct Limits {
     pub deploy_waits_max: usize,
     /// How long barriers wait for a silent participant. Well below the default deadline of a barrier.
     pub participant_lost_after: Duration,
+    /// The size up to which the writes that this node receives may grow the key-value store, which is kept in memory.
+    pub key_store_bytes_max: u64,
 }
 
 impl Limits {
@@ -200,6 +202,7 @@ impl Default for Limits {
             instance_metrics: true,
             deploy_waits_max: 4_096,
             participant_lost_after: Duration::from_secs(15),
+            key_store_bytes_max: STORE_BYTES_DEFAULT,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The error type of the registry's operations.
 
 use flux_records::UnknownTable;
-use registry_catalog::Invalid;
+use registry_catalog::{Invalid, keys::KeyError};
 
 use crate::consensus;
 
@@ -30,6 +30,18 @@ pub enum Error {
         key: String,
         /// The row's `mod_rev`, or 0 if it does not exist.
         current: u64,
+    },
+    /// A key does not have the expected revision.
+    #[error("the precondition does not hold: {why}")]
+    KeyCondition {
+        /// The key and its state.
+        why: String,
+    },
+    /// No such session.
+    #[error("session {id} has ended or never existed: create a new one")]
+    NoSession {
+        /// The requested ID.
+        id: String,
     },
     /// The call names an incarnation that has been replaced.
     #[error("instance {id} has been registered again, at revision {current}")]
@@ -90,6 +102,11 @@ pub enum Error {
         /// What the call asks for.
         feature: &'static str,
     },
+    /// The cluster has not reached feature level 7.
+    #[error(
+        "the cluster needs feature level 7 for keys and locks: upgrade all nodes, and start or remove those that are stopped"
+    )]
+    KeysUnsupported,
     /// The caller has no valid token.
     #[error("{why}")]
     Unauthenticated {
@@ -111,8 +128,8 @@ impl Error {
             Self::Consensus(consensus::Error::NotReady { .. }) => "NOT_READY",
             Self::Consensus(consensus::Error::NoLeader) => "NO_LEADER",
             Self::Consensus(consensus::Error::Unknown { .. }) => "UNKNOWN_OUTCOME",
-            Self::NotFound { .. } => "NOT_FOUND",
-            Self::Precondition { .. } | Self::RowChanged { .. } => "PRECONDITION",
+            Self::NotFound { .. } | Self::NoSession { .. } => "NOT_FOUND",
+            Self::Precondition { .. } | Self::RowChanged { .. } | Self::KeyCondition { .. } => "PRECONDITION",
             Self::Superseded { .. } => "SUPERSEDED",
             Self::StaleSequence => "STALE_SEQUENCE",
             Self::Invalid { .. } => "INVALID",
@@ -123,6 +140,7 @@ impl Error {
             Self::Unsupported { .. }
             | Self::UpgradeIncomplete
             | Self::TokensUnsupported
+            | Self::KeysUnsupported
             | Self::NeedsLevel5 { .. }
             | Self::TablesUnsupported => "UNSUPPORTED",
             Self::Unauthenticated { .. } => "UNAUTHENTICATED",
@@ -150,6 +168,12 @@ impl From<consensus::Error> for Error {
 impl From<Invalid> for Error {
     fn from(invalid: Invalid) -> Self {
         Self::Invalid { field: invalid.field.into(), why: invalid.why }
+    }
+}
+
+impl From<KeyError> for Error {
+    fn from(error: KeyError) -> Self {
+        Invalid::from(error).into()
     }
 }
 

@@ -54,6 +54,7 @@ use crate::{
     health::CheckKeeper,
     metrics::Metrics,
     ordered_watch,
+    sessions::SessionKeeper,
     watch::WatchableStore,
 };
 
@@ -76,6 +77,7 @@ struct Inner {
     metrics: Arc<Metrics>,
     /// Serves the calls about checks, which reach the leader the same way.
     checks: CheckKeeper,
+    sessions: SessionKeeper,
     audit: OnceLock<AuditLog>,
     lost_after: Duration,
     /// `None` unless this node is the leader.
@@ -130,6 +132,7 @@ impl Coordinator {
         let (changed, _) = ordered_watch::channel(());
         let (audit, memory, readers) = (OnceLock::new(), Mutex::default(), Mutex::default());
         Self(Arc::new(Inner {
+            sessions: SessionKeeper::new(consensus.clone(), watchable.clone(), metrics.clone()),
             consensus,
             watchable,
             metrics,
@@ -142,7 +145,7 @@ impl Coordinator {
         }))
     }
 
-    /// Sets the log that records the removal of lost participants.
+    /// Sets the log that records the removal of lost participants and the expiry of sessions.
     pub fn set_audit_log(&self, audit: AuditLog) {
         self.0.audit.get_or_init(|| audit);
     }
@@ -219,6 +222,9 @@ impl Coordinator {
             Call::UnservedRoutes => Ok(Response::UnservedRoutes(Box::pin(inner.unserved_routes()).await?)),
             Call::Logs(service, call) => Ok(Box::pin(inner.serve_logs(term()?, service, call)).await?),
             Call::Check(call) => Ok(Response::Checked { found: inner.checks.serve(term()?, call).await? }),
+            Call::RenewSession(id) => {
+                Ok(Response::Renewed { found: inner.sessions.renew(term()?, id).await? })
+            }
             Call::Status => Ok(Response::Status(Box::new(inner.consensus.status().into()))),
             Call::Readers(service) => Ok(Response::Readers(self.own_readers(service))),
             Call::MoveLeader { to } => {
@@ -228,7 +234,7 @@ impl Coordinator {
         Ok(Reply { revision: inner.watchable.revision(), result })
     }
 
-    /// Tracks silent participants, removes those that are overdue, and advances deploys. Never returns.
+    /// Tracks silent participants, removes those that are overdue, advances deploys and expires sessions. Never returns.
     pub async fn run(self) {
         let inner = &*self.0;
         let watch = async {
@@ -244,7 +250,7 @@ impl Coordinator {
                 inner.remove_overdue().await;
             }
         };
-        tokio::join!(biased; watch, remove, Box::pin(inner.drive_deploys()));
+        tokio::join!(biased; watch, remove, Box::pin(inner.drive_deploys()), Box::pin(inner.sessions.run(&inner.audit)));
     }
 }
 

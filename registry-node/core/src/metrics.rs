@@ -2,6 +2,7 @@
 //! (`api/scrape.rs`), so they cannot drift. Metric names and labels are a stable API.
 
 pub mod availability;
+pub mod keys;
 pub mod traffic;
 
 use std::{
@@ -26,6 +27,7 @@ const DEPLOY_SECONDS: [f64; 15] =
 #[derive(Debug)]
 pub struct Metrics {
     exposition: Exposition,
+    pub(crate) keys: keys::KeyMetrics,
     /// Completed calls, by operation, protocol (`grpc`, `pipeline`, `rest`, `legacy`) and result (`ok` or an error
     /// code).
     requests: IntCounterVec,
@@ -91,7 +93,7 @@ pub struct Metrics {
     denied: IntCounterVec,
     /// Calls and watch updates that anonymous grants allowed.
     anonymous_requests: IntCounter,
-    /// Reads of Consul's key-value store.
+    /// Reads of Consul's key-value store without a grant for keys.
     consul_key_reads: IntCounter,
     /// Audit lines that did not fit in the buffer or could not be written.
     audit_dropped: IntCounter,
@@ -177,6 +179,7 @@ impl Metrics {
         let counter =
             |name: &str, help: &str| add(&exposition, IntCounter::new(name, help).expect("a valid name"));
         Self {
+            keys: keys::KeyMetrics::new(gauge, counter),
             barriers,
             denied,
             certificate_expiry: gauges(
@@ -190,7 +193,7 @@ impl Metrics {
             ),
             consul_key_reads: counter(
                 "registry_consul_key_reads_total",
-                "Reads of Consul's key-value store, which is always empty",
+                "Reads of Consul's key-value store that got 404 because the caller has no grant for keys",
             ),
             audit_dropped: counter("registry_audit_dropped_lines_total", "Audit lines that were not written"),
             tokens: gauge("registry_tokens", "Tokens in the catalog, including expired ones"),
@@ -300,7 +303,7 @@ impl Metrics {
         refused.get()
     }
 
-    /// Records a read of Consul's key-value store, and returns the number of such reads.
+    /// Records a read of Consul's key-value store without a grant for keys, and returns the number of such reads.
     pub fn consul_key_read(&self) -> u64 {
         self.consul_key_reads.inc();
         self.consul_key_reads.get()
@@ -366,6 +369,7 @@ impl Metrics {
     pub fn note(&self, facts: &NodeGauges) {
         self.revision.set(facts.revision as i64);
         self.instances.set(facts.instances as i64);
+        self.keys.note(&facts.keys);
         self.tokens.set(facts.tokens as i64);
         self.authentication_enabled.set(facts.authentication_enabled.into());
         self.term.set(facts.term as i64);
@@ -418,6 +422,8 @@ pub const ROLES: [&str; 4] = ["leader", "follower", "learner", "candidate"];
 /// A node's state at scrape time.
 #[derive(Debug)]
 pub struct NodeGauges {
+    /// The state of the key-value store.
+    pub keys: keys::KeyUsage,
     /// The catalog's revision.
     pub revision: u64,
     /// Registered instances.

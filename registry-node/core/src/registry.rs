@@ -18,6 +18,7 @@ mod gate;
 mod handle;
 mod hosts;
 mod internal;
+mod keys;
 mod logs;
 mod lookups;
 mod overview;
@@ -51,6 +52,7 @@ pub use self::{
     handle::{Client, Registry},
     hosts::HostFiles,
     internal::Audience,
+    keys::{Acquisition, HeldLock, KeyPage, KeyPageRequest, KeyRead, LockList, LockRequest, Transacted},
     lookups::{Lookup, RecentChanges, Visibility},
     pages::PageRequest,
     pauses::Pause,
@@ -62,7 +64,7 @@ pub use self::{
     watches::Watcher,
     writes::Caller,
 };
-use self::{barriers::Deploys, quota::ClientQuota};
+use self::{barriers::Deploys, keys::Uploads, quota::ClientQuota};
 use crate::{
     config::Limits,
     consensus::{self, Consensus},
@@ -75,7 +77,7 @@ pub use crate::{
     consensus::{Address, Header, Member, NodeStatus, Role},
     error::Error,
     leader::{LogQuery, LogSource, NodeReport, ReadApi},
-    watch::{Batch, InstanceHistory, Shared, Snapshot, Update},
+    watch::{Batch, InstanceHistory, KeyChanges, KeySelector, Shared, Snapshot, Update},
 };
 
 /// A response value and its header.
@@ -110,6 +112,7 @@ struct Core {
     blocking_slot: Arc<Semaphore>,
     /// Set if this node can admit hosts.
     host_files: OnceLock<HostFiles>,
+    uploads: Uploads,
 }
 
 impl Core {
@@ -141,6 +144,7 @@ impl Core {
             watcher_quota,
             blocking_slot,
             host_files,
+            uploads: Uploads::default(),
         }
     }
 

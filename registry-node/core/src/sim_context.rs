@@ -114,6 +114,12 @@ pub fn rng() -> fastrand::Rng {
     CONTEXT.try_with(|scope| scope.state().rng.fork()).unwrap_or_default()
 }
 
+/// Returns a random UUID. It comes from the operating system, unless the calling task belongs to a simulated process.
+pub fn random_uuid() -> uuid::Uuid {
+    let simulated = CONTEXT.try_with(|scope| scope.state().rng.u128(..));
+    simulated.map_or_else(|_| uuid::Uuid::new_v4(), uuid::Uuid::from_u128)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,6 +18,8 @@ mod catalog;
 mod deploys;
 mod discovery;
 mod hosts;
+mod keys;
+mod locks;
 mod logs;
 mod node;
 mod overview;

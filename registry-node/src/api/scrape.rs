@@ -39,9 +39,10 @@ pub async fn exposition(api: &Api, registry: &Registry) -> Result<String, Error>
 }
 
 fn node_gauges(registry: &Registry) -> Result<NodeGauges, Error> {
-    let Statistics { status, history_bytes, wake_ups, tokens } = registry.statistics()?;
+    let Statistics { status, history_bytes, wake_ups, tokens, keys } = registry.statistics()?;
     Ok(NodeGauges {
         tokens,
+        keys,
         authentication_enabled: registry.identity().is_authenticated(),
         revision: status.revision,
         instances: status.instances,

@@ -33,7 +33,7 @@ fn default_flags_are_stable() {
             },
             snapshot_every: 10000,
             log_keep: 1000,
-            feature_level: 6,
+            feature_level: 7,
             limits: Limits {
                 ttl_min: 3s,
                 ttl_max: 3600s,
@@ -55,6 +55,7 @@ fn default_flags_are_stable() {
                 instance_metrics: true,
                 deploy_waits_max: 4096,
                 participant_lost_after: 15s,
+                key_store_bytes_max: 67108864,
             },
             disk_free_min: 67108864,
             ballast: 16777216,

@@ -37,8 +37,10 @@ pub fn wire(error: &Error) -> Wire {
         Error::Consensus(consensus::Error::Unknown { .. }) => {
             (Code::DeadlineExceeded, StatusCode::GATEWAY_TIMEOUT, "outcome unknown")
         }
-        Error::NotFound { .. } => (Code::NotFound, StatusCode::NOT_FOUND, "not registered"),
-        Error::Precondition { .. } | Error::RowChanged { .. } => {
+        Error::NotFound { .. } | Error::NoSession { .. } => {
+            (Code::NotFound, StatusCode::NOT_FOUND, "not registered")
+        }
+        Error::Precondition { .. } | Error::RowChanged { .. } | Error::KeyCondition { .. } => {
             (Code::Aborted, StatusCode::PRECONDITION_FAILED, "precondition failed")
         }
         Error::Superseded { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "superseded"),
@@ -57,6 +59,7 @@ pub fn wire(error: &Error) -> Wire {
         Error::Unsupported { .. } => (Code::Unimplemented, StatusCode::NOT_IMPLEMENTED, "not supported"),
         Error::UpgradeIncomplete
         | Error::TokensUnsupported
+        | Error::KeysUnsupported
         | Error::TablesUnsupported
         | Error::NeedsLevel5 { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "not supported"),
         Error::Unauthenticated { .. } => {

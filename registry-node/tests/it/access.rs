@@ -2,6 +2,7 @@
 
 mod audit;
 mod credentials;
+mod keys;
 #[cfg(feature = "system-tests")]
 mod matrix;
 mod rotation;

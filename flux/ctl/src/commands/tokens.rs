@@ -28,6 +28,8 @@ A grant is a role, optionally limited to a service (register:web) or a prefix (r
   operate   change statuses and service settings
   deploy    deploy, promote, roll back and restart
   logs      read the output of programs
+  kv-read   read and watch keys, optionally with a prefix (kv-read:shop/)
+  kv-write  read, write and lock keys
   admin     everything, including members, backups and tokens";
 
 #[derive(Debug, Subcommand)]

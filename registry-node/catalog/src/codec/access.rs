@@ -36,6 +36,9 @@ enum RoleV3 {
     Route,
     Certificates,
     Logs,
+    // Since version 8.
+    KeyRead,
+    KeyWrite,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -47,6 +50,8 @@ pub enum ScopeV3<'a> {
     AllHosts,
     Host(Cow<'a, str>),
     HostsBelow(Cow<'a, str>),
+    // Since version 8.
+    Keys(Cow<'a, str>),
 }
 
 impl<'a> From<&'a Token> for TokenV3<'a> {
@@ -88,6 +93,7 @@ impl<'a> From<&'a Scope> for ScopeV3<'a> {
             Scope::All => ScopeV3::All,
             Scope::Service(name) => ScopeV3::Service(name.as_str().into()),
             Scope::Prefix(prefix) => ScopeV3::Prefix(prefix.as_str().into()),
+            Scope::Keys(prefix) => ScopeV3::Keys(prefix.as_str().into()),
             Scope::Hosts(HostScope::All) => ScopeV3::AllHosts,
             Scope::Hosts(HostScope::Exact(name)) => ScopeV3::Host(name.as_str().into()),
             Scope::Hosts(HostScope::Below(domain)) => ScopeV3::HostsBelow(domain.as_str().into()),
@@ -102,6 +108,7 @@ impl TryFrom<ScopeV3<'_>> for Scope {
             ScopeV3::All => Scope::All,
             ScopeV3::Service(name) => Scope::Service(ServiceName::new(name)?),
             ScopeV3::Prefix(prefix) => Scope::Prefix(prefix.into()),
+            ScopeV3::Keys(prefix) => Scope::Keys(prefix.into()),
             ScopeV3::AllHosts => Scope::Hosts(HostScope::All),
             ScopeV3::Host(name) => Scope::Hosts(HostScope::Exact(name.into())),
             ScopeV3::HostsBelow(domain) => Scope::Hosts(HostScope::Below(domain.into())),

@@ -18,7 +18,7 @@ static ALL_GRANTS: LazyLock<Grants> = LazyLock::new(Grants::admin);
 pub enum Need<'a> {
     /// Any grant. The call must reveal nothing about services.
     Authenticated,
-    /// Any grant but `register` and those for hosts. The call shows the state of nodes.
+    /// Any grant but `register` and those for hosts or keys. The call shows the state of nodes.
     Monitor,
     /// The role for at least one service. The call must check or filter by service itself.
     Any(Role),
@@ -30,6 +30,8 @@ pub enum Need<'a> {
     Route(Option<&'a str>),
     /// `certificates`.
     Certificates,
+    /// The role for this key and all that start with it. `None` stands for at least one key.
+    Keys(Role, Option<&'a str>),
     /// `admin` without a service.
     Admin,
 }
@@ -56,7 +58,8 @@ impl Need<'_> {
         };
         match self {
             Need::Authenticated | Need::Monitor => named(&[Role::Read], None),
-            Need::Any(role) => named(&[role], None),
+            Need::Any(role) | Need::Keys(role, None | Some("")) => named(&[role], None),
+            Need::Keys(role, Some(key)) => format!("{}:{key}", role.as_str()),
             Need::Service(role, service) => named(&[role], Some(service)),
             Need::OneOf(roles, service) => named(roles, service),
             Need::Route(Some(host)) => format!("route:{host}"),
@@ -164,7 +167,7 @@ impl Identity {
             _ if matches!(self.0, Kind::Unrestricted | Kind::Root) => true,
             Need::Authenticated => true,
             Need::Monitor => {
-                self.grants().iter().any(|grant| grant.role != Role::Register && !grant.role.is_for_hosts())
+                self.grants().iter().any(|grant| grant.role != Role::Register && grant.role.is_for_services())
             }
             Need::Any(role) => self.grants().allows_any(role),
             Need::Service(role, service) => self.allows(role, service),
@@ -172,6 +175,8 @@ impl Identity {
             Need::OneOf(roles, None) => roles.iter().any(|role| self.grants().allows_any(*role)),
             Need::Route(host) => self.grants().allows_route(host),
             Need::Certificates => self.grants().allows_certificates(),
+            Need::Keys(role, Some(key)) => self.grants().allows_key(role, key),
+            Need::Keys(role, None) => self.grants().allows_any_key(role),
             Need::Admin => self.allows_all(Role::Admin),
         }
     }

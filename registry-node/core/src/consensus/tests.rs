@@ -48,6 +48,8 @@ mod forwarding;
 #[cfg(feature = "system-tests")]
 mod heartbeats;
 #[cfg(feature = "system-tests")]
+mod keys;
+#[cfg(feature = "system-tests")]
 mod leases;
 #[cfg(feature = "system-tests")]
 mod lookups;

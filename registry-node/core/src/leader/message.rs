@@ -72,6 +72,8 @@ pub enum Call {
     UnservedRoutes,
     /// A call about the output of a service's programs.
     Logs(ServiceName, Box<LogCall>),
+    /// Returns [`Response::Renewed`]. Needs feature level 7.
+    RenewSession(String),
 }
 
 /// A call to the leader's relay. A page is an encoded `LogPage`, which the leader does not read.
@@ -160,6 +162,10 @@ pub enum Response {
     LogSources(Vec<LogSource>),
     LogPage(Option<Vec<u8>>),
     LogQuery(Option<LogQuery>),
+    /// Whether the session exists.
+    Renewed {
+        found: bool,
+    },
 }
 
 /// A member's report of its own state. The fields are those of [`NodeStatus`].

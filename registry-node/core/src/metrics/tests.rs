@@ -4,6 +4,7 @@ use super::*;
 
 fn facts(watch_wake_ups: u64) -> NodeGauges {
     NodeGauges {
+        keys: Default::default(),
         revision: 0,
         instances: 0,
         term: 0,

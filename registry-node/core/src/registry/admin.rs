@@ -9,6 +9,7 @@ use super::{Answer, Core, Error, Registry};
 use crate::{
     access::Need,
     consensus::{Member, NodeStatus},
+    metrics::keys::KeyUsage,
 };
 
 /// The timeout of the readiness check's read. A node that takes longer is not ready.
@@ -26,6 +27,8 @@ pub struct Statistics {
     pub wake_ups: u64,
     /// The number of tokens in the catalog.
     pub tokens: usize,
+    /// The state of the key-value store.
+    pub keys: KeyUsage,
 }
 
 impl Registry {
@@ -36,12 +39,13 @@ impl Registry {
 
     /// This node's state, for a metrics scrape.
     pub fn statistics(&self) -> Result<Statistics, Error> {
-        let Core { consensus, watchable, .. } = &**self.authorize("metrics", Need::Monitor)?;
+        let Core { consensus, watchable, limits, .. } = &**self.authorize("metrics", Need::Monitor)?;
         Ok(Statistics {
             status: consensus.status(),
             history_bytes: watchable.history_bytes(),
             wake_ups: watchable.wake_ups(),
             tokens: watchable.read(|catalog| catalog.tokens().len()),
+            keys: watchable.read(|catalog| KeyUsage::of(catalog.keys(), limits.key_store_bytes_max)),
         })
     }
 

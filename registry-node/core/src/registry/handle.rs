@@ -193,6 +193,15 @@ impl Registry {
         Error::PermissionDenied { why }
     }
 
+    /// Records that the caller tried to use another identity's session, and returns the error.
+    pub(super) fn not_session_owner(&self, operation: &str) -> Error {
+        let fields = json!({ "identity": self.0.identity.name() });
+        self.0.client.record_denial(&self.0.access, operation, "not_owner", fields);
+        let why = "the session was created with another token: use that token or create a session; ending it needs \
+                   the grant admin";
+        Error::PermissionDenied { why: why.into() }
+    }
+
     /// Records that an anonymous caller tried to add a token, and returns the error.
     pub(super) fn needs_token(&self, operation: &str) -> Error {
         let fields = json!({ "identity": self.0.identity.name() });

@@ -180,15 +180,19 @@ impl Registry {
             (fields["by"], fields["why"]) = (caller.by.as_str().into(), caller.why.as_str().into());
             fields
         });
+        (self.proposal(command, caller, guard), Attempt { operation, guarded, entry })
+    }
+
+    /// Encodes a command with the caller's identity.
+    pub(super) fn proposal(&self, command: Command, caller: Caller, guard: Option<Guard>) -> EncodedProposal {
         let mut cause = consensus::provenance(caller.by, caller.why);
         if self.records_identity() {
             Arc::make_mut(&mut cause).identity = self.identity().name().into();
         }
-        let encoded = EncodedProposal::new(Proposal { command, cause, origin: caller.origin, guard });
-        (encoded, Attempt { operation, guarded, entry })
+        EncodedProposal::new(Proposal { command, cause, origin: caller.origin, guard })
     }
 
-    /// Waits for the outcome of a proposal. With `repeats`, it is sent again after an unknown outcome.
+    /// Waits for the outcome of a proposal, and records it.
     async fn submit(
         &self,
         core: &Core,
@@ -196,21 +200,8 @@ impl Registry {
         attempt: Attempt,
         repeats: bool,
     ) -> Result<Effect, Error> {
-        let bytes = encoded.bytes.clone();
         let deadline = Instant::now() + core.limits.call_timeout;
-        let (mut next, mut doubt) = (encoded, None);
-        let result = loop {
-            match core.consensus.propose(next, deadline).await {
-                Err(unknown @ consensus::Error::Unknown { .. }) if repeats && Instant::now() < deadline => {
-                    doubt = Some(unknown);
-                    core.consensus.await_change(deadline).await;
-                }
-                // An earlier attempt may have taken effect, regardless of how the retry failed.
-                Err(error) => break Err(doubt.unwrap_or(error).into()),
-                Ok(effect) => break Ok(effect),
-            }
-            next = EncodedProposal::for_retry(&bytes);
-        };
+        let result = core.replicate(encoded, repeats, deadline).await;
         if let Ok(Effect { revision, outcome: Outcome::Refused(Refusal::Forbidden | Refusal::CheckTaken) }) =
             &result
         {
@@ -221,6 +212,29 @@ impl Registry {
 }
 
 impl Core {
+    /// Waits for the outcome of a proposal. With `repeats`, it is sent again after an unknown outcome.
+    pub(super) async fn replicate(
+        &self,
+        encoded: EncodedProposal,
+        repeats: bool,
+        deadline: Instant,
+    ) -> Result<Effect, Error> {
+        let bytes = encoded.bytes.clone();
+        let (mut next, mut doubt) = (encoded, None);
+        loop {
+            match self.consensus.propose(next, deadline).await {
+                Err(unknown @ consensus::Error::Unknown { .. }) if repeats && Instant::now() < deadline => {
+                    doubt = Some(unknown);
+                    self.consensus.await_change(deadline).await;
+                }
+                // An earlier attempt may have taken effect, regardless of how the retry failed.
+                Err(error) => break Err(doubt.unwrap_or(error).into()),
+                Ok(effect) => break Ok(effect),
+            }
+            next = EncodedProposal::for_retry(&bytes);
+        }
+    }
+
     fn service_of(&self, id: &InstanceId) -> Option<ServiceName> {
         self.watchable.read(|catalog| catalog.service_of(id).cloned())
     }
@@ -242,6 +256,7 @@ fn operation(command: &Command) -> &'static str {
         Command::RevokeToken { .. } => "revoke_token",
         Command::WriteRows { .. } => "write_rows",
         Command::SetRoutes(_) => "set_routes",
+        Command::Keys(command) => command.name(),
         Command::Expire { .. } => "expire",
         Command::SetFeatureLevel { .. } => "set_feature_level",
     }
@@ -311,6 +326,6 @@ fn describe(core: &Core, command: &Command) -> Value {
                 "deleted": keys(|change| *change == RowChange::Delete),
             })
         }
-        Command::Expire { .. } | Command::SetFeatureLevel { .. } => json!({}),
+        Command::Expire { .. } | Command::SetFeatureLevel { .. } | Command::Keys(_) => json!({}),
     }
 }

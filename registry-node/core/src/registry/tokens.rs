@@ -185,6 +185,9 @@ impl Registry {
 impl Core {
     /// Fails unless every member of the cluster can store a token with these grants.
     async fn require_grants(&self, grants: &Grants) -> Result<(), Error> {
+        if grants.needs_level_7() {
+            self.require_keys().await?;
+        }
         if grants.needs_level_5() {
             self.require_level_5("the grant logs").await?;
         }

@@ -4,6 +4,7 @@
 mod commit_times;
 mod drain_starts;
 mod historical;
+mod keys;
 mod waiter;
 mod watcher;
 
@@ -30,7 +31,7 @@ pub use self::{
     waiter::Waiter,
     watcher::{TooManyResets, Update, Watcher},
 };
-use super::topic::Topic;
+use super::{key_history::KeyHistory, key_topics::KeyTopics, topic::Topic};
 use crate::ordered_watch;
 
 /// The maximum number of snapshots being sent at once. Each may keep the records of a different revision in memory.
@@ -78,6 +79,8 @@ struct State {
     commit_times: CommitTimes,
     settings_commit_times: CommitTimes,
     drain_starts: DrainStarts,
+    key_history: KeyHistory,
+    key_topics: KeyTopics,
 }
 
 impl WatchableStore {
@@ -119,6 +122,9 @@ impl WatchableStore {
             }
             for proposal in proposals {
                 let applied = Arc::make_mut(&mut state.catalog).apply(term, proposal);
+                if let Some(batch) = applied.keys {
+                    state.note_keys(batch);
+                }
                 if !applied.events.is_empty() {
                     let batch = Arc::new(Batch { revision: applied.revision, events: applied.events });
                     let State { drain_starts, catalog, .. } = &mut *state;
@@ -159,6 +165,7 @@ impl WatchableStore {
         let drain_starts = DrainStarts::after_snapshot(&catalog, Instant::now());
         let notifiers: Vec<_> = {
             let mut state = self.write();
+            state.reset_keys(catalog.keys().revision());
             (state.catalog, state.index, state.drain_starts) = (Arc::new(catalog), index, drain_starts);
             state.commit_times = CommitTimes::after_snapshot(revision, Instant::now());
             state.settings_commit_times = CommitTimes::default();
@@ -256,7 +263,8 @@ impl WatchableStore {
 
     /// Returns the estimated memory use of the event history.
     pub fn history_bytes(&self) -> usize {
-        self.state().history.bytes()
+        let state = self.state();
+        state.history.bytes() + state.key_history.bytes()
     }
 
     /// Returns the number of watchers.

@@ -39,6 +39,12 @@ const COMMENTS: [&str; 2] = ["by", "why"];
 /// Maximum unknown fields of a request that are compared with the known ones. It bounds the time for a large body.
 const UNKNOWN_MAX: usize = 64;
 
+/// Returns whether these are the fields of a write to the key store. It ignores no field, at any depth, because that
+/// may be its condition or its value.
+fn writes_key(fields: &[&str]) -> bool {
+    fields.contains(&"key") && fields.contains(&"expected_revision")
+}
+
 /// The fields of a request or of a nested object.
 pub struct Object<'a> {
     entries: Vec<Entry<'a>>,
@@ -99,6 +105,12 @@ impl<'a> Object<'a> {
             let fields = self.structs.concat();
             if strict && !matches!(entry.value, Value::Null) {
                 self.check_ignorable(entry, &fields)?;
+            }
+            if writes_key(&fields) && !matches!(entry.value, Value::Null) {
+                let hint = names::likely(&entry.name, &fields).map(|likely| suggestion(entry, likely));
+                let usage = r#"send a value as {"value":"BASE64"}, and further conditions as a transaction"#;
+                let why = format!("is not a field of this write; {}", hint.as_deref().unwrap_or(usage));
+                return Err(Error::Invalid { field: Location::Field(self.at, &entry.name).to_string(), why });
             }
             self.context.warn(|| {
                 let name = Location::Field(self.at, &entry.name);

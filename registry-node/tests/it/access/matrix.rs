@@ -25,8 +25,8 @@ use tower::ServiceExt;
 
 use super::{Http, ROOT, Secured};
 
-/// The grant of each token. Every request is about the service `web`.
-const GRANTS: [&str; 15] = [
+/// The grant of each token. Every request is about the service `web` or the key `web/a`.
+const GRANTS: [&str; 17] = [
     "read",
     "read:we*",
     "read:other",
@@ -40,6 +40,8 @@ const GRANTS: [&str; 15] = [
     "deploy:web",
     "logs:web",
     "logs:other",
+    "kv-read:web/",
+    "kv-write:web/",
     "admin:web",
     "admin",
 ];
@@ -55,8 +57,12 @@ enum Allowed {
 }
 use Allowed::{AllBut, AnyToken, Everyone, Only};
 
-const READ: Allowed = AllBut(&["read:other", "register:other", "operate:other", "logs:other"]);
-const MONITOR: Allowed = AllBut(&["register:web", "register:other"]);
+const READ: Allowed =
+    AllBut(&["read:other", "register:other", "operate:other", "logs:other", "kv-read:web/", "kv-write:web/"]);
+const VISIBLE: Allowed = AllBut(&["kv-read:web/", "kv-write:web/"]);
+const KEY_READ: Allowed = Only(&["kv-read:web/", "kv-write:web/"]);
+const KEY_WRITE: Allowed = Only(&["kv-write:web/"]);
+const MONITOR: Allowed = AllBut(&["register:web", "register:other", "kv-read:web/", "kv-write:web/"]);
 const REGISTER: Allowed = Only(&["register:web", "admin:web"]);
 const STATUS: Allowed = Only(&["register:web", "operate", "operate:web", "admin:web"]);
 const OPERATE: Allowed = Only(&["operate", "operate:web", "admin:web"]);
@@ -101,7 +107,10 @@ impl Call {
         match declared.grant {
             Grant::None => Everyone,
             Grant::Visible if self.names_a_service() => READ,
-            Grant::Any | Grant::Visible => AnyToken,
+            Grant::Visible => VISIBLE,
+            Grant::Any => AnyToken,
+            Grant::KeyRead => KEY_READ,
+            Grant::KeyWrite => KEY_WRITE,
             Grant::Read => READ,
             Grant::Monitor => MONITOR,
             Grant::Register => REGISTER,
@@ -283,16 +292,25 @@ async fn rest(Target { node, id, peer }: &Target<'_>, token: &str, route: &str) 
         "POST /v1/leader/transfer" | "POST /v1/cluster/leader" => json!({ "to": NO_NODE }),
         "POST /v1/snapshot/restore" => json!({ "mode": "KEEP" }),
         "PUT /v1/services/{service}/pause" => json!({ "state": "running" }),
+        "PUT /v1/key" | "DELETE /v1/key" => json!({ "key": "web/a" }),
+        "POST /v1/keys/transaction" => json!({ "operations": [{ "action": "put", "key": "web/a" }] }),
+        "POST /v1/sessions" => json!({ "ttlMs": 600_000 }),
+        "POST /v1/locks/acquire" | "POST /v1/locks/release" => json!({ "key": "web/a", "session": "absent" }),
         "POST /v1/tokens" => json!({ "name": "spare", "grants": ["read"] }),
         _ if route.ends_with("/wait") || route.ends_with("/drain") => json!({ "deadlineMs": 0 }),
         _ => json!({}),
     };
     let body = if route.starts_with("GET") { String::new() } else { body.to_string() };
-    let query = if route == "GET /v1/watch" { "?service=web" } else { "" };
+    let query = match route {
+        "GET /v1/watch" => "?service=web",
+        "GET /v1/key" => "?key=web/a",
+        _ => "",
+    };
     let reply = node.call(token, &(fill(route, id) + query), &body).await;
     let verdict = match reply.status {
         401 if reply.header("www-authenticate").starts_with("Bearer") => Verdict::Unauthenticated,
         403 => Verdict::Denied,
+        404 if reply.text().contains("has ended or never existed") => Verdict::Served,
         400 | 401 | 404 | 405 | 500 => panic!("{route}: {reply:?}"),
         _ => Verdict::Served,
     };
@@ -347,6 +365,10 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("service" | "serviceName" | "instanceName", _) => text("web"),
             ("state", _) if descriptor.name() == "SetPauseRequest" => text("running"),
             ("clear_routes", _) => Value::Bool(true),
+            ("key", _) => text("web/a"),
+            ("session", _) => text("absent"),
+            ("action", _) => text("put"),
+            ("ttl_ms", _) if descriptor.name() == "CreateSessionRequest" => Value::U32(600_000),
             ("table", _) => text("routes"),
             ("url", _) => text("http://127.0.0.1:1"),
             ("healthPath", _) => text("/"),
@@ -358,7 +380,7 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("deadline_ms", _) => Value::U32(0),
             ("status" | "mode", _) => Value::EnumNumber(1),
             (
-                "acknowledgement" | "instance" | "member" | "beats" | "open" | "register",
+                "acknowledgement" | "instance" | "member" | "beats" | "open" | "operations" | "register",
                 Kind::Message(inner),
             ) => Value::Message(sample(inner, target)),
             _ => continue,

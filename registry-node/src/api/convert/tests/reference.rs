@@ -12,7 +12,7 @@ const MEANINGS: &[(&str, &str)] = &[
     ("OVERLOADED", "No effect. A [limit](node-configuration.md#limits) was reached. Retry later."),
     ("DISK_FULL", "No effect. Retry when there is [free space](node.md#full-disk)."),
     ("UNKNOWN_OUTCOME", "May have taken effect. Read the record, or retry with the same `client` and `seq`."),
-    ("NOT_FOUND", "The instance is not registered."),
+    ("NOT_FOUND", "The instance is not registered, or the session has ended."),
     ("PRECONDITION", "The record is not at `expected_revision`."),
     ("SUPERSEDED", "`reg_rev` belongs to an earlier registration."),
     ("STALE_SEQUENCE", "`seq` is too old for its outcome to be known."),

@@ -1,0 +1,104 @@
+//! Sessions, locks and watches of keys on three nodes, in simulated time.
+
+use std::time::Duration;
+
+use registry_catalog::{
+    LEVEL_6, LEVEL_7,
+    keys::{Action, Op, SessionId, SessionSpec},
+};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    checks::Cluster,
+    trio::{TEST_TIMEOUT, Trio, until},
+};
+use crate::registry::{
+    Acquisition, Caller, Consistency::Linearizable, Error, KeySelector, LockRequest, Registry,
+};
+
+const TTL: Duration = Duration::from_secs(3);
+
+async fn session(registry: &Registry, native: bool, ttl: Duration) -> SessionId {
+    let spec = SessionSpec { native, ttl_ms: ttl.as_millis() as u32, ..SessionSpec::default() };
+    registry.create_session(spec, Caller::default()).await.expect("a quorum").value.id.clone()
+}
+
+async fn lock(registry: &Registry, session: &SessionId, wait: Duration) -> Result<Option<u64>, Error> {
+    let request = LockRequest { key: "job".into(), session: session.clone(), wait, ..LockRequest::default() };
+    Ok(match registry.acquire_lock(request, Caller::default(), None).await?.value {
+        Acquisition::Acquired { fence } => Some(fence),
+        Acquisition::Unavailable { .. } => None,
+    })
+}
+
+async fn put(registry: &Registry, key: &str) -> Result<u64, Error> {
+    let ops = vec![Op::new(key, Action::Put { value: vec![1].into(), flags: 0, expected: None })];
+    Ok(registry.transact(ops, Linearizable, Caller::default()).await?.value.revision)
+}
+
+#[tokio::test(start_paused = true)]
+async fn lock_passes_to_its_waiter_one_lifetime_after_the_last_renewal() {
+    for (native, lifetime) in [(true, TTL), (false, 2 * TTL)] {
+        let cluster = Cluster::start().await;
+        let registry = cluster.registry(cluster.roles().await.1);
+        let (holder, waiter) =
+            (session(registry, native, TTL).await, session(registry, true, TEST_TIMEOUT).await);
+        let first = lock(registry, &holder, Duration::ZERO).await.unwrap().expect("it is free");
+        let brief = session(registry, true, TTL / 3).await;
+        assert!(matches!(lock(registry, &brief, TEST_TIMEOUT).await, Err(Error::NoSession { .. })));
+        assert_eq!(lock(registry, &waiter, TTL / 3).await.unwrap(), None);
+        let sent = Instant::now();
+        registry.renew_session(&holder).await.expect("it is alive");
+        assert!(lock(registry, &waiter, TEST_TIMEOUT).await.unwrap() > Some(first));
+        assert!((lifetime..lifetime + TTL / 6).contains(&sent.elapsed()), "{:?}", sent.elapsed());
+        assert!(matches!(registry.renew_session(&holder).await, Err(Error::NoSession { .. })));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn isolated_leader_stops_serving_and_its_successor_restarts_sessions() {
+    let cluster = Cluster::start().await;
+    let (leader, follower) = cluster.roles().await;
+    let old = cluster.registry(leader);
+    let id = session(old, true, TTL).await;
+    sleep(TTL / 2).await;
+    cluster.trio.cut(leader.id, true);
+    let cut = Instant::now();
+    let watch = old.watch_keys(KeySelector::Key("a".into()), "", 0, TEST_TIMEOUT, None).await;
+    assert!(watch.is_err_and(|error| error.is_retryable()) && cut.elapsed() < TTL / 2);
+    until("the session expires", || follower.watchable.read(|catalog| catalog.keys().session(&id).is_none()))
+        .await;
+    assert!(cut.elapsed() >= TTL);
+    assert!(old.renew_session(&id).await.is_err_and(|error| error.is_retryable()));
+    assert!(old.get_key("a", Linearizable).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_selected_key_wakes_a_watch() {
+    let cluster = Cluster::start().await;
+    let (leader, follower) = cluster.roles().await;
+    let (writer, reader) = (cluster.registry(leader), cluster.registry(follower));
+    let start = put(writer, "a/0").await.unwrap();
+    let watch = |selector| Box::pin(reader.watch_keys(selector, "", start, TEST_TIMEOUT, None));
+    let write = async {
+        until("both watches wait", || follower.watchable.watchers() == 2).await;
+        for other in ["a", "aé", "b/1"] {
+            put(writer, other).await.unwrap();
+        }
+        sleep(TTL).await;
+        assert_eq!(follower.watchable.wake_ups(), 0);
+        put(writer, "a/1").await.unwrap()
+    };
+    let (key, prefix, revision) =
+        tokio::join!(watch(KeySelector::Key("a/1".into())), watch(KeySelector::Prefix("a/".into())), write);
+    for changes in [key.unwrap().value, prefix.unwrap().value] {
+        assert!(changes.events.iter().map(|(at, event)| (*at, &*event.key)).eq([(revision, "a/1")]));
+    }
+    assert_eq!((follower.watchable.wake_ups(), follower.watchable.watchers()), (2, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_need_every_node_at_their_level() {
+    let cluster = Cluster::on(Trio::understanding([LEVEL_7, LEVEL_7, LEVEL_6]).await).await;
+    assert!(matches!(put(cluster.registry(cluster.trio.node(1)), "a").await, Err(Error::KeysUnsupported)));
+}

@@ -1,0 +1,188 @@
+//! Times sessions and lock delays on the leader, and proposes their expiry.
+//!
+//! A renewal needs no log entry. It is acknowledged only under the leader lease, and every later leader starts all
+//! timers again, so a session lasts for its lifetime after the renewal was sent. An expiry names its term, so the
+//! catalog refuses a late one from a deposed leader. Unlike leases, sessions have no brake on mass expiry.
+
+mod deadlines;
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
+    time::Duration,
+};
+
+use failpoints::Bug;
+use registry_catalog::{
+    Outcome, Proposal,
+    keys::{EXPIRE_MAX, KeyCommand, Session, Timer},
+};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use self::deadlines::Deadlines;
+use crate::{
+    audit::AuditLog,
+    cause::registry_cause,
+    consensus::{Consensus, Error, LeaderState},
+    lease::{STALL, StallDetector, TICK},
+    metrics::Metrics,
+    watch::WatchableStore,
+};
+
+/// The pause after an expiry could not be committed.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub(crate) struct SessionKeeper {
+    consensus: Consensus,
+    watchable: WatchableStore,
+    metrics: Arc<Metrics>,
+    /// `None` unless this node is the leader.
+    table: Mutex<Option<Table>>,
+}
+
+/// The leader's state for one term.
+struct Table {
+    term: u64,
+    /// The revision of the timers in `deadlines`, or `None` before the first.
+    revision: Option<u64>,
+    deadlines: Deadlines,
+}
+
+impl SessionKeeper {
+    pub fn new(consensus: Consensus, watchable: WatchableStore, metrics: Arc<Metrics>) -> Self {
+        Self { consensus, watchable, metrics, table: Mutex::default() }
+    }
+
+    /// Renews a session as the confirmed leader of `term`. Returns `false` if it has ended or is expiring.
+    pub async fn renew(&self, term: u64, id: &str) -> Result<bool, Error> {
+        let found = self.with_table(term, |table| {
+            let Some(session) = self.session(id) else { return false };
+            let timer = Timer::Session(session.id.clone());
+            session
+                .spec
+                .lifetime()
+                .is_none_or(|lifetime| table.deadlines.renew(timer, Instant::now() + lifetime))
+        })?;
+        self.consensus.await_lease(term).await?;
+        Ok(found)
+    }
+
+    /// Expires the timers that are due. On any node, it also wakes the calls that wait for keys while the node cannot
+    /// learn of changes, so that they need no timers of their own. Never returns.
+    pub async fn run(&self, audit: &OnceLock<AuditLog>) {
+        let time = async {
+            let mut stalls = StallDetector::new(Instant::now());
+            loop {
+                sleep(TICK).await;
+                self.tick(&mut stalls);
+                if self.consensus.check_serving().is_err() || self.consensus.is_out_of_contact() {
+                    self.watchable.wake_key_waiters();
+                }
+            }
+        };
+        // A slow commit must not delay the ticks, because that would look like a stall.
+        let expire = async {
+            loop {
+                sleep(TICK).await;
+                match self.expire(audit.get()).await {
+                    Ok(()) | Err(Error::NoLeader) => {}
+                    Err(error) => {
+                        warn!(%error, "failed to expire sessions or lock delays, will retry");
+                        sleep(RETRY_PAUSE).await;
+                    }
+                }
+            }
+        };
+        tokio::join!(biased; time, expire);
+    }
+
+    fn tick(&self, stalls: &mut StallDetector) {
+        let (now, confirmed) = (Instant::now(), self.consensus.confirmed_term());
+        let Some((term, late)) = stalls.tick(now, confirmed, || self.clear_if_not_leader()) else { return };
+        // This fails only if the node has just been deposed.
+        let _ = self.with_table(term, |table| {
+            table.deadlines.tick(now, if late > STALL { late } else { Duration::ZERO });
+            self.sync(table);
+        });
+    }
+
+    /// Commits the expiry of the timers that a tick has found due.
+    async fn expire(&self, audit: Option<&AuditLog>) -> Result<(), Error> {
+        let term = self.consensus.confirmed_term().ok_or(Error::NoLeader)?;
+        let due = self.with_table(term, |table| {
+            if table.deadlines.expired().next().is_some() {
+                self.sync(table);
+            }
+            Vec::from_iter(table.deadlines.expired().cloned())
+        })?;
+        for timers in due.chunks(EXPIRE_MAX) {
+            let sessions = Vec::from_iter(timers.iter().filter_map(|timer| match timer {
+                Timer::Session(id) => self.session(id),
+                _ => None,
+            }));
+            let command = KeyCommand::Expire { term, timers: timers.to_vec() };
+            let proposal = Proposal::new(command.into(), registry_cause("the time has run out").now());
+            let Outcome::Keys(outcome) = self.consensus.propose_here(proposal).await?.outcome else {
+                return Err(Error::NoLeader);
+            };
+            sessions.iter().for_each(|session| self.record(session, outcome.revision, audit));
+        }
+        Ok(())
+    }
+
+    fn record(&self, session: &Session, revision: u64, audit: Option<&AuditLog>) {
+        let (id, name) = (&*session.id, session.spec.name.as_str());
+        info!(session = id, name, "a session expired");
+        self.metrics.keys.session_expired();
+        if let Some(audit) = audit {
+            let fields = || {
+                json!({
+                    "operation": "expire_session", "identity": "registry", "session": id, "name": name,
+                    "keyRevision": revision,
+                })
+            };
+            audit.change(fields).finish_as("ok");
+        }
+    }
+
+    /// Brings the table up to date with the catalog's timers.
+    fn sync(&self, table: &mut Table) {
+        let is_first = table.revision.is_none();
+        let changed = self.watchable.read_keys(|keys, _| {
+            let revision = keys.timers_revision();
+            (table.revision.replace(revision) != Some(revision)).then(|| Vec::from_iter(keys.timers()))
+        });
+        let Some(mut timers) = changed else { return };
+        if is_first && failpoints::is(Bug::NoSessionGrace) {
+            timers.iter_mut().for_each(|(_, length)| *length = Duration::ZERO);
+        }
+        table.deadlines.sync(timers, Instant::now());
+    }
+
+    fn session(&self, id: &str) -> Option<Arc<Session>> {
+        self.watchable.read_keys(|keys, _| keys.session(id).cloned())
+    }
+
+    fn table(&self) -> MutexGuard<'_, Option<Table>> {
+        self.table.lock().expect("the session table lock is not poisoned")
+    }
+
+    /// Runs `work` on the table of `term`. Fails if this node no longer leads that term.
+    fn with_table<T>(&self, term: u64, work: impl FnOnce(&mut Table) -> T) -> Result<T, Error> {
+        let mut table = self.table();
+        if self.consensus.leader_state() != (LeaderState::Here { term }) {
+            return Err(Error::NoLeader);
+        }
+        table.take_if(|table| table.term != term);
+        Ok(work(table.get_or_insert_with(|| Table { term, revision: None, deadlines: Deadlines::default() })))
+    }
+
+    /// Clears the table and returns `true` if this node is not the leader.
+    fn clear_if_not_leader(&self) -> bool {
+        let mut table = self.table();
+        let deposed = !matches!(self.consensus.leader_state(), LeaderState::Here { .. });
+        table.take_if(|_| deposed);
+        deposed
+    }
+}

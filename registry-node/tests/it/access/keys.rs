@@ -1,0 +1,138 @@
+//! Keys, sessions and locks over REST: their grants, their audit lines and their limits.
+
+use serde_json::{Value, json};
+
+use super::{Http, ROOT, Secured, assert_denied, eventually};
+
+/// `hunter2!!` in base64.
+const SECRET: &str = "aHVudGVyMiEh";
+
+async fn ok(node: &Http, token: &str, request: &str, body: &str) -> Value {
+    let reply = node.call(token, request, body).await;
+    assert_eq!(reply.status, 200, "{request}: {reply:?}");
+    reply.json()
+}
+
+async fn put(node: &Http, key: &str, value: &str) -> Value {
+    ok(node, ROOT, "PUT /v1/key", &json!({ "key": key, "value": value }).to_string()).await
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_else(|| panic!("{value} is no string"))
+}
+
+fn keys(list: &Value) -> Vec<&str> {
+    list.as_array().into_iter().flatten().map(|item| text(&item["key"])).collect()
+}
+
+#[tokio::test]
+async fn a_token_reaches_only_its_prefixes_and_its_sessions() {
+    let secured = Secured::start(1, &[]).await;
+    let app = secured.token("app", &["kv-write:app/", "kv-read:shared/"]).await;
+    let node = &secured.leader;
+    for key in ["app/a", "apple", "shared/a"] {
+        put(node, key, SECRET).await;
+    }
+    assert_eq!(keys(&ok(node, &app, "GET /v1/keys", "").await["entries"]), ["app/a", "shared/a"]);
+    assert_eq!(
+        keys(&ok(node, &app, "GET /v1/keys/watch?prefix=app&after_revision=1", "").await["changes"]),
+        ["app/a"]
+    );
+    let both = r#"{"operations":[{"action":"put","key":"app/a"},{"action":"list","key":"app"}]}"#;
+    for (request, body, grant) in [
+        ("GET /v1/key?key=apple", "", "kv-read:apple"),
+        ("GET /v1/keys?prefix=x", "", "kv-read:x"),
+        ("GET /v1/keys/watch?key=app", "", "kv-read:app"),
+        ("PUT /v1/key?key=shared/a", "", "kv-write:shared/a"),
+        ("DELETE /v1/key?prefix=app", "", "kv-write:app"),
+        ("POST /v1/keys/transaction", both, "kv-read:app"),
+        ("POST /v1/locks/acquire?key=shared/a&session=x", "", "kv-write:shared/a"),
+    ] {
+        assert_denied(&node.call(&app, request, body).await, grant);
+    }
+    let batch =
+        ok(node, &app, "POST /v1/keys/batch", r#"{"gets":[{"key":"app/a"}],"puts":[{"key":"apple"}]}"#).await;
+    assert_eq!(batch["gets"][0]["entry"]["value"], SECRET);
+    assert_eq!(batch["puts"][0]["error"]["code"], "PERMISSION_DENIED");
+
+    let session = ok(node, ROOT, "POST /v1/sessions?ttl_ms=600000", "").await;
+    let id = text(&session["session"]["id"]);
+    assert!(ok(node, &app, "GET /v1/sessions", "").await["sessions"].is_null());
+    for key in ["app/lock", "other"] {
+        assert_eq!(
+            ok(node, ROOT, &format!("POST /v1/locks/acquire?key={key}&session={id}"), "").await["acquired"],
+            true
+        );
+    }
+    for request in [
+        format!("POST /v1/sessions/{id}/renew"),
+        format!("DELETE /v1/sessions/{id}"),
+        format!("POST /v1/locks/acquire?key=app/b&session={id}"),
+        format!("POST /v1/locks/release?key=app/lock&session={id}"),
+    ] {
+        assert_denied(&node.call(&app, &request, "").await, "another token");
+    }
+    assert_eq!(keys(&ok(node, &app, "GET /v1/locks", "").await["locks"]), ["app/lock"]);
+    assert_eq!(node.metric("registry_locks").await, 2);
+
+    let revoke = async {
+        eventually("the watch waits", async || node.metric("registry_watchers").await == 1).await;
+        secured.revoke("app").await;
+    };
+    let watch = node.call(&app, "GET /v1/keys/watch?key=app/idle&after_revision=1&wait_ms=60000", "");
+    assert_eq!(tokio::join!(watch, revoke).0.status, 401);
+
+    let audit = || std::fs::read_to_string(secured.file("audit.log")).expect("readable");
+    eventually("the audit log is written", async || audit().contains("revoke_token")).await;
+    let logs = audit() + &secured.cluster.nodes[0].log();
+    assert!(logs.contains(r#"{"action":"put","key":"apple"}"#), "{logs}");
+    assert!(!logs.contains(SECRET) && !logs.contains("hunter2"), "{logs}");
+}
+
+#[tokio::test]
+async fn pages_keep_their_revision_and_wrong_requests_change_nothing() {
+    let secured = Secured::start(1, &["--key-store-bytes-max=600000"]).await;
+    let node = &secured.leader;
+    let largest = "YWJj".repeat((512 << 10) / 3) + "YWI=";
+    for (key, value) in [("a", ""), ("b", ""), ("c", &*largest)] {
+        put(node, key, value).await;
+    }
+    let first = ok(node, ROOT, "GET /v1/keys?page_size=1", "").await;
+    assert_eq!(ok(node, ROOT, "DELETE /v1/key?key=b", "").await["deleted"], "1");
+    put(node, "bb", "").await;
+    let rest =
+        ok(node, ROOT, &format!("GET /v1/keys?page_token={}", text(&first["nextPageToken"])), "").await;
+    assert_eq!(keys(&rest["entries"]), ["b", "c"]);
+    assert!(rest["entries"][1]["value"] == largest);
+
+    let operations = |operation: Value, count: usize| json!({ "operations": vec![operation; count] });
+    let (write, delete, transact) = ("PUT /v1/key", "DELETE /v1/key", "POST /v1/keys/transaction");
+    for (request, body, status, naming) in [
+        (write, json!({ "key": "d", "value": largest.replace('=', "A") }), 400, "524288"),
+        (write, json!({ "key": "d".repeat(1025) }), 400, "1024"),
+        (write, json!({ "key": "d", "value": largest }), 409, "--key-store-bytes-max"),
+        (write, json!({ "key": "a", "expectedRevision": 0 }), 412, "revision"),
+        (delete, json!({ "key": "b", "expectedRevision": 3 }), 412, "revision"),
+        (write, json!({ "key": "a", "mode": "open" }), 400, "mode"),
+        (delete, json!({ "key": "a", "fence": 7 }), 400, "as a transaction"),
+        (transact, operations(json!({ "action": "put", "key": "a", "cas": 7 }), 1), 400, "operations[0].cas"),
+        (delete, json!({ "prefix": "" }), 400, "exactly one"),
+        (transact, operations(json!({ "action": "delete", "key": "a" }), 129), 400, "128"),
+        (
+            transact,
+            operations(json!({ "action": "delete", "key": "a", "fence": 7 }), 1),
+            400,
+            "does not apply",
+        ),
+        (transact, operations(json!({ "action": "delete_prefix" }), 1), 400, "is empty"),
+        ("POST /v1/sessions", json!({}), 400, "TTL"),
+    ] {
+        let reply = node.call(ROOT, request, &body.to_string()).await;
+        assert!(reply.status == status && reply.text().contains(naming), "{naming}: {reply:?}");
+    }
+    let watch = format!("GET /v1/keys/watch?after_revision={}", text(&first["revision"]));
+    assert_eq!(keys(&ok(node, ROOT, &watch, "").await["changes"]), ["b", "bb"]);
+    for foreign in ["&cluster_id=other", "000"] {
+        assert_eq!(ok(node, ROOT, &format!("{watch}{foreign}"), "").await["compacted"], true);
+    }
+}
