@@ -4,6 +4,7 @@
 /** @import { Page } from "./views/parts.js" */
 import { closeDialog, dialog, showDialog } from "./actions/dialog.js";
 import { notices } from "./actions/notices.js";
+import { readsOnlyKeys } from "./data/grants.js";
 import { session, startSession } from "./data/session.js";
 import { h, printable, render } from "./dom.js";
 import { redraw, startDrawing } from "./redraw.js";
@@ -15,6 +16,7 @@ import { deployPage } from "./views/deploy.js";
 import { deploysPage } from "./views/deploys.js";
 import { instancePage } from "./views/instance.js";
 import { instancesPage } from "./views/instances.js";
+import { keyPage, keysPage } from "./views/keys.js";
 import { explain, messagePage } from "./views/parts.js";
 import { routesPage } from "./views/routes.js";
 import { servicePage } from "./views/service.js";
@@ -30,6 +32,8 @@ function pageFor({ section, name, query }) {
   const { phase, identity, watch } = session;
   if (phase === "signed-out" || (section === "sign-in" && identity.authenticationEnabled)) return signInPage();
   // These need no catalog, so they also work on a node that cannot serve the watch.
+  if (phase === "active" && section === "keys") return name ? keyPage(name) : keysPage();
+  if (phase === "active" && readsOnlyKeys(identity)) return keysPage();
   if (phase === "active" && section === "cluster" && !name) return clusterPage();
   if (phase === "active" && section === "deploys") {
     if (name) return deployPage(name, query.get("id"));

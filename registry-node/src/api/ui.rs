@@ -72,6 +72,7 @@ const FILES: &[(&str, &str)] = files![
     "views/deploys.js",
     "views/instance.js",
     "views/instances.js",
+    "views/keys.js",
     "views/list.js",
     "views/parts.js",
     "views/placements.js",

@@ -22,7 +22,13 @@ export function allows({ grants = [] }, action, service) {
 export const administersCluster = ({ grants = [] }) => grants.some((grant) => grant === "admin" || grant === "admin:*");
 
 /** @param {Identity} identity */
-export const monitorsCluster = ({ grants = [] }) => grants.some((grant) => !grant.startsWith("register"));
+export const monitorsCluster = ({ grants = [] }) => grants.some((grant) => !/^(register|kv-)/.test(grant));
+
+/** @param {Identity} identity */
+export const readsKeys = (identity) => administersCluster(identity) || Boolean(identity.grants?.some((grant) => grant.startsWith("kv-")));
+
+/** @param {Identity} identity */
+export const readsOnlyKeys = ({ grants = [] }) => grants.length > 0 && grants.every((grant) => grant.startsWith("kv-"));
 
 /** @param {Identity} identity */
 export const managesCertificates = (identity) => administersCluster(identity) || Boolean(identity.grants?.includes("certificates"));

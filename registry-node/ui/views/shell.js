@@ -4,14 +4,14 @@
 /** @import { Member } from "../data/types.js" */
 /** @import { Route } from "../router.js" */
 /** @import { Page, Tone } from "./parts.js" */
-import { managesCertificates, monitorsCluster } from "../data/grants.js";
+import { managesCertificates, monitorsCluster, readsKeys, readsOnlyKeys } from "../data/grants.js";
 import { session, signIn } from "../data/session.js";
 import { h } from "../dom.js";
 import { duration, integer, nodeName, time, toNumber } from "../format.js";
 import { href } from "../router.js";
 import { button, explain, pill, text } from "./parts.js";
 
-const SECTIONS = { services: "Services", instances: "Instances", routes: "Routes", deploys: "Deploys", certificates: "Certificates", cluster: "Cluster" };
+const SECTIONS = { services: "Services", instances: "Instances", routes: "Routes", deploys: "Deploys", keys: "Keys", certificates: "Certificates", cluster: "Cluster" };
 
 /** A node that has had no contact with a leader for this long may be missing changes. */
 const LEADER_SILENCE_MS = 2000;
@@ -23,20 +23,22 @@ const LEADER_SILENCE_MS = 2000;
  */
 export function shell(route, page) {
   const active = session.phase === "active";
+  const hasCatalog = !readsOnlyKeys(session.identity);
   const { tone, label, problem } = connection();
   const { header } = session.watch;
   /** @type {Member[]} */
-  const members = (active && session.polls.get("members", { everyMs: 30_000 }).data?.members) || [];
+  const members = (active && hasCatalog && session.polls.get("members", { everyMs: 30_000 }).data?.members) || [];
   const own = members.find(({ id }) => id === header?.nodeId);
   const sections = Object.entries(SECTIONS).filter(([section]) => section !== "cluster" || monitorsCluster(session.identity))
-    .filter(([section]) => section !== "certificates" || managesCertificates(session.identity));
+    .filter(([section]) => section !== "certificates" || managesCertificates(session.identity))
+    .filter(([section]) => (section === "keys" ? readsKeys(session.identity) : hasCatalog));
   return [
     h("button", { type: "button", class: "skip", onclick: () => document.querySelector("h1")?.focus() }, "Skip to content"),
     h("header", { class: "top" }, h("div", { class: "wrap" },
       h("a", { class: "brand", href: href("services") }, h("img", { src: "icon.svg", alt: "", width: 26, height: 26 }), "Registry"),
       active && h("nav", { "aria-label": "Main" }, sections.map(([section, name]) =>
         h("a", { href: href(section), "aria-current": section === route.section && (route.name ? "true" : "page") }, name))),
-      h("div", { class: "session" }, session.phase !== "signed-out" && h("span", { key: "state", role: "status" }, pill(tone, label)), active && account()))),
+      h("div", { class: "session" }, session.phase !== "signed-out" && hasCatalog && h("span", { key: "state", role: "status" }, pill(tone, label)), active && account()))),
     h("main", { class: "wrap" },
       problem && session.watch.catalog && banner(tone, problem, members.filter((member) => member !== own)),
       h("div", { key: `${route.section}/${route.name}` }, page.content)),
