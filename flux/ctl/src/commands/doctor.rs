@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use flux_client::internal;
-use flux_client::{Client, Error, Member, TrafficQuery};
+use flux_client::{Client, Code, Error, ErrorKind, Member, TrafficQuery};
 use futures_util::future::join_all;
 use proto::registry::v1 as wire;
 use serde_json::json;
@@ -62,8 +62,13 @@ pub(crate) async fn run(
             findings
         }
         Err(error) => {
-            let (_, message, remedy) =
+            let is_silent =
+                matches!(error.code(), Code::Unavailable | Code::Timeout) && error.kind() == ErrorKind::Other;
+            let (_, message, mut remedy) =
                 CliError::call("cannot list the nodes", error).explain(session.endpoints);
+            if is_silent {
+                remedy += ". On a node from `init` or `join`, see `systemctl status flux-registry`";
+            }
             vec![Finding { check: "reachability", severity: Severity::Problem, message, remedy }]
         }
     };

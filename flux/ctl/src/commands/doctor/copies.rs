@@ -11,7 +11,7 @@ pub(super) fn judge(services: &Result<Services, Error>) -> Vec<Finding> {
         Ok(services) => services,
         Err(error) => {
             let message = format!("cannot check the copies and routes of the services: {error}");
-            let remedy = "run doctor again, with a token that has the grant read".to_owned();
+            let remedy = "this check needs a leader, and a token with the grant read".to_owned();
             return vec![Finding { check: "copies", severity: Severity::Warning, message, remedy }];
         }
     };
