@@ -2,12 +2,12 @@
 
 import http.client
 import json
+import re
 import shutil
 import socket
 import ssl
 
 from engine import Engine
-from hosts import invitation_in
 from images import Images
 from machines import run
 from scenarios.tutorial import customers
@@ -124,7 +124,8 @@ def rebuild(world: World) -> None:
     output = new[0].run(f"registryctl init --address {new[0].address} {RESTORE}")
     assert "token rebuild-ci" in output and "version of web" in output, output
     print(output)
-    join = f"registryctl join {invitation_in(output)} {RESTORE}"
+    [invitation] = re.findall(r"flux_join\S+", output)
+    join = f"registryctl join {invitation} {RESTORE}"
     join_with_hand_edits(new[1], join)
     join_with_container(world, new[2], join)
     site = Visitor(world, "web")

@@ -31,11 +31,12 @@ async fn kill_at(failpoint: &str, mut command: Command) {
 fn killed_restores_rebuild_the_site_at_other_addresses() {
     run(async {
         let ((mut old, _), old_second) =
-            (Machine::first("rebuild_old", "").await, Machine::new("rebuild_old", "second"));
+            (Machine::first("rebuild_old", "--consul 8501").await, Machine::new("rebuild_old", "second"));
         old_second.join(&old.invite("--service jobs").await).await.ok();
         old_second.ctl("install jobs --port none --env SECRET=tea --grant read:jobs -- sleep 60").await.ok();
         old.install().await;
         old.ctl("token create ci --grant deploy:web").await.ok();
+        old.ctl("kv put colour blue").await.ok();
         let settings = "etc/flux/balancer.yaml";
         fs::write(old.path(settings), old.read(settings).replace("size: 100", "size: 77")).expect("writable");
         let (file, second_file, key) = (back_up(&old).await, back_up(&old_second).await, old.path(KEY));
@@ -60,6 +61,8 @@ fn killed_restores_rebuild_the_site_at_other_addresses() {
             assert_eq!(new.read(same), old.read(same));
         }
         assert!(new.read(settings).contains("size: 77"));
+        assert_eq!(new.ctl("kv get colour").await.out.trim(), "blue");
+        assert!(new.read("etc/flux/registry-node.yaml").contains(&format!("consul: {}:8501", new.address)));
         for token in ["registry/root.token", "host.token", "services/web.token"] {
             let mut command = new.command("whoami --token-file");
             assert_eq!(Outcome::of(command.arg(old.path("etc/flux").join(token))).await.code, 5, "{token}");

@@ -221,7 +221,7 @@ pub(super) fn admit(
         if (&old.token_sha256, old_name, old_address, invitation)
             == (&new.token_sha256, name, address, &used.invitation.id)
             // A removed node must not fetch the secrets again, which may have been rotated.
-            && catalog.retired_node(old.host.node_id).is_none()
+            && (old.host.node_id == 0 || catalog.retired_node(old.host.node_id).is_none())
         {
             return Ok(Admission { row: old.clone(), writes: Vec::new(), replaced: Vec::new() });
         }
