@@ -41,6 +41,22 @@ everything 10 4
 END
 }
 
+key_fault_runs() {
+    # shellcheck disable=SC2016
+    xargs -P 2 -L 1 bash -o pipefail -c '"$0" run --keys --tries 3 --profile "$@" 2>&1 | sed "s/^/$1: /"' "$bin/jepsen" <<'END'
+processes --seed 1 --secure
+partition --seed 3 --nodes 5 --time-limit-s 60
+clients --seed 2
+clocks --seed 5
+everything --seed 7 --time-limit-s 60
+END
+}
+
+key_benchmarks() {
+    PATH=$(.ci/need --conda consul=1.7.3):$PATH
+    "$bin/cluster" bench registry --only keys,store --rounds 15 --window-ms 500 --require-etcd --require-consul --check
+}
+
 # Each input line is "BUG RULES ARGS...": the fault run must report a violation of one of the rules, on its only try.
 injected_bugs() {
     # shellcheck disable=SC2016
@@ -58,6 +74,11 @@ drain-ignores-budget P2 deploys --time-limit-s 1
 stop-before-record P3 deploys --time-limit-s 1
 deploy-ends-early P4 deploys --time-limit-s 1
 version-only-in-deploy P5 deploys --time-limit-s 1
+stale-key-read V1 run --keys --script isolated-leader
+keys-not-loaded V2 run --keys --time-limit-s 30
+key-watch-skips-deletes V3 run --keys --script isolated-leader
+fence-restarts V4 run --keys --script isolated-leader
+no-session-grace V5 run --keys --time-limit-s 30
 END
 }
 
@@ -108,6 +129,7 @@ step "both installation procedures and compose.yaml on scratch machines" cluster
 step "containers and the image, with a Docker daemon" cluster/tests/external/containers/run.sh "$bin/cluster"
 step "dashboard queries against Prometheus" cluster/tests/external/dashboard/run.sh "$bin/cluster"
 step "fault runs of 60 s" long_fault_runs
+step "keys and locks under faults" key_fault_runs
 for script in isolated-leader lost-responses; do
     step "scripted fault $script" "$bin/jepsen" run --script "$script" --tries 3
 done
@@ -130,5 +152,6 @@ step "upgrade of three hosts from the package of 063d211" cluster/tests/acceptan
 # These check figures, so they have the machine to themselves.
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
 step "backup and rebuild with 100,000 instances" cluster/tests/acceptance/run.sh "$logs/package" backups.large_catalog
+step "keys beside etcd and Consul, and a full key store" key_benchmarks
 step "2,000 certificates" "$bin/cluster" bench certificates --check
 step "deploys without a failed request" "$bin/cluster" bench deploys --rate 1000 --seconds 10 --answers 20000 --check

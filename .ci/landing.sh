@@ -113,6 +113,7 @@ if selected faults; then
     step "fault runs of 20 s" short_fault_runs
     step "fault run with TLS and tokens" "$bin/jepsen" run --secure --profile processes --seed 4 --time-limit-s 20 --tries 3
     step "deploy barriers under faults" "$bin/jepsen" deploys --time-limit-s 15 --tries 3
+    step "keys and locks under faults" "$bin/jepsen" run --keys --script isolated-leader --tries 3
     step "20 power cuts" "$bin/jepsen" power-cuts --cycles 20 --seed 1
 fi
 if selected install acceptance; then

@@ -22,6 +22,7 @@ suites_of_path() {
         */tests/it/*) echo system ;;
         cluster/deploy/*) echo system clients ;;
         flux/examples/languages/*) echo languages ui ;;
+        jepsen-tests/key-checker/*) echo system simulation faults ;;
         jepsen-tests/*) echo system faults ;;
         registry-node/sim/*) echo simulation ;;
         registry-node/ui/*) echo ui ;;

@@ -69,6 +69,9 @@ pub struct RunArgs {
     /// root and `mkfs.ext4`.
     #[arg(long, value_enum, default_value_t = Profile::Processes)]
     pub profile: Profile,
+    /// Test keys, their watches and locks, in place of instances.
+    #[arg(long)]
+    pub keys: bool,
     /// Inject one fixed fault in place of a profile's random faults. Requires root.
     #[arg(long, value_enum, conflicts_with_all = ["profile", "time_limit_s", "nodes"])]
     pub script: Option<Script>,

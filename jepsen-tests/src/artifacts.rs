@@ -8,7 +8,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::checker::{Report, Violation, analyze, deploys};
+use crate::checker::{Report, Violation, analyze, deploys, keys};
 use crate::deploy_log;
 use crate::files;
 use crate::history::{Episode, Error, History};
@@ -18,6 +18,9 @@ use crate::transcript::Transcript;
 
 /// The cluster's subdirectory in the directory of a run.
 pub const CLUSTER: &str = "cluster";
+
+/// The file with the records of the key workload, next to the history.
+pub(crate) const KEYS: &str = "keys.jsonl";
 
 /// Log messages that indicate a violation, with the rule. A node that detects a diverged catalog quarantines itself and
 /// is repaired at its next start, so only its log reveals the violation.
@@ -86,6 +89,8 @@ pub struct Artifacts {
     traffic: Option<Traffic>,
     /// The records of a deploy test, if the run was one.
     deploys: Option<Vec<deploy_log::Event>>,
+    /// The records of the key workload, if the run had it.
+    keys: Option<Vec<key_checker::Event>>,
     /// Violations found in the processes' logs and error responses.
     reported: Vec<Violation>,
     /// Empty if the run was interrupted.
@@ -94,7 +99,7 @@ pub struct Artifacts {
 
 impl Artifacts {
     /// Reads the history at `path` and the files next to it: `watch-*.jsonl`, `log-*.jsonl`, the traffic records,
-    /// `deploys.jsonl`, `cluster/*.log` and `seen.json`.
+    /// `deploys.jsonl`, `keys.jsonl`, `cluster/*.log` and `seen.json`.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let history = History::read(files::open(path)?)?;
         let dir = path.parent().unwrap_or(Path::new("."));
@@ -125,7 +130,18 @@ impl Artifacts {
             true => files::json(SEEN, 0, &std::fs::read_to_string(seen)?)?,
             false => Observations::default(),
         };
-        Ok(Self { history, transcripts, logs, traffic, deploys: deploy_log::read(dir)?, reported, seen })
+        let keys = dir.join(KEYS);
+        let keys = if keys.exists() { Some(files::json_lines(KEYS, files::open(&keys)?)?) } else { None };
+        Ok(Self {
+            history,
+            transcripts,
+            logs,
+            traffic,
+            deploys: deploy_log::read(dir)?,
+            keys,
+            reported,
+            seen,
+        })
     }
 
     /// Stores the harness's observations and writes them to `dir`.
@@ -157,9 +173,10 @@ impl Artifacts {
 
     /// Runs the checkers, and adds the violations from the processes' logs and the harness's observations.
     pub fn analyze(&self) -> Result<Report, Error> {
-        let mut report = match &self.deploys {
-            Some(events) => deploys::analyze(&self.history, events),
-            None => analyze(&self.history, &self.transcripts, &self.logs, self.traffic.as_ref())?,
+        let mut report = match (&self.deploys, &self.keys) {
+            (Some(events), _) => deploys::analyze(&self.history, events),
+            (_, Some(events)) => keys::analyze(&self.history, events),
+            _ => analyze(&self.history, &self.transcripts, &self.logs, self.traffic.as_ref())?,
         };
         report.violations.extend(self.reported.iter().chain(&self.seen.violations).cloned());
         report.gates.extend(self.seen.gates.iter().cloned());

@@ -16,6 +16,7 @@
 //! proxy         B1..B9             balancer pools, deliveries and responses
 //! deploys       P1 P2              confirmed drains and the disruption budget
 //! rollouts      P3 P4 P8           the versions that hosts run during and after a deploy
+//! keys          V1..V5             registers, their watches and locks, through `key_checker`
 //! append        S2                 lists of the append-only service agree
 //! availability  C1 C2 C3           a majority serves during faults, and all nodes afterwards
 //! coverage                         the run exercised enough to be conclusive
@@ -40,6 +41,7 @@ pub mod coverage;
 pub mod deploys;
 pub mod disks;
 pub mod durability;
+pub(crate) mod keys;
 pub mod leases;
 pub mod ledger;
 pub mod linear;
@@ -51,7 +53,8 @@ mod rollouts;
 #[cfg(test)]
 mod tests;
 pub mod watches;
-pub mod wgl;
+
+pub use key_checker::wgl;
 
 /// A violated rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

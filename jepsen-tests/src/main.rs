@@ -18,7 +18,7 @@ use jepsen_tests::plan::nemesis::Profile;
 use jepsen_tests::plan::power_loss::Fs;
 use jepsen_tests::report::{page as page_of, power_loss};
 use jepsen_tests::run::{
-    Interrupted, PAGE, Settings, deploys, history_of, power, proxy, run, run_script, temporary_dir,
+    Interrupted, PAGE, Settings, deploys, history_of, power, proxy, run, run_keys, run_script, temporary_dir,
 };
 use jepsen_tests::upgrade::Totals;
 use tikv_jemallocator::Jemalloc;
@@ -68,6 +68,7 @@ fn run_command(args: &RunArgs, argv: Vec<String>) -> anyhow::Result<bool> {
     let attempt = |dir: &Path| {
         let settings = run_settings(args, dir, argv.clone());
         match args.script {
+            script if args.keys => runtime()?.block_on(run_keys(&settings, script)),
             Some(script) => runtime()?.block_on(run_script(&settings, script)),
             None => runtime()?.block_on(run(&settings)),
         }

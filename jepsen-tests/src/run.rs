@@ -33,6 +33,7 @@ mod damage;
 pub mod deploys;
 mod disk;
 mod hosts;
+mod keys;
 mod memory_pressure;
 mod nemesis;
 mod net;
@@ -135,25 +136,39 @@ const KILLS_MANY: usize = 6;
 /// Executes and checks a run. The files are always kept. A profile with network faults gets its own runtime and
 /// network, which are removed before this returns.
 pub async fn run(settings: &Settings) -> anyhow::Result<Report> {
-    run_with(settings, None).await
+    run_with(settings, None, Workload::Instances).await
 }
 
 /// Like [`run`], with the script's fault in place of the profile and the time limit.
 pub async fn run_script(settings: &Settings, script: Script) -> anyhow::Result<Report> {
-    let settings = Settings { profile: script.profile(), time_limit: Duration::ZERO, ..settings.clone() };
-    run_with(&settings, Some(script)).await
+    run_with(settings, Some(script), Workload::Instances).await
 }
 
-async fn run_with(settings: &Settings, script: Option<Script>) -> anyhow::Result<Report> {
+/// Like [`run`] or [`run_script`], with clients of keys and locks.
+pub async fn run_keys(settings: &Settings, script: Option<Script>) -> anyhow::Result<Report> {
+    run_with(settings, script, Workload::Keys).await
+}
+
+/// What the clients of a run use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Workload {
+    Instances,
+    Keys,
+}
+
+async fn run_with(settings: &Settings, script: Option<Script>, workload: Workload) -> anyhow::Result<Report> {
+    let mut settings = settings.clone();
+    if let Some(script) = script {
+        (settings.profile, settings.time_limit) = (script.profile(), Duration::ZERO);
+    }
     if settings.secure {
         security::check_profile(settings.profile)?;
     }
     if !settings.profile.needs_network() {
-        return Box::pin(until_interrupted(run_on(settings, script, None))).await;
+        return Box::pin(until_interrupted(run_on(&settings, script, workload, None))).await;
     }
-    let settings = settings.clone();
     in_network(settings.seed, settings.nodes, move |network| {
-        block_on(run_on(&settings, script, Some(network)))
+        block_on(run_on(&settings, script, workload, Some(network)))
     })
     .await
 }
@@ -195,6 +210,7 @@ async fn until_interrupted<T>(run: impl Future<Output = anyhow::Result<T>>) -> a
 async fn run_on(
     settings: &Settings,
     script: Option<Script>,
+    workload: Workload,
     network: Option<&Network>,
 ) -> anyhow::Result<Report> {
     let Settings { profile, nodes, .. } = settings;
@@ -216,11 +232,24 @@ async fn run_on(
         Some(script) => vec![script.fault(settings.seed)],
         None => schedule(settings.profile, settings.seed, settings.nodes, settings.time_limit),
     };
-    let recorder = Recorder::begin(&settings.dir, &header(settings, &nodes, &faults))?;
+    let mut header = header(settings, &nodes, &faults);
+    if workload == Workload::Keys {
+        // The other requirements concern the calls of instances.
+        let Coverage { faults, lasting, .. } = header.gates;
+        header.gates = Coverage { faults, lasting, ..Coverage::default() };
+    }
+    let recorder = Recorder::begin(&settings.dir, &header)?;
 
     let stall_detector = StallDetector::begin(&settings.dir, &recorder)?;
-    let driven =
-        drive(settings, &cluster, (network, &hosts), (&nodes, &access), (&faults, script), &recorder).await;
+    let (machines, registry) = ((network, &hosts), (&nodes[..], &access));
+    let driven = match workload {
+        Workload::Instances => {
+            drive(settings, &cluster, machines, registry, (&faults, script), &recorder).await
+        }
+        Workload::Keys => {
+            Box::pin(keys::drive(settings, &cluster, machines, registry, &faults, &recorder)).await
+        }
+    };
     let stalls = stall_detector.end();
     recorder.flush()?;
     let specs = cluster.specs()?;

@@ -6,6 +6,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use cluster::internal::{Access, Connector};
 use http::{Method, StatusCode, header};
@@ -115,6 +116,25 @@ impl Rest {
             Err(error) if error.code == "NOT_FOUND" => Ok(Reply { revision: None, value: None }),
             Err(error) => Err(error),
         }
+    }
+
+    /// Reads a key linearizably, and returns its value and `mod_rev`.
+    pub(super) async fn key(&self, key: &str) -> Result<Option<(Vec<u8>, u64)>, CallError> {
+        #[derive(Deserialize)]
+        struct Response {
+            entry: Option<KeyEntry>,
+        }
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct KeyEntry {
+            value: String,
+            #[serde(deserialize_with = "number")]
+            mod_rev: u64,
+        }
+        let path = format!("/v1/key?key={key}");
+        let response: Response = self.call(Method::GET, &path, None, self.call_timeout).await?;
+        let Some(entry) = response.entry else { return Ok(None) };
+        Ok(Some((BASE64_STANDARD.decode(entry.value).map_err(unreadable)?, entry.mod_rev)))
     }
 
     pub(super) async fn list(

@@ -26,7 +26,7 @@ pub(super) fn check_profile(profile: Profile) -> anyhow::Result<()> {
 pub(super) async fn client_access(cluster: &Cluster, nodes: &[(String, String)]) -> anyhow::Result<Access> {
     let urls: Vec<String> = nodes.iter().map(|(_, rest)| rest.clone()).collect();
     // Clients also read every node's status, which `register` alone does not allow.
-    cluster.security().create_token(&urls, TOKEN, &["register", "read"]).await?;
+    cluster.security().create_token(&urls, TOKEN, &["register", "read", "kv-write"]).await?;
     let access = cluster.security().access(TOKEN)?;
     for url in urls.iter().map(|url| format!("{url}/v1/instances")) {
         let anonymous = get_with(&access.anonymous(), &url, READY_WITHIN).await?.status;

@@ -54,15 +54,30 @@ impl Actor {
         waits: Duration,
         call: impl FnOnce(Registry) -> F,
     ) -> Option<T> {
-        let mut value = None;
+        self.try_call(what, waits, call).await?.ok()
+    }
+
+    /// Like [`Actor::call`], but returns `None` only if there is no response.
+    pub async fn try_call<T, F: Future<Output = Result<T, Error>>>(
+        &mut self,
+        what: &str,
+        waits: Duration,
+        call: impl FnOnce(Registry) -> F,
+    ) -> Option<Result<T, Error>> {
+        let mut result = None;
         if let Some(node) = self.rng.choice(self.cluster.processes()) {
             let call = Box::pin(node.call(call(node.registry.clone())));
-            value = timeout(waits + Duration::from_secs(1), call).await.ok().flatten().and_then(Result::ok);
-            self.trace.note(&[17, self.number, node.id, u64::from(value.is_some())], what);
+            result = timeout(waits + Duration::from_secs(1), call).await.ok().flatten();
+            self.trace.note(&[17, self.number, node.id, u64::from(matches!(result, Some(Ok(_))))], what);
         }
-        if value.is_none() {
+        if !matches!(result, Some(Ok(_))) {
             sleep(self.up_to_ms(100)).await;
         }
-        value
+        result
+    }
+
+    /// Returns the nanoseconds since the start of the run.
+    pub fn now(&self) -> u64 {
+        self.trace.now().as_nanos() as u64
     }
 }

@@ -130,6 +130,7 @@ pub struct Counts {
     pub misses: u64,
     pub removals: u64,
     pub lookups: u64,
+    pub keys: key_checker::Tally,
 }
 
 /// The content of a response, to be verified against the reference catalog.

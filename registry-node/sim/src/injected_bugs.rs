@@ -29,6 +29,9 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::VersionOnlyInDeploy => 500,
         Bug::ElectionWithoutPreVote | Bug::LongLeaderLease | Bug::NoEarlyElection => 100,
         Bug::DrainSkipsSilent => 200,
+        Bug::KeyWatchSkipsDeletes | Bug::FenceRestarts => 50,
+        Bug::StaleKeyRead | Bug::KeysNotLoaded => 200,
+        Bug::NoSessionGrace => 300,
         Bug::VoteNotPersisted => 500,
         Bug::ReadPointReused => 1_000,
         // These bugs are in sled's files, the watch client or the balancer.

@@ -26,6 +26,7 @@ mod guard;
 #[cfg(debug_assertions)]
 mod injected_bugs;
 mod injected_fault;
+mod keys;
 mod net;
 mod params;
 mod rollouts;
@@ -304,6 +305,14 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.counts.misses), "missed TTLs"),
         (sum(|r| r.counts.removals), "critical instances removed"),
         (sum(|r| r.counts.lookups), "lookups"),
+        (sum(|r| r.counts.keys.reads), "reads of keys"),
+        (sum(|r| r.counts.keys.writes), "writes of keys"),
+        (sum(|r| r.counts.keys.deletions), "deletions of keys"),
+        (sum(|r| r.counts.keys.lists), "lists of keys"),
+        (sum(|r| r.counts.keys.watched), "changes of keys watched"),
+        (sum(|r| r.counts.keys.holds), "locks acquired"),
+        (sum(|r| r.counts.keys.losses), "locks lost"),
+        (sum(|r| r.counts.keys.fenced_writes), "fenced writes"),
         (sum(|r| r.faults.power_cuts), "power cuts"),
         (sum(|r| r.faults.torn), "in the middle of a write"),
         (sum(|r| r.faults.kills), "kills"),

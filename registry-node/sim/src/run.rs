@@ -21,6 +21,7 @@ use crate::{
     clients::Client,
     cluster::{Cluster, Process},
     deploys,
+    keys::Keys,
     net::{Net, NetworkConditions},
     params::TTL,
     rollouts::{Rollouts, SETTLES_WITHIN},
@@ -40,7 +41,7 @@ const IN_FLIGHT: u64 = 16;
 /// (E2).
 const EXPIRY: Duration = Duration::from_millis(1_500 + 500 + 600 + 1_000);
 
-/// How often the rollout workload loses its leader after the other faults.
+/// How often the rollout and key workloads lose their leader after the other faults.
 const LEADER_CHANGES: u32 = 3;
 
 /// The result of a run.
@@ -102,6 +103,7 @@ impl World {
         deploys::start(seed, &self.cluster, &self.trace, &self.stop);
         checks::start(seed, &self.cluster, &self.trace, &self.stop);
         tables::start(seed, &self.cluster, &self.trace, &self.stop);
+        let keys = Keys::start(seed, &self.cluster, &self.trace);
         let rollouts = Rollouts::start(seed, &self.cluster, &self.trace);
         self.check_failover(seed).await;
         let chaos = Duration::from_millis(self.rng.u64(1_000..4_000));
@@ -121,6 +123,10 @@ impl World {
         if let Some(rollouts) = rollouts {
             self.change_leaders().await;
             self.check_deploys_end(&rollouts).await;
+        }
+        if let Some(keys) = keys {
+            self.change_leaders().await;
+            self.check_keys(&keys).await;
         }
         self.check_recovery().await;
     }
@@ -520,7 +526,7 @@ impl World {
         self.wait_until(Instant::now() + ms(300)).await;
     }
 
-    /// Gives the rollout workload time for several deploys, and replaces the leader meanwhile. The other clients stop,
+    /// Gives a workload time for several deploys or locks, and replaces the leader meanwhile. The other clients stop,
     /// because they cause most of a run's cost.
     async fn change_leaders(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
@@ -557,6 +563,24 @@ impl World {
                 let what = rollouts.unmet().unwrap_or_default();
                 format!("{what}, {SETTLES_WITHIN:?} after the last fault: {states}")
             });
+        }
+    }
+
+    /// V1 to V6: after all faults end, the key workload makes its final calls, and its history is valid.
+    async fn check_keys(&mut self, keys: &Keys) {
+        self.end_all_faults();
+        keys.stop();
+        let has_ended = |world: &mut Self| {
+            // Restart nodes whose join got no response, as an operator would.
+            world.cluster.checker().members().iter().for_each(|id| world.cluster.start(*id));
+            keys.unfinished().is_none()
+        };
+        self.wait(3 * RECOVERY, has_ended).await;
+        keys.check(self.cluster.checker());
+        if let Some(client) = keys.unfinished() {
+            let refused = self.cluster.refused();
+            let up: Vec<u64> = self.cluster.ids().into_iter().filter(|id| !refused.contains(id)).collect();
+            self.report_no_progress(&up, |states| format!("V6: {client} did not finish: {states}"));
         }
     }
 

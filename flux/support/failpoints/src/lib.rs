@@ -84,6 +84,16 @@ bugs! {
     DeployEndsEarly = "deploy-ends-early",
     /// Followers learn the recorded version only during a deploy, so one that returns or restarts later runs another.
     VersionOnlyInDeploy = "version-only-in-deploy",
+    /// A linearizable read of keys returns the node's own state, without asking the leader.
+    StaleKeyRead = "stale-key-read",
+    /// A node that loads a snapshot or its database leaves out the keys.
+    KeysNotLoaded = "keys-not-loaded",
+    /// A watch of keys does not report deletions.
+    KeyWatchSkipsDeletes = "key-watch-skips-deletes",
+    /// Fencing numbers start again when a key is deleted.
+    FenceRestarts = "fence-restarts",
+    /// A new leader treats every session as just expired instead of restarting its time.
+    NoSessionGrace = "no-session-grace",
 }
 
 impl Display for Bug {
