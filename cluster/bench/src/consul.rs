@@ -151,6 +151,12 @@ impl Http {
         Ok(())
     }
 
+    /// Sends a PUT, and returns the body of the response.
+    pub async fn put(&mut self, path: &str, body: impl Into<Bytes>) -> Result<Value> {
+        let response = self.send(Method::PUT, path, body.into()).await?;
+        Ok(serde_json::from_slice(&response.into_body().collect().await?.to_bytes())?)
+    }
+
     /// Returns the index, which is 0 if there is none, and the body.
     pub async fn json(&mut self, path: &str) -> Result<(u64, Value)> {
         let response = self.send(Method::GET, path, Bytes::new()).await?;

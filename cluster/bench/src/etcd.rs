@@ -1,5 +1,5 @@
 //! The etcd baseline: three local nodes from Debian's package with default settings, and the few messages of its gRPC
-//! API (etcd 3.4, api/etcdserverpb/rpc.proto) that the comparisons need.
+//! API (etcd 3.4, api/etcdserverpb/rpc.proto and v3lock.proto) that the comparisons need.
 
 use std::{
     path::Path,
@@ -134,27 +134,49 @@ pub(crate) struct Client(Grpc<Channel>);
 impl Client {
     /// Puts one key.
     pub async fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), Status> {
-        self.ready().await?;
-        let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");
-        let put = Request::new(PutRequest { key, value });
-        self.0.unary(put, path, ProstCodec::<_, Empty>::default()).await.map(drop)
+        self.call("/etcdserverpb.KV/Put", PutRequest { key, value }).await.map(|Empty {}| ())
+    }
+
+    /// Reads one key linearizably and returns whether it exists.
+    pub async fn get(&mut self, key: Vec<u8>) -> Result<bool, Status> {
+        Ok(self.count(RangeRequest { key, range_end: Vec::new() }).await? == 1)
     }
 
     /// Reads all keys with `prefix` linearizably and returns their number.
     pub async fn range(&mut self, prefix: Vec<u8>) -> Result<usize, Status> {
-        self.ready().await?;
         let mut range_end = prefix.clone();
         if let Some(last) = range_end.last_mut() {
             *last += 1; // the prefixes end with a slash, so this cannot overflow
         }
-        let path = PathAndQuery::from_static("/etcdserverpb.KV/Range");
-        let range = Request::new(RangeRequest { key: prefix, range_end });
-        let found = self.0.unary(range, path, ProstCodec::<_, RangeResponse>::default()).await?;
-        Ok(found.into_inner().kvs.len())
+        self.count(RangeRequest { key: prefix, range_end }).await
     }
 
-    async fn ready(&mut self) -> Result<(), Status> {
-        self.0.ready().await.map_err(|error| Status::unavailable(error.to_string()))
+    async fn count(&mut self, range: RangeRequest) -> Result<usize, Status> {
+        self.call("/etcdserverpb.KV/Range", range).await.map(|RangeResponse { kvs }| kvs.len())
+    }
+
+    /// Creates the lease `id`.
+    pub async fn grant(&mut self, id: i64, ttl_s: i64) -> Result<(), Status> {
+        self.call("/etcdserverpb.Lease/LeaseGrant", LeaseGrantRequest { ttl_s, id }).await.map(|Empty {}| ())
+    }
+
+    /// Waits for a lock, and returns the key that releases it.
+    pub async fn lock(&mut self, name: Vec<u8>, lease: i64) -> Result<Vec<u8>, Status> {
+        self.call("/v3lockpb.Lock/Lock", LockRequest { name, lease }).await.map(|LockResponse { key }| key)
+    }
+
+    pub async fn unlock(&mut self, key: Vec<u8>) -> Result<(), Status> {
+        self.call("/v3lockpb.Lock/Unlock", UnlockRequest { key }).await.map(|Empty {}| ())
+    }
+
+    async fn call<Q, A>(&mut self, path: &'static str, request: Q) -> Result<A, Status>
+    where
+        Q: prost::Message + 'static,
+        A: prost::Message + Default + 'static,
+    {
+        self.0.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<Q, A>::default());
+        Ok(self.0.unary(Request::new(request), path, codec).await?.into_inner())
     }
 }
 
@@ -217,4 +239,32 @@ struct KeyValue {
     key: Vec<u8>,
     #[prost(bytes = "vec", tag = "5")]
     value: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct LeaseGrantRequest {
+    #[prost(int64, tag = "1")]
+    ttl_s: i64,
+    #[prost(int64, tag = "2")]
+    id: i64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct LockRequest {
+    #[prost(bytes = "vec", tag = "1")]
+    name: Vec<u8>,
+    #[prost(int64, tag = "2")]
+    lease: i64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct LockResponse {
+    #[prost(bytes = "vec", tag = "2")]
+    key: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct UnlockRequest {
+    #[prost(bytes = "vec", tag = "1")]
+    key: Vec<u8>,
 }

@@ -18,8 +18,17 @@ pub(crate) fn cores() -> usize {
 
 /// Returns the resident memory of a process in MiB, or zero if it has exited.
 pub(crate) fn rss_mib(pid: i32) -> f64 {
+    memory_mib(pid, "VmRSS:")
+}
+
+/// Returns the most resident memory that a process has had, in MiB.
+pub(crate) fn peak_rss_mib(pid: i32) -> f64 {
+    memory_mib(pid, "VmHWM:")
+}
+
+fn memory_mib(pid: i32, field: &str) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
     line.and_then(|line| line.split_whitespace().next()?.parse::<f64>().ok()).unwrap_or(0.0) / 1_024.0
 }
 

@@ -7,6 +7,7 @@
 mod consul;
 mod fanout;
 mod heartbeats;
+mod keys;
 mod kills;
 mod latency;
 mod limits;
@@ -14,6 +15,7 @@ mod nodes;
 mod pipeline;
 mod scale;
 mod security;
+mod store;
 mod watchers;
 mod writes;
 
@@ -106,6 +108,10 @@ enum Section {
     Consul,
     /// CPU, memory and delays with many balancers and a large catalog, at a tenth of the size and at full size.
     Limits,
+    /// Writes, reads and lock handovers compared with etcd and Consul, and writes beside idle watches of keys.
+    Keys,
+    /// Memory, a new node, a restore and continuous large writes, with the key store full.
+    Store,
 }
 
 impl Args {
@@ -128,6 +134,8 @@ impl Section {
             Self::Security => security::NAME,
             Self::Consul => consul::NAME,
             Self::Limits => limits::NAME,
+            Self::Keys => keys::NAME,
+            Self::Store => store::NAME,
         }
     }
 
@@ -142,6 +150,8 @@ impl Section {
             Self::Security => security::estimate(run),
             Self::Consul => consul::estimate(run),
             Self::Limits => limits::estimate(run),
+            Self::Keys => keys::estimate(run),
+            Self::Store => store::estimate(run),
         }
     }
 
@@ -156,6 +166,8 @@ impl Section {
             Self::Security => security::measure(run).await,
             Self::Consul => consul::measure(run).await,
             Self::Limits => limits::measure(run).await,
+            Self::Keys => keys::measure(run).await,
+            Self::Store => store::measure(run).await,
         }
     }
 }
@@ -203,7 +215,9 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     match &consul {
         Some(_) => peers.push(Baseline { name: "Consul", version: consul.clone(), package: "consul" }),
         None if args.require_consul => bail!("{how}"),
-        None if sections.contains(&Section::Consul) => note(&format!("{how}; measuring without it")),
+        None if sections.contains(&Section::Consul) || sections.contains(&Section::Keys) => {
+            note(&format!("{how}; measuring without it"))
+        }
         None => {}
     }
     let report = Report { cores: machine::cores(), peers, ..Report::default() };

@@ -187,6 +187,13 @@ impl Nodes {
         Ok(self.cluster.start(name).await?)
     }
 
+    /// Kills a node, starts it again and waits until it is ready.
+    pub async fn kill_and_restart(&self, name: &str) -> Result<()> {
+        self.cluster.kill(name).await?;
+        self.start(name).await?;
+        self.ready(name).await
+    }
+
     /// Waits until the node `name` is ready.
     pub async fn ready(&self, name: &str) -> Result<()> {
         Ok(self.cluster.wait_ready_of(&[name]).await?)
@@ -206,6 +213,46 @@ impl Nodes {
             clients.push(client.max_decoding_message_size(MESSAGE_BYTES_MAX));
         }
         Ok(clients)
+    }
+
+    /// Returns a new SDK client, once the cluster has reached the feature level of keys.
+    pub async fn sdk(&self) -> Result<flux::Client> {
+        let client = flux::Client::connect([self.leader().await?.grpc])?;
+        let deadline = Instant::now() + LEADER_WITHIN;
+        while let Err(error) = client.keys().get("probe").await {
+            if Instant::now() >= deadline {
+                bail!("the cluster does not serve keys: {error}");
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(client)
+    }
+
+    /// Starts a fourth node and adds it as a learner. Does not wait for it to catch up.
+    pub async fn add_learner(&self, log_store: &str) -> Result<Node> {
+        let Kind::Node { peer, .. } = self.cluster.spec(&self.leader().await?.name)?.kind else {
+            bail!("the leader is not a node")
+        };
+        let options =
+            Options { nodes: 4, balancers: 0, backends: 0, ports: Ports::Free, ..Options::default() };
+        let mut spec = Cluster::plan(&options, self.cluster.dir())?.pop().context("no node was planned")?;
+        spec.unset_flag("--members");
+        spec.set_flag("--join", peer.trim_start_matches("http://"));
+        spec.set_flag("--log-store", log_store);
+        let name = spec.name.clone();
+        self.cluster.respecify(spec)?;
+        self.start(&name).await?;
+        let node =
+            self.running()?.into_iter().find(|node| node.name == name).context("the new node exited")?;
+        let (itself, deadline) = (flux::Client::connect([&node.grpc])?, Instant::now() + LEADER_WITHIN);
+        while Instant::now() < deadline {
+            if let Some(member) = itself.status().await.ok().and_then(|status| status.value.node) {
+                self.sdk().await?.add_learner(&member).await?;
+                return Ok(node);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        bail!("the new node did not report its status within {LEADER_WITHIN:?}")
     }
 
     /// Writes instances with random numbers below `below` until `done`, which is checked periodically, returns true.

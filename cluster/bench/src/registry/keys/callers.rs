@@ -1,0 +1,117 @@
+//! The same reads and writes of keys, for each system.
+
+use std::net::SocketAddr;
+
+use anyhow::{Result, ensure};
+use proto::registry::v1::{self as pb, keys_client::KeysClient};
+use tonic::{Status, transport::Channel};
+
+use crate::{
+    consul::Http,
+    etcd,
+    load::Caller,
+    registry::nodes::{VALUE_BYTES, key, name},
+};
+
+/// A way to reach the leader of a cluster.
+#[derive(Clone)]
+pub(super) enum System {
+    /// One client, which batches concurrent calls.
+    Sdk(flux::Client),
+    /// One gRPC call for each operation.
+    Unary(Vec<KeysClient<Channel>>),
+    Etcd(Vec<etcd::Client>),
+    Consul(SocketAddr),
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Operation {
+    Put,
+    /// A linearizable read of a key that exists.
+    Get,
+}
+
+impl System {
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Sdk(_) | Self::Unary(_) => "flux",
+            Self::Etcd(_) => "etcd",
+            Self::Consul(_) => "Consul",
+        }
+    }
+
+    pub async fn callers(&self, operation: Operation, count: usize) -> Result<Vec<KeyCaller>> {
+        let mut callers = Vec::new();
+        for nth in 0..count {
+            let connection = match self {
+                Self::Sdk(client) => Connection::Sdk(client.keys()),
+                Self::Unary(clients) => Connection::Unary(clients[nth % clients.len()].clone()),
+                Self::Etcd(clients) => Connection::Etcd(clients[nth % clients.len()].clone()),
+                Self::Consul(address) => Connection::Consul(Http::connect(*address).await?),
+            };
+            callers.push(KeyCaller { connection, operation, name: name(), seq: 0 });
+        }
+        Ok(callers)
+    }
+}
+
+enum Connection {
+    Sdk(flux::Keys),
+    Unary(KeysClient<Channel>),
+    Etcd(etcd::Client),
+    Consul(Http),
+}
+
+pub(super) struct KeyCaller {
+    connection: Connection,
+    operation: Operation,
+    /// With `seq`, numbers the unary writes as the SDK does.
+    name: String,
+    seq: u64,
+}
+
+impl KeyCaller {
+    async fn put(&mut self, key: String) -> Result<()> {
+        // Writing the same value again would change nothing in flux and Consul.
+        let mut value = vec![0; VALUE_BYTES];
+        fastrand::fill(&mut value);
+        match &mut self.connection {
+            Connection::Sdk(keys) => drop(keys.put(&key, value).await?),
+            Connection::Unary(client) => {
+                self.seq += 1;
+                let mut request = pb::PutKeyRequest::default();
+                (request.key, request.value) = (key, value);
+                (request.client, request.seq) = (self.name.clone(), self.seq);
+                client.put_key(request).await?;
+            }
+            Connection::Etcd(client) => client.put(key.into_bytes(), value).await?,
+            Connection::Consul(http) => drop(http.put(&format!("/v1/kv/{key}"), value).await?),
+        }
+        Ok(())
+    }
+
+    async fn get(&mut self, key: String) -> Result<()> {
+        let found = match &mut self.connection {
+            Connection::Sdk(keys) => keys.get(&key).await?.value.is_some(),
+            Connection::Unary(client) => {
+                let mut request = pb::GetKeyRequest::default();
+                request.key = key;
+                client.get_key(request).await?.into_inner().entry.is_some()
+            }
+            Connection::Etcd(client) => client.get(key.into_bytes()).await?,
+            Connection::Consul(http) => http.get(&format!("/v1/kv/{key}?consistent&raw")).await? > 0,
+        };
+        ensure!(found, "a key that was written is missing");
+        Ok(())
+    }
+}
+
+impl Caller for KeyCaller {
+    async fn call(&mut self, nth: u64) -> Result<(), Status> {
+        let result = match self.operation {
+            Operation::Put => self.put(key(nth)).await,
+            Operation::Get => self.get(key(nth)).await,
+        };
+        result.map_err(|error| Status::unknown(format!("{error:#}")))
+    }
+}
