@@ -11,7 +11,7 @@ packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY [SCENARIO | SCENARIO.STEP]
 cd "$(dirname "$0")"
 ../../../.ci/need /usr/sbin/dockerd:docker.io chromium:chromium curl:curl openssl:openssl python3:python3-venv
 ../../testkit/scripts/pebble.sh --install
-system=$(./system.sh)
+system=$(flock system.sh ./system.sh)
 python=$(../../../.ci/python-env acceptance requirements.txt)
 script=main.py arguments=("${@:2}")
 if [[ ${2:-} == --upgrade-from ]]; then

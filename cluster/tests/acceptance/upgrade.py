@@ -51,6 +51,24 @@ def install_package(host: Machine) -> None:
     assert old_processes(host)
 
 
+def updates_unedited_files(world: World, packages: str) -> None:
+    """On a host without `init` or `join`, the package treats its files as dpkg would, but never asks."""
+    host, [package] = Machine(world.site, 4, world.packages), Path(packages).glob("flux_*.deb")
+    shutil.copy(package, host.root / "root/old.deb")
+    host.run(f"""
+        apt-get install -y ./old.deb
+        echo '# Mine.' >>/etc/flux/registry-node.yaml
+        {INSTALL}
+        cmp /etc/flux/balancer.yaml /usr/share/flux/etc/balancer.yaml
+        echo '# Earlier.' | tee -a /etc/flux/client.env /usr/share/flux/etc/client.env
+        {INSTALL}
+        cmp /etc/flux/client.env /usr/share/flux/etc/client.env
+        grep Mine /etc/flux/registry-node.yaml
+        apt-get purge -y flux
+        test ! -e /etc/flux/balancer.yaml
+    """)
+
+
 def create_old_site(world: World, packages: str) -> None:
     [package] = Path(packages).glob("flux_*.deb")
     for host in all_hosts(world):
@@ -62,7 +80,7 @@ def create_old_site(world: World, packages: str) -> None:
     invitation = invitation_in(first.run(f"registryctl init --address {first.address} {acme}"))
     for host in others:
         host.run(f"registryctl join {invitation}")
-    world.storage.run(f"registryctl join {invitation_in(first.run('registryctl invite --roles services --service edge'))}")
+    world.storage.run(f"registryctl join {invitation_in(first.output('registryctl invite --roles services --service edge'))}")
     for service, numbers in SERVICES.items():
         hosts = [all_hosts(world)[number] for number in numbers]
         world.add_name(service)
@@ -93,9 +111,12 @@ def killed_and_repeated(world: World) -> None:
     """The other hosts still have the old package. A release build has no failpoints."""
     host = world.hosts[0]
     install_package(host)
+    [own] = [it["id"] for it in host.query("instances api")["instances"] if it["host"] == host.address]
+    host.run(f"registryctl maintenance {own}")
     for point in ("node", "balancer", "restart-solo"):
-        print(host.run(f"FLUX_FAILPOINT=upgrade-{point} registryctl upgrade || exit", (0, 137)))
-    print(host.run("registryctl upgrade"))
+        print(host.run(f"FLUX_FAILPOINT=upgrade-{point} registryctl upgrade || exit", (6, 137)))
+    assert f"would put {own} back into rotation" in host.run("registryctl upgrade", (6,))
+    host.run("registryctl upgrade --force")
     assert not old_processes(host)
     users = {host.run(f"ps -o uid= -p {host.supervisor(service)}") for service in ("api", "solo")}
     assert len(users) == 2 and "0" not in users, users
@@ -119,7 +140,7 @@ def hands_over(world: World) -> None:
 
     def copies() -> object:
         programs = [host.run("pgrep -x 'node|sleep'") for host in all_hosts(world)]
-        return programs, third.run("docker ps -q"), first.query("instances")["instances"]
+        return programs, third.run("docker ps -q"), [(it["id"], it["mod_rev"]) for it in first.query("instances")["instances"]]
 
     first.run("registryctl install idle --port none --copies 2 --env API_KEY=sesame -- sh -c 'echo key $API_KEY; exec sleep 1d'")
     express_release([first], "solo", "v2", DATA)
@@ -196,6 +217,7 @@ def main(system: str, work: str, packages: str, old_packages: str) -> None:
             under_traffic(world, step)
             check_complete(world)
         warns_with_two_voters(world)
+        updates_unedited_files(world, old_packages)
 
 
 if __name__ == "__main__":
