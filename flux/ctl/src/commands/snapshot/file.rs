@@ -60,7 +60,11 @@ impl BackupFile {
 
     /// Returns whether the backup has rows of `table`.
     pub fn has(&self, table: Table) -> bool {
-        self.extras.tables.iter().any(|saved| saved.table == table.as_str())
+        self.has_named(table.as_str())
+    }
+
+    pub fn has_named(&self, table: &str) -> bool {
+        self.extras.tables.iter().any(|saved| saved.table == table)
     }
 
     /// Iterates over the frames of rows and of instances.
@@ -78,10 +82,15 @@ impl BackupFile {
         &mut self,
         table: Table,
     ) -> Result<impl Iterator<Item = Result<wire::TableRow, CliError>>, CliError> {
+        self.rows_named(table.as_str())
+    }
+
+    pub fn rows_named(
+        &mut self,
+        table: &'static str,
+    ) -> Result<impl Iterator<Item = Result<wire::TableRow, CliError>>, CliError> {
         Ok(self.parts()?.flat_map(move |part| match part {
-            Ok(Part::Rows(saved)) if saved.table == table.as_str() => {
-                saved.rows.into_iter().map(Ok).collect()
-            }
+            Ok(Part::Rows(saved)) if saved.table == table => saved.rows.into_iter().map(Ok).collect(),
             Ok(_) => Vec::new(),
             Err(error) => vec![Err(error)],
         }))

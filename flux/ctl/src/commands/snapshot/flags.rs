@@ -13,7 +13,7 @@ pub(crate) struct Restore {
     #[arg(long, conflicts_with = "replace")]
     pub(super) keep: bool,
     /// Make the instances, settings, routes and pauses match the file, and remove those that are not in it. Running
-    /// versions, access policies and certificates stay, unless --revert names them. The instances of `run` always stay.
+    /// versions, access policies, certificates and keys stay, unless --revert names them. The instances of `run` always stay.
     #[arg(long)]
     pub(super) replace: bool,
     /// Confirm that --replace may overwrite and remove records.
@@ -43,6 +43,7 @@ pub(super) enum Revert {
     Policies,
     Certificates,
     Hosts,
+    Keys,
 }
 
 impl Restore {
@@ -57,7 +58,9 @@ impl Restore {
             || match kind {
                 Revert::Shares | Revert::Pauses => self.replace,
                 Revert::Routes => self.replace || self.revert.contains(&Revert::Policies),
-                Revert::Versions | Revert::Policies | Revert::Certificates | Revert::Hosts => false,
+                Revert::Versions | Revert::Policies | Revert::Certificates | Revert::Hosts | Revert::Keys => {
+                    false
+                }
             }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flux_client::{Code, Error, FOLLOWER_KEY};
 use flux_records::{KEY_SEPARATOR, Table, recorded_version};
-use proto::backup::{Part, REMOVED_ROUTE};
+use proto::backup::{KEYS_TABLE, Part, REMOVED_ROUTE};
 use proto::registry::v1 as wire;
 use ring::digest::SHA256;
 
@@ -188,6 +188,7 @@ impl Comparison {
                         }
                     }
                 }
+                Part::Rows(saved) if saved.table == KEYS_TABLE => {}
                 Part::Rows(saved) => {
                     let table: Table = saved.table.parse().map_err(|_| CliError::Refused {
                         what: format!(

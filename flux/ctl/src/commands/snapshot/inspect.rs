@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use flux_client::{Instance, Settings, Status};
-use proto::backup::Part;
+use proto::backup::{KEYS_TABLE, Part};
 use serde_json::json;
 
 use super::file::BackupFile;
@@ -44,6 +44,7 @@ pub(super) async fn run(session: &mut Session<'_>, path: &Path) -> Result<(), Cl
         for row in &saved.rows {
             add(match saved.table.parse() {
                 Ok(table) => Record::row(table, row),
+                Err(_) if saved.table == KEYS_TABLE => Record::key(row),
                 Err(_) => Record::new("unknown", &row.key, format!("in the table {}", saved.table)),
             })?;
         }

@@ -16,7 +16,7 @@ use crate::{CliError, Session};
 /// The size from which a request is sent, well below the registry's limit.
 pub(super) const BATCH_BYTES: usize = 128 << 10;
 
-/// The number of added and removed instances that a restore into a live cluster names.
+/// The number of added and removed instances, and of changed keys, that a restore into a live cluster names.
 const NAMED_MAX: u32 = 50;
 
 pub(super) struct Job<'a, 's> {
@@ -33,6 +33,8 @@ pub(super) struct Job<'a, 's> {
     pub policies: BTreeSet<String>,
     /// The number of instances that were to be named.
     named: u32,
+    /// The same for keys.
+    named_keys: u32,
     /// The output of `--dry-run`.
     listing: Option<Listing>,
 }
@@ -53,6 +55,7 @@ impl<'a, 's> Job<'a, 's> {
             tally: Tally::default(),
             policies: BTreeSet::new(),
             named: 0,
+            named_keys: 0,
             listing,
         })
     }
@@ -81,11 +84,20 @@ impl<'a, 's> Job<'a, 's> {
                 self.named += 1;
                 self.named > NAMED_MAX
             }
+            ("key", Action::Add | Action::Keep) => true,
+            ("key", _) => {
+                self.named_keys += 1;
+                self.named_keys > NAMED_MAX
+            }
             _ => reason.is_empty() && matches!(*kind, "instance" | "certificate" | "settings"),
         };
         // The message about a service's version covers its deploys, and the other two are bookkeeping.
         if *action != Action::Keep && !is_routine && !matches!(*kind, "deploy" | "cluster" | "removal") {
-            let of = if matches!(*kind, "instance" | "certificate" | "host" | "token") { "" } else { " of" };
+            let of = if matches!(*kind, "instance" | "certificate" | "host" | "token" | "key") {
+                ""
+            } else {
+                " of"
+            };
             let detail = if detail.is_empty() { String::new() } else { format!(" ({detail})") };
             let colon = if reason.is_empty() { "" } else { ": " };
             self.session.log(&format!("{verb} the {kind}{of} {name}{detail}{colon}{reason}"));
@@ -115,6 +127,10 @@ impl<'a, 's> Job<'a, 's> {
     pub fn finish(self) -> Result<(), CliError> {
         if self.flags.rebuilds {
             return Ok(());
+        }
+        if self.named_keys > NAMED_MAX {
+            let more = self.named_keys - NAMED_MAX;
+            self.log(&format!("{more} more keys were skipped, reverted or removed"));
         }
         let Job { session, revision, restored, kept, removed, mut tally, policies, named, listing, .. } =
             self;

@@ -1,7 +1,8 @@
-//! Reads and describes the records of a backup. A description has no header, key or hash, which may be secret.
+//! Reads and describes the records of a backup. A description has no header, private key, value or hash, which may be secret.
 
 use flux_client::ServiceSettings;
 use flux_records::{KEY_SEPARATOR, Pause, Table, recorded_version};
+use proto::backup::SavedKey;
 use proto::registry::v1 as wire;
 use serde::Serialize;
 use serde_json::Value;
@@ -41,6 +42,20 @@ impl Record {
     pub fn shares(service: &str, settings: &ServiceSettings) -> Record {
         let shares = settings.traffic.iter().map(|(version, share)| format!("{version}={share}"));
         Record::new("shares", service, shares.collect::<Vec<_>>().join(","))
+    }
+
+    pub fn key(row: &wire::TableRow) -> Record {
+        match SavedKey::read(row) {
+            Some(SavedKey::State { revision, lifetime_ms }) => Record::new(
+                "fencing",
+                "locks",
+                format!("revision {revision}, longest session {lifetime_ms} ms"),
+            ),
+            Some(SavedKey::Entry { key, value, .. }) => {
+                Record::new("key", key, format!("{} bytes", value.len()))
+            }
+            None => Record::new("key", &row.key, "unreadable"),
+        }
     }
 
     pub fn row(table: Table, row: &wire::TableRow) -> Record {

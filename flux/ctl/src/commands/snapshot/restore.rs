@@ -12,7 +12,7 @@ use super::flags::{Restore, Revert};
 use super::index::{Comparison, each_instance};
 use super::job::Job;
 use super::rules::Rules;
-use super::{instances, level, rows, settings, tokens};
+use super::{instances, keys, level, rows, settings, tokens};
 use crate::{CliError, Session, repeat};
 
 /// The bounds of the wait for running hosts, which is otherwise their TTL. A host retries at least every 5 s.
@@ -70,6 +70,7 @@ async fn restore(session: &mut Session<'_>, flags: &Restore, file: &mut BackupFi
     let rules =
         Rules::new(flags, Box::pin(Comparison::read(session, file, has_level_4, flags.replace)).await?);
     rows::check_room(&rules, file)?;
+    let keys = Box::pin(keys::Plan::read(session, &rules, file)).await?;
     let (awaited, mut job) = (awaited_services(&rules), Job::begin(session, rules, revision)?);
     let (total, head) = (file.summary.records, &file.summary.head);
     job.log(&format!(
@@ -77,6 +78,8 @@ async fn restore(session: &mut Session<'_>, flags: &Restore, file: &mut BackupFi
         head.cluster_id, head.revision
     ));
 
+    // A client that gets its token back must find its keys, and must not get a lock too early.
+    Box::pin(keys.restore(&mut job, file)).await?;
     Box::pin(settings::restore(&mut job, &file.extras, has_level_4)).await?;
     restore_tables(&mut job, file, Stage::BeforeRoutes).await?;
     restore_tables(&mut job, file, Stage::Routes).await?;

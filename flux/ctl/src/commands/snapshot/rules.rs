@@ -19,6 +19,7 @@ const CERTIFICATE_PREFIX: &str = "certificate/";
 
 const REMOVED: &str = "this cluster has removed it";
 const DIFFERS: &str = "this cluster has another record";
+const HELD: &str = "it is held as a lock";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -29,6 +30,16 @@ pub(super) enum Action {
     Remove,
     /// The cluster stays as it is, for this reason.
     Skip(String),
+}
+
+/// What the cluster has for a key of the backup.
+#[derive(Clone, Copy)]
+pub(super) enum KeyState {
+    Missing,
+    Same,
+    Differs,
+    /// It differs, and a session holds it.
+    Held,
 }
 
 pub(super) struct Rules<'a> {
@@ -72,6 +83,27 @@ impl<'a> Rules<'a> {
             Table::Claims => self.change(table, key).map(str::to_owned),
         };
         objection.map_or(if live.is_some() { Action::Overwrite } else { Action::Add }, Action::Skip)
+    }
+
+    /// Decides on a key of the backup. Running programs act on a changed key at once.
+    pub fn key(&self, state: KeyState) -> Action {
+        match state {
+            KeyState::Same => Action::Keep,
+            KeyState::Held => Action::Skip(HELD.to_owned()),
+            KeyState::Differs => self
+                .unless(Revert::Keys, "this cluster has another value")
+                .map_or(Action::Overwrite, Action::Skip),
+            KeyState::Missing if self.both.is_same_cluster() => {
+                self.unless(Revert::Keys, REMOVED).map_or(Action::Add, Action::Skip)
+            }
+            KeyState::Missing => Action::Add,
+        }
+    }
+
+    /// Decides on a key that only the cluster has, if the flags concern it.
+    pub fn other_key(&self, is_held: bool) -> Option<Action> {
+        let is_unwanted = self.flags.replace && self.flags.reverts(Revert::Keys);
+        is_unwanted.then(|| if is_held { Action::Skip(HELD.to_owned()) } else { Action::Remove })
     }
 
     /// Decides on a route or pause that `--replace` finds only in the cluster.
