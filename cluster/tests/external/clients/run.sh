@@ -2,7 +2,7 @@
 # Tests the Prometheus, DNS, Consul and Eureka adapters with real clients.
 #
 #   cluster/tests/external/clients/run.sh PATH/TO/cluster                       the clients that start quickly
-#   cluster/tests/external/clients/run.sh PATH/TO/cluster --all                 also Java clients, and the comparison with Consul
+#   cluster/tests/external/clients/run.sh PATH/TO/cluster --all                 also Java, the clients of keys, and the comparison with Consul
 #   cluster/tests/external/clients/run.sh PATH/TO/cluster FILE [ARGUMENT...]    one test file, with arguments for pytest
 #
 # Installs missing Debian packages, which needs root, and caches the other clients outside the checkout. Set
@@ -37,10 +37,19 @@ fi
 if selected test_dnsmasq.py; then
   need dnsmasq:dnsmasq-base
 fi
-if selected test_traefik_routes.py; then
+if selected test_traefik_routes.py || selected test_key_clients.py; then
   PATH=$PATH:$(need --conda traefik=3.7.1)
 fi
-if selected test_differential.py; then
+if selected test_key_clients.py; then
+  PATH=$(need --conda vault=2.0.1):$PATH
+  PATH=$(need --go github.com/hashicorp/consul-template@v0.41.1):$PATH
+fi
+if selected test_patroni.py; then
+  need pg_ctlcluster:postgresql /usr/bin/python3:python3
+  postgres_dirs=(/usr/lib/postgresql/*/bin)
+  export POSTGRES_BIN=${postgres_dirs[-1]}
+fi
+if selected test_differential.py || selected test_keys_differential.py || selected test_key_clients.py; then
   PATH=$(need --conda consul=1.7.3):$PATH
 fi
 if selected test_spring.py || selected test_spring_restart.py || selected test_kiwi.py; then
@@ -55,7 +64,7 @@ fi
 mkdir -p "$CLIENTS_WORK"
 # These variables would send the clients to other servers.
 unset_proxies
-unset "${!CONSUL_@}" "${!REGISTRY_@}"
+unset "${!CONSUL_@}" "${!REGISTRY_@}" "${!VAULT_@}" "${!PATRONI_@}"
 export CLUSTER=$cluster CLIENTS_WORK
 # On SIGINT, pytest stops the servers before it exits.
-timeout --foreground --signal INT 1200 "$python" -m pytest -p no:cacheprovider --tb=short -v "$@"
+timeout --foreground --signal INT 1800 "$python" -m pytest -p no:cacheprovider --tb=short -v "$@"

@@ -356,7 +356,6 @@ def test_known_differences(both):
     """Each list has Consul's result first."""
     assert both.statuses("PUT", "agent/check/pass/x") == [500, 404]
     assert both.statuses("PUT", "catalog/register", {"Node": "empty", "Address": "127.0.0.9"}) == [200, 400]
-    assert both.statuses("PUT", "kv/y", "1") == [200, 501]
     assert both.statuses("PUT", "agent/maintenance?enable=true") == [200, 404]
     both.put("agent/maintenance?enable=false")
     assert both.statuses("PUT", REGISTER, {"Name": "odd", "Port": 1, "Unknown": 1}) == [400, 200]

@@ -163,7 +163,13 @@ def test_spring_application(starter, jars, cluster, start):
 def test_consul_all_starter(jars, cluster, start):
     """This starter also reads keys and follows events."""
     settings = consul_settings(cluster) | {"spring.config.import": "consul:"}
+    key = f"{cluster.followers()[0].consul}/v1/kv/config/{SERVICE}/shop/greeting"
+    assert request("PUT", key, "hello").json()
     application = launch("consul-all", settings, jars, start)
+    assert request("GET", f"{application.url}/greeting").text == "hello"
+    assert request("PUT", key, "welcome").json()
+    # Spring watches four prefixes in turn, each for 55 s, and the first has no keys.
+    wait_until("Spring has refreshed", lambda: request("GET", f"{application.url}/greeting").text == "welcome", 45)
     receives_traffic(cluster, application)
     application.sees(SERVICE, [application.url])
     application.process.terminate()

@@ -4,11 +4,11 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.util.List;
 
-import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.cloud.client.discovery.DiscoveryClient;
 import org.springframework.cloud.client.loadbalancer.LoadBalancerClient;
+import org.springframework.core.env.Environment;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.RestController;
@@ -19,12 +19,12 @@ import org.springframework.web.bind.annotation.RestController;
 public class Application {
     private final DiscoveryClient discovery;
     private final LoadBalancerClient balancer;
-    private final String port;
+    private final Environment environment;
 
-    Application(DiscoveryClient discovery, LoadBalancerClient balancer, @Value("${server.port}") String port) {
+    Application(DiscoveryClient discovery, LoadBalancerClient balancer, Environment environment) {
         this.discovery = discovery;
         this.balancer = balancer;
-        this.port = port;
+        this.environment = environment;
     }
 
     public static void main(String[] arguments) {
@@ -33,7 +33,12 @@ public class Application {
 
     @GetMapping("/port")
     String port() {
-        return port;
+        return environment.getProperty("server.port");
+    }
+
+    @GetMapping("/greeting")
+    String greeting() {
+        return environment.getProperty("shop.greeting", "none");
     }
 
     /** Calls the instance that Spring's load balancer chooses from its cached list, as OpenFeign does. */
