@@ -79,6 +79,9 @@ def refusals(host: Machine) -> None:
     init = f"registryctl init --address {host.address}"
     assert "newer format" in host.run(f"{init} --restore newer --backup-key backup.key", (6,))
     assert "No space left" in host.run(f"TMPDIR=small {init} {RESTORE}", (1,))
+    host.run("mkdir -p /var/lib/flux-registry; mount -t tmpfs -o size=1m none /var/lib/flux-registry")
+    assert "is full" in host.run(f"{init} {RESTORE}", (6,))
+    host.run("umount /var/lib/flux-registry; rmdir /var/lib/flux-registry")
     assert host.run(state) == before
 
 
@@ -116,13 +119,13 @@ def rebuild(world: World) -> None:
     for lost, host in zip(old, new, strict=True):
         destroy(world, lost)
         hand_over(lost, host, old[0])
-        run("cp", "-r", lost.root / "srv/web", host.root / "srv")
+        run("cp", "-r", "--preserve=timestamps", lost.root / "srv/web", host.root / "srv")
         host.run("cp -a /srv/web/v1 /srv/web/rebuilt")
     world.hosts = new
     refusals(new[0])
 
     output = new[0].run(f"registryctl init --address {new[0].address} {RESTORE}")
-    assert "token rebuild-ci" in output and "version of web" in output, output
+    assert "token rebuild-ci" in output and "service web at version v1" in output, output
     print(output)
     [invitation] = re.findall(r"flux_join\S+", output)
     join = f"registryctl join {invitation} {RESTORE}"
@@ -133,7 +136,7 @@ def rebuild(world: World) -> None:
     assert site.sample("signature") == signatures
     assert {certificate(world, host) for host in new} == {served}
     with customers(world):
-        new[2].run(f"registryctl --token {token} deploy web rebuilt")
+        new[2].run(f"registryctl --token {token} deploy web rebuilt --hold 2s")
     assert site.sample("version") == {"rebuilt"}
 
 
@@ -167,5 +170,5 @@ def large_catalog(world: World) -> None:
     destroy(world, old)
     hand_over(old, new, old)
     measure(new, f"init --address {new.address} {RESTORE}")
-    assert len(new.query("instances")["instances"]) == INSTANCES
+    assert len(new.query("instances --timeout 60s")["instances"]) == INSTANCES
     destroy(world, new)

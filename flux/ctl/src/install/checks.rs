@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
+use nix::sys::statvfs::statvfs;
 use tokio::net::TcpSocket;
 
 use super::layout::{self, Layout};
@@ -18,6 +19,9 @@ use crate::{CliError, Session};
 
 /// The start of 2025. A clock before it has not been set.
 const CLOCK_MS_MIN: u64 = 1_735_689_600_000;
+
+/// A node's ballast, the free space below which it rejects writes, and room for its first ones.
+const NODE_DISK_MIB_MIN: u64 = 96;
 
 /// The configuration files that the package installs.
 pub(super) const PACKAGED: [(&str, &str); 3] = [
@@ -123,6 +127,24 @@ pub(super) fn dns_hook(layout: &Layout, program: &str) -> Result<(), CliError> {
         hint: "install it as on the other balancers, and repeat the command with the same invitation"
             .to_owned(),
     })
+}
+
+/// Fails if the host's node would start on a full disk, and so never appear in the cluster.
+pub(super) fn disk(layout: &Layout, record: &Record) -> Result<(), CliError> {
+    let path = layout.path(layout::NODE_STATE);
+    let found = path.ancestors().find_map(|directory| statvfs(directory).ok());
+    match found.map(|disk| disk.blocks_available().saturating_mul(disk.fragment_size()) >> 20) {
+        Some(free) if free < NODE_DISK_MIB_MIN && layout.is_system && record.has(NODE) => {
+            Err(CliError::Refused {
+                what: format!(
+                    "the disk of {} is full: {free} MiB are free, and a node needs {NODE_DISK_MIB_MIN}",
+                    path.display()
+                ),
+                hint: "free some space, and repeat the command".to_owned(),
+            })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Fails if the address is not this host's, or a port of its roles is in use.

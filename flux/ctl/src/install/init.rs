@@ -218,6 +218,7 @@ fn found(
     (record.roles, record.node_id) = ([NODE, BALANCER, SERVICES].map(str::to_owned).into(), 1);
     record.consul =
         flags.consul.map(|port| ConsulApi { port, run_checks: true }).or_else(|| backup?.host().consul);
+    checks::disk(layout, &record)?;
     checks::ports(layout, &record, shared.acme.is_some())?;
 
     let mut pending = record.pending.take().expect("a new record has secrets");

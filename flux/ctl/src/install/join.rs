@@ -184,6 +184,7 @@ impl Joining<'_> {
         {
             restore::check_dns_hook(self.layout, self.backup, program)?;
         }
+        checks::disk(self.layout, &record)?;
         if old.is_some() {
             start::stop(self.layout, changes).await?;
         }

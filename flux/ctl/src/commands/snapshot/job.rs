@@ -80,6 +80,7 @@ impl<'a, 's> Job<'a, 's> {
             ("instance", _) | ("host" | "placement" | "token", Action::Skip(_)) if self.flags.rebuilds => {
                 true
             }
+            ("version", Action::Add) if self.flags.rebuilds => detail.is_empty(),
             ("instance", Action::Add | Action::Remove) if self.flags.keep || self.flags.replace => {
                 self.named += 1;
                 self.named > NAMED_MAX

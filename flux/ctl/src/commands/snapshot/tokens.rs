@@ -73,7 +73,7 @@ pub(super) async fn restore(job: &mut Job<'_, '_>, tokens: &[wire::StoredToken])
             }
         }
     }
-    if restored > 0 {
+    if restored > 0 && !job.flags.rebuilds {
         job.log(&format!("restored {restored} of {} tokens", tokens.len()));
     }
     Ok(())

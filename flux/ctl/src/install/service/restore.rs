@@ -95,6 +95,23 @@ pub(in crate::install) async fn reinstall(
         service.revoke_tokens(session, changes, &secret::hash(&token)).await?;
         changes.write(&service.token, &format!("{token}\n"), 0o600, None)?;
     }
+    let options = variables.get("OPTIONS").map(|it| words(it)).unwrap_or_default();
+    let has = |flag: &str| options.iter().any(|word| word.split('=').next() == Some(flag));
+    let mut version = run.instance.version.clone();
+    if has("--follow") {
+        let list = Box::pin(session.client.deploys(Some(service.name))).await;
+        let list =
+            list.map_err(|error| failed(&format!("cannot read the version of {}", service.name), &error))?;
+        version = list
+            .value
+            .iter()
+            .map(|it| &it.current_version)
+            .find(|it| !it.is_empty())
+            .cloned()
+            .unwrap_or(version);
+    }
+    let at = if version.is_empty() { "" } else { " at version " };
+    session.log(&format!("restoring the service {}{at}{version}", service.name));
     if !layout.is_system {
         return Ok(());
     }
@@ -104,8 +121,6 @@ pub(in crate::install) async fn reinstall(
         session.log(&format!("{} is not started, because it was disabled", service.unit));
         return Ok(());
     }
-    let options = variables.get("OPTIONS").map(|it| words(it)).unwrap_or_default();
-    let has = |flag: &str| options.iter().any(|word| word.split('=').next() == Some(flag));
     if has("--uses") {
         // The containers' network may have another address here.
         Box::pin(internal::provide(session, layout, changes, &run, has("--image"))).await?;
