@@ -170,5 +170,5 @@ def large_catalog(world: World) -> None:
     destroy(world, old)
     hand_over(old, new, old)
     measure(new, f"init --address {new.address} {RESTORE}")
-    assert len(new.query("instances --timeout 60s")["instances"]) == INSTANCES
+    assert len(new.query("instances --timeout-s 60")["instances"]) == INSTANCES
     destroy(world, new)
