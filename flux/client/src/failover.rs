@@ -33,6 +33,9 @@ mod tests;
 /// succeeds within the default timeout of 5 s.
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 
+/// The slowest rate at which a large write still succeeds. A node commits it in parts, one after the other.
+const UPLOAD_BYTES_PER_SECOND: usize = 48 << 10;
+
 /// The delay after a round in which every node failed. An election takes about half a second.
 pub(crate) const ROUND_BACKOFF: Backoff =
     Backoff { base: Duration::from_millis(50), cap: Duration::from_millis(400) };
@@ -226,13 +229,25 @@ impl Dispatcher {
         call: &C,
         deadline: Instant,
     ) -> Result<Answer<C::Reply>, Error> {
+        self.upload_until(call, 0, deadline).await
+    }
+
+    /// Like [`Dispatcher::call_until`], with more time for a write of `bytes`.
+    pub(crate) async fn upload_until<C: Call>(
+        &self,
+        call: &C,
+        bytes: usize,
+        deadline: Instant,
+    ) -> Result<Answer<C::Reply>, Error> {
         // Errors show the time, so it is rounded.
         let left_us = deadline.saturating_duration_since(Instant::now()).as_micros() as u64;
         let left = Duration::from_millis(left_us.div_ceil(10_000) * 10);
         if left.is_zero() {
             return Err(Error::new(Code::Unavailable, exhausted_message(self.limit)));
         }
-        self.call_within(&mut self.credentials().bearer(), call, left, self.limit * 2 / 5).await
+        let extra = Duration::from_secs((bytes / UPLOAD_BYTES_PER_SECOND) as u64);
+        let (limit, per_attempt) = (left + extra * 2, self.limit * 2 / 5 + extra);
+        self.call_within(&mut self.credentials().bearer(), call, limit, per_attempt).await
     }
 
     /// Sends `call` with the token `bearer`. If that is denied and the token file has another one, it replaces `bearer`

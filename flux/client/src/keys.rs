@@ -184,14 +184,14 @@ impl Keys {
     }
 
     /// Sends a write with an idempotency key, for which `origin` returns the fields `client` and `seq`.
-    pub(crate) async fn write<C: Call>(
+    pub(crate) async fn write<C: Call + prost::Message>(
         &self,
         mut request: C,
         origin: fn(&mut C) -> (&mut String, &mut u64),
     ) -> Result<Answer<C::Reply>, Error> {
         let ((client, seq), deadline) = (origin(&mut request), self.deadline());
         let _number = self.shared.numbers.assign(client, seq, deadline).await?;
-        self.shared.dispatcher.call_until(&request, deadline).await
+        self.shared.dispatcher.upload_until(&request, request.encoded_len(), deadline).await
     }
 
     /// Returns the fields `by` and `why` of a write.

@@ -87,7 +87,7 @@ impl<C: Batched> Batcher<C> {
         deadline: Instant,
     ) -> Result<Answer<C::Reply>, Error> {
         if request.encoded_len() > REQUEST_BYTES_MAX {
-            return self.dispatcher.call_until(&request, deadline).await;
+            return self.dispatcher.upload_until(&request, request.encoded_len(), deadline).await;
         }
         let (request, (outcome, received)) = (Arc::new(request), oneshot::channel());
         self.enqueue(Waiting { request: Arc::clone(&request), deadline, outcome });
