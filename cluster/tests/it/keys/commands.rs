@@ -28,7 +28,6 @@ fn values_keep_their_bytes_and_conditions_have_exit_codes() {
             ("kv delete --prefix", 2, ""),
             ("kv delete a/", 3, "does not exist"),
             ("kv get a", 3, "does not exist"),
-            ("lock a/n -- true", 0, ""),
         ] {
             assert_eq!(run(cluster, line).await.ends(code, message), b"", "{line}");
         }

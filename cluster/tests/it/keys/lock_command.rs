@@ -62,6 +62,9 @@ fn commands_take_turns_and_keep_their_exit_codes() {
         run(cluster, "lock job --no-wait -- true").await.ends(6, "unavailable");
         run(cluster, "lock brief --min-hold 300ms -- true").await.ok();
         run(cluster, "lock brief -- true").await.ok();
+
+        run(cluster, "lock k -- true").await.ok();
+        assert_eq!(run(cluster, "kv get k").await.ok(), b"v");
     });
 }
 

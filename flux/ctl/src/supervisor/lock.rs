@@ -92,14 +92,18 @@ pub(crate) async fn lock(session: &Session<'_>, flags: &Lock) -> Result<(), CliE
 
 async fn hold(session: &Session<'_>, flags: &Lock, family: &Rc<Family>) -> Result<(), CliError> {
     let guard = Box::pin(acquire(session, flags)).await?;
-    let (result, released) = match start(session, flags, family, &guard) {
-        Ok(child) => {
-            let result = tokio::select! {
-                never = resume_at_deadline(&guard, flags.ttl) => match never {},
-                result = Box::pin(supervise(session, flags, child, &guard)) => result,
-            };
-            (result, guard.release().await)
-        }
+    let run = async {
+        let child = start(session, flags, family, &guard)?;
+        Ok::<_, CliError>(supervise(session, flags, child, &guard).await)
+    };
+    // The order sets the timer before the command starts.
+    let ran = tokio::select! {
+        biased;
+        never = resume_at_deadline(&guard, flags.ttl) => match never {},
+        ran = Box::pin(run) => ran,
+    };
+    let (result, released) = match ran {
+        Ok(result) => (result, guard.release().await),
         Err(error) => (Err(error), guard.release_now().await),
     };
     if let Err(error) = released {
