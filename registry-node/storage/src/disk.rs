@@ -21,7 +21,7 @@ use std::{
 
 use failpoints::Bug;
 
-use super::{StoreKind, pair::Pair, sled_log};
+use super::{StoreKind, pair::Pair, sled_log, sled_reads};
 
 /// How long to wait for a store to close. Closing flushes buffered data, which can be slow on a busy disk.
 pub(super) const RELEASE_WITHIN: Duration = Duration::from_secs(60);
@@ -201,14 +201,14 @@ impl Disk for Sled {
         if tree == Tree::Log {
             return Ok(self.scan(tree, key).next().transpose()?.map(|(_, frame)| frame));
         }
-        Ok(self.tree(tree).get(key).map_err(into_io)?.map(|v| v.to_vec()))
+        Ok(sled_reads::get(self.tree(tree), key).map_err(into_io)?.map(|v| v.to_vec()))
     }
 
     fn scan(&self, tree: Tree, prefix: &[u8]) -> Box<dyn Iterator<Item = io::Result<Pair>> + '_> {
         if tree == Tree::Log {
             return Box::new(sled_log::scan(&self.log, prefix).map(|pair| pair.map_err(into_io)));
         }
-        let pairs = self.tree(tree).scan_prefix(prefix);
+        let pairs = sled_reads::scan(self.tree(tree), prefix);
         Box::new(pairs.map(|pair| pair.map(|(k, v)| (k.to_vec(), v.to_vec())).map_err(into_io)))
     }
 

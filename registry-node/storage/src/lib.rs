@@ -23,6 +23,7 @@ mod pair;
 mod recovery;
 mod schema;
 mod sled_log;
+mod sled_reads;
 mod space;
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@
 
 use sled::{Batch, IVec, Result, Tree};
 
-use super::pair::Pair;
+use super::{pair::Pair, sled_reads};
 
 /// The size of a part. A page holds up to 17 values, or 20 just after a merge.
 const PART_BYTES: usize = 6_000;
@@ -43,7 +43,7 @@ pub(super) fn remove(tree: &Tree, key: &[u8]) -> Result<usize> {
 
 /// The frames whose keys start with `prefix`, in key order.
 pub(super) fn scan(tree: &Tree, prefix: &[u8]) -> impl Iterator<Item = Result<Pair>> + use<> {
-    let mut parts = tree.scan_prefix(prefix).peekable();
+    let mut parts = sled_reads::scan(tree, prefix).peekable();
     std::iter::from_fn(move || {
         let is_first =
             |part: &Result<(IVec, IVec)>| !matches!(part, Ok((key, _)) if key.len() == KEY_BYTES + 1);
