@@ -221,8 +221,9 @@ fn move_files(
     if old.is_empty() {
         return Ok(());
     }
+    let consul_port = record.consul.map(|consul| consul.port);
     let moved = |text: &str, is_yaml: bool| {
-        old.iter().fold(text.to_owned(), |text, old| text::moved(&text, *old, new, is_yaml))
+        old.iter().fold(text.to_owned(), |text, old| text::moved(&text, *old, new, consul_port, is_yaml))
     };
     let servers = [layout::NODE_CONFIG, layout::BALANCER_CONFIG].map(|path| (path.to_owned(), true));
     for (path, is_yaml) in

@@ -6,7 +6,8 @@ use crate::commands::prometheus::METRICS_PORT;
 use crate::install::record::{GRPC_PORT, PEER_PORT, REST_PORT};
 
 /// Returns `text` with `new` in place of `old`. In YAML, a value that would start with a bracket gets quotes.
-pub(super) fn moved(text: &str, old: IpAddr, new: IpAddr, is_yaml: bool) -> String {
+/// `consul_port` is the one that `init` or `join` has set up.
+pub(super) fn moved(text: &str, old: IpAddr, new: IpAddr, consul_port: Option<u16>, is_yaml: bool) -> String {
     let is_part = |c: char| c.is_alphanumeric() || c == '.' || c == '-' || (c == ':' && old.is_ipv6());
     let (mut result, mut done) = (String::new(), 0);
     for (at, found) in text.match_indices(&old.to_string()) {
@@ -24,8 +25,10 @@ pub(super) fn moved(text: &str, old: IpAddr, new: IpAddr, is_yaml: bool) -> Stri
         let digits =
             after.strip_prefix(':').and_then(|rest| rest.split(|c: char| !c.is_ascii_digit()).next());
         let port = digits.and_then(|digits| digits.parse::<u16>().ok());
+        let is_own = matches!(port, Some(REST_PORT | GRPC_PORT | PEER_PORT | METRICS_PORT))
+            || (port.is_some() && port == consul_port);
         // What else listens on loopback must not become public.
-        if old.is_loopback() && !matches!(port, Some(REST_PORT | GRPC_PORT | PEER_PORT | METRICS_PORT)) {
+        if old.is_loopback() && !is_own {
             continue;
         }
         let address = match port.zip(digits) {
@@ -63,7 +66,7 @@ mod tests {
             ("127.0.0.1", "10.0.0.7", "127.0.0.1:8060 127.0.0.1:8081", "127.0.0.1:8060 10.0.0.7:8081"),
         ] {
             let [old, new] = [old, new].map(|address| address.parse().expect("an address"));
-            assert_eq!(super::moved(text, old, new, true), expected);
+            assert_eq!(super::moved(text, old, new, None, true), expected);
         }
     }
 }
