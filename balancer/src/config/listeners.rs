@@ -70,7 +70,8 @@ impl Listener {
                 return ranges.iter().filter_map(|range| range.host_bits_warning("allow")).collect();
             }
             Some(TrustedPeers::All) if !self.address.ip().to_canonical().is_loopback() => {
-                let what = "any client of this address, also through NAT, can call the internal services; add allow";
+                let what =
+                    "any client of this address, also through NAT, can call the internal services; add allow";
                 return vec![format!("listeners: {}: {what}", self.address)];
             }
             _ => {}

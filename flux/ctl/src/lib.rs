@@ -44,8 +44,8 @@ use futures_util::future::LocalBoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use self::commands::{
-    balancers, barriers, certs, cluster, deploys, doctor, kv, leases, logs, prometheus, read, routes, service,
-    snapshot, tls, tokens, write,
+    balancers, barriers, certs, cluster, deploys, doctor, kv, leases, logs, prometheus, read, routes,
+    service, snapshot, tls, tokens, write,
 };
 use self::console::{Console, printable};
 use self::contexts::{Choice, Target};
