@@ -31,6 +31,7 @@ pub use crate::types::keys::{
     Entry, Key, Meta, Session, SessionId, SessionSpec, Timer, Value,
     commands::{Action, KeyCommand, Op},
     outcomes::{
-        Failure, KeyBatch, KeyEvent, KeyOutcome, KeyRefusal, KeyResult, OpResult, SESSIONS_MAX, WAITERS_MAX,
+        DELETED_KEYS_MAX, Failure, KeyBatch, KeyEvent, KeyOutcome, KeyRefusal, KeyResult, OpResult,
+        SESSIONS_MAX, WAITERS_MAX,
     },
 };

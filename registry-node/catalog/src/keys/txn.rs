@@ -5,10 +5,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use failpoints::Bug;
 
 use super::{
-    Action, Entry, Failure, Key, KeyOutcome, KeyRefusal, KeyResult, Meta, Op, OpResult, SessionId, Value,
-    limits::{READ_BYTES_MAX, READ_BYTES_MAX_WRITING, size},
+    Action, DELETED_KEYS_MAX, Entry, Failure, Key, KeyOutcome, KeyRefusal, KeyResult, Meta, Op, OpResult,
+    SessionId, Value,
+    limits::{ENTRY_OVERHEAD_BYTES, READ_BYTES_MAX, READ_BYTES_MAX_WRITING, size},
     state::Keys,
 };
+
+// A list that is cut at the limit on deletions is also too large to read, so it is never returned.
+const _: () = assert!(DELETED_KEYS_MAX * ENTRY_OVERHEAD_BYTES > READ_BYTES_MAX);
 
 /// The changes of a transaction.
 #[derive(Default)]
@@ -26,6 +30,7 @@ struct Txn<'a> {
     /// The size of the keys that were read, and its limit.
     read_bytes: u64,
     read_bytes_max: u64,
+    deleted_keys: usize,
     /// The deleted prefixes. The stored keys below them need not be read again.
     cleared: Vec<&'a str>,
 }
@@ -46,6 +51,7 @@ impl Keys {
             writes: Writes::default(),
             read_bytes: 0,
             read_bytes_max,
+            deleted_keys: 0,
             cleared: Vec::new(),
         };
         let (mut results, mut failures) = (Vec::with_capacity(ops.len()), Vec::new());
@@ -56,6 +62,9 @@ impl Keys {
             }
             if txn.read_bytes > read_bytes_max {
                 return (KeyResult::Refused(KeyRefusal::ReadTooLarge { bytes_max: read_bytes_max }), None);
+            }
+            if txn.deleted_keys > DELETED_KEYS_MAX {
+                return (KeyResult::Refused(KeyRefusal::TooManyDeletions), None);
             }
         }
         if !failures.is_empty() {
@@ -166,7 +175,8 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// Returns the keys with `prefix` in order. It leaves some out once they have more than `bytes_max`.
+    /// Returns the keys with `prefix` in order. It leaves some out once they have more than `bytes_max`, or are too many
+    /// to delete.
     fn list(&self, prefix: &Key, bytes_max: u64) -> Vec<Arc<Entry>> {
         let written =
             self.writes.entries.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&**prefix));
@@ -180,7 +190,7 @@ impl<'a> Txn<'a> {
         {
             entries.push(entry.clone());
             bytes += size(&entry.key, &entry.value);
-            if bytes > bytes_max {
+            if bytes > bytes_max || entries.len() > DELETED_KEYS_MAX {
                 break;
             }
         }
@@ -212,9 +222,10 @@ impl<'a> Txn<'a> {
                 self.writes.broken.insert(entry.key.clone(), session.id.clone());
             }
         }
+        self.deleted_keys += entries.len();
         let deletions = entries.iter().map(|entry| (entry.key.clone(), None));
         if entries.len() > self.writes.entries.len() {
-            // A prefix can cover the whole store. Merging sorted keys takes linear time.
+            // Merging sorted keys takes linear time.
             self.writes.entries.append(&mut deletions.collect());
         } else {
             self.writes.entries.extend(deletions);

@@ -254,6 +254,23 @@ fn limits_are_named() {
 }
 
 #[test]
+fn deletion_of_too_many_keys_is_refused_as_a_whole() {
+    let mut world = World::new();
+    let puts = (0..32_768).map(|index| put(&format!("p/{index}"), 0, None)).chain([put("q", 0, None)]);
+    for ops in Vec::from_iter(puts).chunks(128) {
+        let command = KeyCommand::Txn { ops: ops.to_vec(), bytes_max: u64::MAX };
+        world.catalog.apply(7, &Proposal::new(command.into(), Arc::new(Provenance::default())));
+    }
+    let result = |prefixes: &[&str]| {
+        let ops = Vec::from_iter(prefixes.iter().map(|prefix| Op::new(*prefix, Action::DeletePrefix)));
+        world.catalog.keys().evaluate(&ops, "", u64::MAX).result
+    };
+    assert_eq!(result(&[""]), KeyResult::Refused(KeyRefusal::TooManyDeletions));
+    assert_eq!(result(&["p/", "q"]), KeyResult::Refused(KeyRefusal::TooManyDeletions));
+    assert_eq!(result(&["p/"]), KeyResult::Done(vec![OpResult::Deleted(32_768)]));
+}
+
+#[test]
 fn large_write_is_applied_once_and_only_whole() {
     let mut world = World::new();
     let mut attempt = |upload: u64, skipped: usize| {

@@ -10,6 +10,8 @@ use super::{Entry, Key, Meta, Session, SessionId, Timer};
 pub const SESSIONS_MAX: usize = 16_384;
 /// Maximum number of waiters in the queues of all keys.
 pub const WAITERS_MAX: usize = 16_384;
+/// Maximum number of keys that one transaction deletes. A node must apply it well within the election timeout.
+pub const DELETED_KEYS_MAX: usize = 32_768;
 
 /// The result of a command, and the store's revision after it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,6 +143,9 @@ pub enum KeyRefusal {
     /// Parts of a large command are missing. It can be sent again with the same sequence number.
     #[error("too many large writes are in progress; try again")]
     UploadLost,
+    /// See [`DELETED_KEYS_MAX`].
+    #[error("one call deletes at most {} keys; delete longer prefixes in separate calls", DELETED_KEYS_MAX)]
+    TooManyDeletions,
 }
 
 /// The changes of one revision of the store.
