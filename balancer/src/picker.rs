@@ -138,6 +138,14 @@ pub struct PickRequest<'a> {
     pub tried: &'a [u64],
 }
 
+impl PickRequest<'_> {
+    /// Returns the inputs of a first attempt that has neither a turn in the round robin nor an affinity key.
+    pub fn random(now: Instant, is_safe: bool) -> Self {
+        let draw = fastrand::u64(..);
+        PickRequest { turn: draw as usize, draw, now, key: None, tried: &[], is_safe }
+    }
+}
+
 /// The affinity key of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key {

@@ -132,15 +132,8 @@ pub fn of_version(
     requests_max: u32,
 ) -> Option<InFlight> {
     let settings = Settings { requests_max, ..Strategy::LeastRequest.into() };
-    let (latest, draw) = (context.worker.table.latest(), fastrand::u64(..));
-    let request = PickRequest {
-        turn: draw as usize,
-        draw,
-        now: context.metrics.started(),
-        key: None,
-        tried: &[],
-        is_safe: context.metrics.is_safe(),
-    };
+    let latest = context.worker.table.latest();
+    let request = PickRequest::random(context.metrics.started(), context.metrics.is_safe());
     context.route().targets(context.target_draw).find_map(|target| {
         let split = context.local.table.pool(target.selector, &latest.table).splits().get(service)?;
         let entry = picker::pick(&settings, split.healthy_pool(version)?, &request).ok()?;
