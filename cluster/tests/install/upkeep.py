@@ -116,6 +116,7 @@ class Cluster:
         for host, old, new in zip(self.hosts, (1, 2, 33, 4), (11, 12, 13, 14), strict=True):
             address(host, "delete", old)
             address(host, "add", new)
+        assert "registryctl hosts address IP" in self.a.run("registryctl doctor --timeout-s 1 || true")
 
         def move(host: Host, number: int) -> str:
             token = "--admin-token-file operator.token" if host is self.d else ""

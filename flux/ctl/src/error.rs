@@ -100,7 +100,7 @@ fn access_hint(kind: ErrorKind) -> Option<&'static str> {
 fn explain(code: Code, endpoints: &[String]) -> (u8, String) {
     let unavailable = || {
         format!(
-            "check that the registry is running at {}, or set --endpoints or REGISTRY_ENDPOINTS; each node reports its health at /readyz?verbose",
+            "check that the registry is running at {} and that a majority of its nodes is up, or set --endpoints or REGISTRY_ENDPOINTS; each node reports its health at /readyz?verbose",
             endpoints.join(", ")
         )
     };

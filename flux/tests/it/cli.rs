@@ -98,7 +98,7 @@ async fn errors_give_the_cause_and_a_hint() {
         expect![[r#"
             exit 4
             | registryctl: cannot list services: no node could serve the request within 1s: http://127.0.0.1:1: Connection refused (os error 111)
-            | check that the registry is running at http://127.0.0.1:1, or set --endpoints or REGISTRY_ENDPOINTS; each node reports its health at /readyz?verbose
+            | check that the registry is running at http://127.0.0.1:1 and that a majority of its nodes is up, or set --endpoints or REGISTRY_ENDPOINTS; each node reports its health at /readyz?verbose
         "#]],
     )
     .await;

@@ -39,7 +39,11 @@ fn killed_restores_rebuild_the_site_at_other_addresses() {
         old.ctl("kv put colour blue").await.ok();
         let settings = "etc/flux/balancer.yaml";
         fs::write(old.path(settings), old.read(settings).replace("size: 100", "size: 77")).expect("writable");
+        let client = "etc/flux/client.env";
+        fs::write(old.path(client), format!("{}FLUX_HOST_ADDRESS={}\n", old.read(client), old.address))
+            .expect("writable");
         let (file, second_file, key) = (back_up(&old).await, back_up(&old_second).await, old.path(KEY));
+        let newer = back_up(&old).await;
         old.kill().await;
 
         let (mut new, second) = (Machine::new("rebuild_new", "one"), Machine::new("rebuild_new", "two"));
@@ -53,7 +57,7 @@ fn killed_restores_rebuild_the_site_at_other_addresses() {
             kill_at(failpoint, restore(&new, "init", &file, &key)).await;
             new.ctl("backup").await.fails(6, "has not finished");
         }
-        Outcome::of(&mut restore(&new, "init", &file, &key)).await.ok();
+        let rebuilt = Outcome::of(&mut restore(&new, "init", &file, &key)).await.json();
         new.start_balancer();
         new.start_service();
         eventually("the site is back", TIMEOUT, async || get(new.address).await).await;
@@ -61,6 +65,11 @@ fn killed_restores_rebuild_the_site_at_other_addresses() {
             assert_eq!(new.read(same), old.read(same));
         }
         assert!(new.read(settings).contains("size: 77"));
+        assert!(
+            new.read(client)
+                .replace(['"', '\''], "")
+                .contains(&format!("FLUX_HOST_ADDRESS={}\n", new.address))
+        );
         assert_eq!(new.ctl("kv get colour").await.out.trim(), "blue");
         assert!(new.read("etc/flux/registry-node.yaml").contains(&format!("consul: {}:8501", new.address)));
         for token in ["registry/root.token", "host.token", "services/web.token"] {
@@ -80,13 +89,18 @@ fn killed_restores_rebuild_the_site_at_other_addresses() {
         let tokens = new.json("token list").await.to_string();
         assert!(tokens.contains("deploy:web") && tokens.contains("read:jobs"), "{tokens}");
         assert_eq!(tokens.matches("register:jobs").count(), 1, "{tokens}");
+
+        let third = Machine::new("rebuild_new", "three");
+        let mut command = restore(&third, &format!("join {}", text(&rebuilt["invitation"])), &newer, &key);
+        let err = Outcome::of(command.env("FLUX_FAILPOINT", "restore-settings")).await.err;
+        assert!(err.contains("newer than the one that rebuilt the cluster"), "{err}");
     });
 }
 
 #[test]
 fn unusable_backup_changes_nothing() {
     run(async {
-        let (old, _) = Machine::first("unusable", "").await;
+        let (mut old, _) = Machine::first("unusable", "").await;
         let (new, other) = (Machine::new("unusable", "new"), Machine::new("unusable", "other"));
         other.init("").await;
         let (file, key, damaged) = (back_up(&old).await, old.path(KEY), new.home.join("damaged"));
@@ -100,6 +114,8 @@ fn unusable_backup_changes_nothing() {
             Outcome::of(&mut restore(&new, "init", &damaged, &key)).await.fails(6, "truncated or altered");
         }
         assert!(!new.root.exists());
+        old.kill().await;
+        old.ctl("backup --timeout-s 1").await.fails(4, "a majority of the nodes runs");
     });
 }
 
@@ -108,7 +124,11 @@ fn daily_backups_are_pruned_copied_and_reported() {
     run(async {
         let (host, _) = Machine::first("daily", "").await;
         let first = back_up(&host).await.display().to_string();
-        let of_day = |day: u8| PathBuf::from(format!("{}2020-01-0{day}.tar.age", &first[..first.len() - 18]));
+        let original = fs::read(&first).expect("readable");
+        assert!(host.ctl("backup").await.ok().err.contains("stays on this host only"));
+        let of_day = |day: u8| {
+            PathBuf::from(format!("{}2020-01-0{day}T030000.000Z.tar.age", &first[..first.len() - 30]))
+        };
         (1..=9).for_each(|day| fs::write(of_day(day), "").expect("writable"));
         for failpoint in ["backup-collected", "backup-stored", "backup-written"] {
             kill_at(failpoint, host.command("backup")).await;
@@ -120,12 +140,20 @@ fn daily_backups_are_pruned_copied_and_reported() {
         }
         let is_reported = async || host.ctl("doctor").await.out.contains("the last backup of first failed");
         assert!(is_reported().await);
+        set("copyCommand: exit 0");
+        for _ in 0..4 {
+            let err = host.ctl("backup").await.ok().err;
+            assert!(err.contains("may copy nothing") && err.contains("copyCommand succeeded"), "{err}");
+        }
         set("copyCommand: cp \"$1\" ~/copy");
         let last = fs::read(back_up(&host).await).expect("readable");
         assert_eq!(fs::read(host.home.join("copy")).expect("copied"), last);
         assert!(!is_reported().await);
-        assert_eq!(files(&host.path("var/backups/flux")).len(), 7);
-        assert!(of_day(9).exists() && !of_day(3).exists());
+        assert_eq!(fs::read(&first).expect("the day's first backup stays"), original);
+        // Seven daily files and the seven newest, which share one if midnight has passed.
+        let kept = files(&host.path("var/backups/flux")).len();
+        assert!(kept == 14 || (kept == 13 && !of_day(4).exists()), "{kept}");
+        assert!(of_day(5).exists() && !of_day(3).exists());
 
         let (other, later) = (Machine::new("daily", "other"), Machine::new("daily", "later"));
         other.init("").await;

@@ -44,7 +44,8 @@ fn variables_stay_until_they_are_deleted() {
         fs::write(machine.home.join("a.env"), "A=6\nB").expect("the directory is writable");
         install(&machine, "--env-file a.env").await.fails(2, "a.env: line 2");
         for (flags, expected) in [("", "5,,"), ("--delete-variables", ",,")] {
-            machine.ctl(&format!("uninstall web {flags}")).await.ok();
+            let err = machine.ctl(&format!("uninstall web {flags}")).await.ok().err;
+            assert_eq!(err.contains("remove that file"), flags.is_empty(), "{err}");
             machine.ctl("exec web -- true").await.fails(3, "not installed");
             install(&machine, "").await.ok();
             assert_eq!(values(&machine).await, expected);

@@ -113,7 +113,7 @@ fn reset_leaves_the_cluster_and_keeps_the_users_files() {
         assert!(files(&other.root).iter().all(|(path, _)| path.extension().is_none_or(|end| end != "token")));
         other.init("").await;
 
-        first.ctl("reset").await.fails(6, "this is the only host");
+        first.ctl("reset").await.fails(6, "this is the only host, so the cluster's routes, key-value data");
         first.kill().await;
         first.ctl("reset --timeout-s 1 --yes").await.fails(4, "--force");
         first.ctl("reset --timeout-s 1 --yes --force").await.ok();

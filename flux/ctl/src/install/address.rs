@@ -90,6 +90,9 @@ async fn change(
         Box::pin(upkeep::renumber(session, layout, &name, &old)).await?;
     }
     changes.remove(MARKER)?;
+    session.log(
+        "update any DNS records with a former address, and repeat `registryctl prometheus` if you use it",
+    );
     Ok(record)
 }
 

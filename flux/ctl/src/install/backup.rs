@@ -44,7 +44,7 @@ A backup has neither the applications' data nor their release files. flux-backup
 
 #[derive(Debug, Args)]
 pub(crate) struct Backup {
-    /// Destination file, pipe, or - for standard output [default: today's backup in /var/backups/flux, which is then
+    /// Destination file, pipe, or - for standard output [default: a new file in /var/backups/flux, which is then
     /// passed to the copyCommand of /etc/flux/backup.yaml].
     file: Option<PathBuf>,
     /// Overwrite an existing file.
@@ -132,7 +132,7 @@ async fn save_daily(
     let encrypted = Box::pin(create(session, layout, record, recipients)).await?;
     let path = daily::store(layout, &mut changes, &prefix, encrypted)?;
     drop(changes);
-    daily::copy_off_host(layout, &path).await?;
+    daily::copy_off_host(session, layout, &path).await?;
     Ok(path)
 }
 
@@ -143,7 +143,7 @@ async fn create(
     record: &Record,
     recipients: Vec<Recipient>,
 ) -> Result<File, CliError> {
-    // The backup of a half restored host could replace a complete one.
+    // The backup of a half restored host could be taken for a complete one.
     Progress::require_finished(layout, record)?;
     let archive = Box::pin(collect::collect(session, layout, record)).await?;
     failpoint::reach("backup-collected");

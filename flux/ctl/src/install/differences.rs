@@ -12,6 +12,7 @@ use super::record::Record;
 use super::shared::to_json;
 use super::units;
 use crate::internal_listener::{NOT_LISTENING_REMEDY, is_listening, parse_url, url_in};
+use crate::supervisor::own_address;
 
 /// The keys of `balancer.yaml` whose values belong to one host.
 const OWN_KEYS: [&str; 8] = [
@@ -60,6 +61,16 @@ pub(super) fn left_behind(layout: &Layout) -> Vec<String> {
 /// Describes what an earlier release has left on this host, and a missing internal listener, each with its remedy.
 pub(crate) async fn outdated(layout: &Layout) -> Vec<(String, String)> {
     let mut found = Vec::new();
+    if layout.is_system
+        && let Ok(Some(Record { address, .. })) = Record::read(layout)
+        && own_address(&address.to_string()).is_none()
+    {
+        found.push((
+            format!("{address} is no longer an address of this host"),
+            "before any other remedy, bring it back, or run `registryctl hosts address IP` with the new one"
+                .to_owned(),
+        ));
+    }
     let client = layout.read(CLIENT_ENV).ok().flatten().filter(|_| layout.is_system).unwrap_or_default();
     if let Some(Ok(address)) = url_in(&client).map(parse_url)
         && address.ip().is_loopback()

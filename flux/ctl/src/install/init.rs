@@ -222,7 +222,9 @@ fn found(
     checks::ports(layout, &record, shared.acme.is_some())?;
 
     let mut pending = record.pending.take().expect("a new record has secrets");
-    let (mut seed, mut request) = (wire::HostSeed::default(), invitation.request(Some(&shared))?);
+    let dated = Shared { rebuilt_from_ms: backup.map(Restore::created_at_ms), ..shared.clone() };
+    let carried = if Invitation::can_carry(&dated) { &dated } else { &shared };
+    let (mut seed, mut request) = (wire::HostSeed::default(), invitation.request(Some(carried))?);
     (request.uses, request.ttl_ms) = (INVITATION_USES, INVITATION_TTL_MS);
     (seed.host, seed.invitation) = (Some(pending.request(&record, now_ms)), Some(request));
     seed.backup_public_key = match backup {

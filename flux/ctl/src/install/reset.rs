@@ -202,9 +202,9 @@ fn cannot_leave(
 }
 
 fn describe(session: &Session<'_>, record: &Record, standing: &Standing, services: &[String]) {
-    const LOSS: &str = "the cluster's routes, tokens, certificates and CA are lost, unless you have a backup";
+    const LOSS: &str = "the cluster's routes, key-value data, tokens, certificates and CA are lost, unless you have a backup";
     session.log(
-        "a reset deletes this host's keys, tokens, registry data and configuration files, with your edits",
+        "a reset deletes this host's private keys, tokens, registry data and configuration files, with your edits",
     );
     match standing {
         Standing::OnlyHost => session.log(&format!("this is the only host, so {LOSS}")),

@@ -26,6 +26,9 @@ pub(super) struct Shared {
     pub(super) policies: Map<String, Value>,
     /// Without it, a policy's lists would apply to a proxy's address, and could admit all of that proxy's clients.
     pub(super) trusted_proxies: Option<Value>,
+    /// The time of the backup that the registry comes from. Only the invitation of `init --restore` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) rebuilt_from_ms: Option<u64>,
 }
 
 impl Shared {
@@ -54,7 +57,13 @@ impl Shared {
                 Some(text)
             }
         };
-        Ok(sealing_key.map(|sealing_key| Shared { sealing_key, acme, policies, trusted_proxies }))
+        Ok(sealing_key.map(|sealing_key| Shared {
+            sealing_key,
+            acme,
+            policies,
+            trusted_proxies,
+            rebuilt_from_ms: None,
+        }))
     }
 
     /// Returns the program of `acme.dnsHook`, without its arguments.

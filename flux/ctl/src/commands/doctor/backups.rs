@@ -23,7 +23,7 @@ fn findings(metrics: &BTreeMap<String, f64>, now_ms: u64) -> Vec<Finding> {
         {
             (
                 format!("the last backup of {host} failed"),
-                "see `journalctl -u flux-backup`, and run `registryctl backup`",
+                "run `registryctl backup`; `journalctl -u flux-backup` has the errors of the timer's backups",
             )
         } else if now_ms.saturating_sub(at_ms) > AGE_MS_MAX {
             (

@@ -156,9 +156,12 @@ impl NodeFacts {
 }
 
 fn reachability(cluster: &Observations, report: &mut Report) -> String {
+    let has_majority =
+        cluster.responding().any(|(_, facts)| facts.status.ready && facts.cluster_id == cluster.cluster_id);
     for (Member { id, name, rest, .. }, facts) in &cluster.nodes {
+        let when = if has_majority { "" } else { "once a majority of the nodes runs, " };
         let replace = format!(
-            "replace the host: `registryctl hosts remove {name}`, `registryctl invite`, and `join` on the new one"
+            "{when}replace the host: `registryctl hosts remove {name}`, `registryctl invite`, and `join` on the new one"
         );
         match facts {
             Ok(facts) if facts.cluster_id != cluster.cluster_id => report.add(
@@ -167,8 +170,17 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
                     "the node at {rest} belongs to cluster {}, not to {}",
                     facts.cluster_id, cluster.cluster_id
                 ),
-                &cluster
-                    .remedy(&replace, &format!("start node {id} with its own data directory, or replace it")),
+                &cluster.remedy(
+                    &format!(
+                        "if `registryctl recover` was run on {name}, keep that host, which has the current data: run \
+                         `registryctl reset --force` on the nodes that were lost, and `join` them with an invitation \
+                         from {name}. Only if its data is not needed, {replace}"
+                    ),
+                    &format!(
+                        "if node {id} was recovered, keep it and stop the nodes that were lost; otherwise start node {id} \
+                         with its own data directory, or replace it"
+                    ),
+                ),
             ),
             Ok(_) => {}
             Err(error) => {

@@ -6,6 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use std::time::SystemTime;
 use std::{fs, io};
 
+use flux_client::Code;
 use nix::unistd::User;
 
 use super::archive::{Access, Archive, FILES_BYTES_MAX, FILES_MAX, FORMAT, Manifest, no_room, unreadable};
@@ -67,7 +68,14 @@ pub(super) async fn collect(
     let mut snapshot = record.has(NODE).then(tempfile::tempfile).transpose().map_err(no_room)?;
     if let Some(file) = &mut snapshot {
         layout.connect_as_root(session, &layout.endpoints()?)?;
-        Box::pin(snapshot::download(session, file, no_room)).await?;
+        Box::pin(snapshot::download(session, file, no_room)).await.map_err(|error| match error {
+            CliError::Call { what, error, .. }
+                if matches!(error.code(), Code::Unavailable | Code::Timeout) =>
+            {
+                layout::failed(&what, &error)
+            }
+            other => other,
+        })?;
     }
     Ok(Archive { manifest, contents: files.contents, snapshot })
 }

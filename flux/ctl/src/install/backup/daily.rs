@@ -1,4 +1,4 @@
-//! The daily backups. There is one file for each day, so that repeated attempts do not displace older backups.
+//! The daily backups. Each has a name of its own, so that it replaces no other, here or where it is copied to.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,13 +12,18 @@ use flux_input::output::Replacement;
 use serde::Deserialize;
 use tokio::process::Command;
 
-use crate::CliError;
 use crate::install::changes::Changes;
 use crate::install::failpoint;
 use crate::install::layout::{BACKUP_CONFIG, BACKUPS, Layout};
 use crate::install::shared::to_json;
+use crate::{CliError, Session};
 
-const KEPT: usize = 7;
+/// The first backup of this many days is kept, so that repeated backups do not displace those of earlier days.
+const DAYS_KEPT: usize = 7;
+/// This many of the newest backups are kept too.
+const NEWEST_KEPT: usize = 7;
+/// The time in a file's name, with 0 for each digit. It has no colon, which `scp` and `tar` take for the end of a host name.
+const TIME_PATTERN: &str = "0000-00-00T000000.000Z";
 const ENDING: &str = ".tar.age";
 const COPY_TIMEOUT: Duration = Duration::from_mins(30);
 
@@ -34,7 +39,7 @@ pub(super) fn prefix(host: &str, key: &Recipient) -> String {
     format!("{host}-{}-", &key[key.len() - 6..])
 }
 
-/// Stores today's backup, and then deletes the oldest.
+/// Stores a backup, and then deletes those that are no longer kept.
 pub(super) fn store(
     layout: &Layout,
     changes: &mut Changes<'_>,
@@ -42,9 +47,11 @@ pub(super) fn store(
     mut backup: File,
 ) -> Result<PathBuf, CliError> {
     changes.directory(BACKUPS, 0o700, None, None)?;
-    let (directory, now) =
-        (layout.path(BACKUPS), humantime::format_rfc3339_seconds(SystemTime::now()).to_string());
-    let path = directory.join(format!("{prefix}{now:.10}{ENDING}"));
+    let (directory, now) = (
+        layout.path(BACKUPS),
+        humantime::format_rfc3339_millis(SystemTime::now()).to_string().replace(':', ""),
+    );
+    let path = directory.join(format!("{prefix}{now}{ENDING}"));
     let written = Replacement::prepare_exclusive(&path, 0o600).and_then(|mut new| {
         io::copy(&mut backup, new.file())?;
         failpoint::reach("backup-written");
@@ -64,23 +71,35 @@ pub(super) fn store(
 }
 
 fn prune(directory: &Path, prefix: &str, newest: &Path) -> io::Result<()> {
-    let mut older = Vec::new();
+    let mut all = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let parts = name.strip_prefix(prefix).and_then(|rest| rest.split_once(ENDING));
-        match parts.filter(|(day, _)| humantime::parse_rfc3339(&format!("{day}T00:00:00Z")).is_ok()) {
-            Some((_, "")) if path != newest => older.push(path),
+        match parts.filter(|(time, _)| time.replace(|c: char| c.is_ascii_digit(), "0") == TIME_PATTERN) {
+            Some((time, "")) => all.push((format!("{time:.10}"), path)),
             Some((_, ".partial")) => fs::remove_file(path)?,
             _ => {}
         }
     }
-    older.sort();
-    older.iter().rev().skip(KEPT - 1).try_for_each(fs::remove_file)
+    all.sort();
+    let days = all.chunk_by(|a, b| a.0 == b.0).rev().take(DAYS_KEPT);
+    let daily: Vec<&PathBuf> = days.map(|day| &day[0].1).collect();
+    for (_, path) in all.iter().rev().skip(NEWEST_KEPT) {
+        // The new file does not sort last if the clock was set back.
+        if path.as_path() != newest && !daily.contains(&path) {
+            fs::remove_file(path)?;
+        }
+    }
+    Ok(())
 }
 
 /// Runs `copyCommand`, if it is set.
-pub(super) async fn copy_off_host(layout: &Layout, path: &Path) -> Result<(), CliError> {
+pub(super) async fn copy_off_host(
+    session: &Session<'_>,
+    layout: &Layout,
+    path: &Path,
+) -> Result<(), CliError> {
     let failed = |why: String| {
         CliError::Other(format!(
             "{} is saved, but not copied: {}: {why}",
@@ -90,16 +109,28 @@ pub(super) async fn copy_off_host(layout: &Layout, path: &Path) -> Result<(), Cl
     };
     let text = layout.read(BACKUP_CONFIG)?.unwrap_or_default();
     let root = yaml::parse(&text).map_err(|problem| failed(problem.message))?;
-    let Some(value) = root.as_ref().map(to_json).filter(|value| !value.is_null()) else { return Ok(()) };
+    let Some(value) = root.as_ref().map(to_json).filter(|value| !value.is_null()) else {
+        session.log(&format!(
+            "the backup stays on this host only; to copy it, set copyCommand in {}",
+            layout.shown(BACKUP_CONFIG)
+        ));
+        return Ok(());
+    };
     let settings: Settings = serde_json::from_value(value).map_err(|error| failed(error.to_string()))?;
     if settings.copy_command.trim().is_empty() {
         return Err(failed("copyCommand is empty".to_owned()));
+    }
+    if !["$1", "${1", "$@", BACKUPS].into_iter().any(|word| settings.copy_command.contains(word)) {
+        session.log("warning: copyCommand does not use \"$1\", the backup's file, so it may copy nothing");
     }
     let mut command = Command::new("sh");
     command.args(["-ec", settings.copy_command.as_str(), "copyCommand"]).arg(path);
     let status = command.stdin(Stdio::null()).stdout(io::stderr()).kill_on_drop(true).status();
     match tokio::time::timeout(COPY_TIMEOUT, status).await {
-        Ok(Ok(status)) if status.success() => Ok(()),
+        Ok(Ok(status)) if status.success() => {
+            session.log("copyCommand succeeded");
+            Ok(())
+        }
         Ok(Ok(status)) => Err(failed(format!("copyCommand ended with {status}"))),
         Ok(Err(error)) => Err(failed(format!("cannot run copyCommand: {error}"))),
         Err(_) => {

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use age::secrecy::ExposeSecret;
 use age::x25519::{Identity, Recipient};
 use flux_client::internal::{self, Sources, TokenSource};
+use flux_client::{Code, Error};
 use flux_input::file::{self, Streams};
 use proto::registry::v1 as wire;
 
@@ -121,11 +122,15 @@ async fn call(
     let token = Some(TokenSource::File(layout.path(layout::HOST_TOKEN)));
     let sources = Sources { token, ca_file: Some(layout.path(layout::CA)), certificate: None };
     let answer = async { internal::call(&client(endpoints, &sources, session.timeout)?, request).await };
-    Ok(Box::pin(answer)
-        .await
-        .map_err(|error| failed("cannot ask the registry about backups", &error))?
-        .value
-        .public_key)
+    let what = "cannot ask the registry about backups";
+    let explain = |error: Error| match error.code() {
+        Code::Unimplemented => CliError::Refused {
+            what: format!("{what}: {error}"),
+            hint: "before the upgrade, use `registryctl snapshot save FILE`, and copy /etc/flux".to_owned(),
+        },
+        _ => failed(what, &error),
+    };
+    Ok(Box::pin(answer).await.map_err(explain)?.value.public_key)
 }
 
 fn store_public(layout: &Layout, public: &str) -> Result<(), CliError> {

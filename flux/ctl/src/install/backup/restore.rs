@@ -98,6 +98,17 @@ pub(in crate::install) fn write_files(
     failpoint::reach("restore-record");
     files.write(changes)?;
     session.log(&format!("restoring {}", restore.name));
+    if let Some(used_ms) = files.cluster.shared.as_ref().and_then(|shared| shared.rebuilt_from_ms)
+        && restore.host().has(NODE)
+        && restore.created_at_ms() > used_ms
+    {
+        session.log(&format!(
+            "warning: this backup is newer than the one that rebuilt the cluster, from {}. Versions, routes, tokens and \
+             key-value data that changed in between are not restored. If you need them, run `registryctl reset` on the \
+             new hosts, which discards the changes since the rebuild, and give this backup to `init --restore`",
+            time(used_ms)
+        ));
+    }
     Move { archive: &restore.archive, layout, record }.write(session, changes)?;
     failpoint::reach("restore-settings");
     restore.advance(changes, if pending.founding.is_some() { Step::Registry } else { Step::Services })
@@ -127,6 +138,10 @@ impl Restore {
     /// Returns the host that made the backup.
     pub fn host(&self) -> &Record {
         &self.archive.manifest.host
+    }
+
+    pub fn created_at_ms(&self) -> u64 {
+        self.archive.manifest.created_at_ms
     }
 
     pub fn shared(&self) -> Option<Shared> {

@@ -13,6 +13,7 @@ use crate::install::record::{BALANCER, NODE, Record};
 use crate::install::refresh::with_line;
 use crate::install::service_files::env_value;
 use crate::install::unit_syntax::assignments;
+use crate::supervisor::ADDRESS_VARIABLE;
 use crate::{CliError, Session};
 
 /// A line with one of these has an address that the balancer listens on.
@@ -141,8 +142,10 @@ impl Move<'_> {
     fn client(&self, saved: &str) -> Result<String, CliError> {
         let mut text = self.layout.read(layout::CLIENT_ENV)?.unwrap_or_default();
         let new = assignments(&text);
+        let [from, to] = [&self.archive.manifest.host, self.record].map(|host| host.address.to_string());
         for one in assignments(saved).iter().filter(|one| new.iter().all(|it| it.name != one.name)) {
-            text += &format!("{}={}\n", one.name, env_value(&one.value));
+            let value = if one.name == ADDRESS_VARIABLE && one.value == from { &to } else { &one.value };
+            text += &format!("{}={}\n", one.name, env_value(value));
         }
         Ok(text)
     }

@@ -122,7 +122,7 @@ impl Service<'_> {
         for path in [&self.variables, &self.env].into_iter().filter(|path| self.layout.has(path)) {
             changes.restrict(path, None)?;
             session.log(&format!(
-                "the variables in {} stay; `uninstall --delete-variables` deletes them",
+                "the variables in {} stay; to delete them, remove that file",
                 self.layout.shown(path)
             ));
         }

@@ -122,7 +122,16 @@ fn each_fault_gives_its_finding_with_a_remedy() {
 #[test]
 fn remedies_suit_the_way_the_cluster_was_set_up() {
     type Fault = fn(&mut Observations);
-    let cases: [(Fault, [&str; 2]); 4] = [
+    let cases: [(Fault, [&str; 2]); 6] = [
+        (|c| second(c).cluster_id = "d".into(), ["was run on 2, keep that host", "was recovered, keep it"]),
+        (
+            |c| {
+                second(c).status.ready = false;
+                c.nodes[0].1 = Err(Error::new(Code::Unavailable, "down"));
+                c.nodes[2].1 = Err(Error::new(Code::Unavailable, "down"));
+            },
+            ["once a majority of the nodes runs, replace", "registry-node recover"],
+        ),
         (|c| c.nodes.truncate(1), ["registryctl invite", "cluster join"]),
         (
             |c| c.nodes[1].1 = Err(Error::new(Code::Unavailable, "down")),
