@@ -309,7 +309,7 @@ fields:
   JoinHostResponse.sealed: *base64
   GetKeyRequest.key: &storeKey { minLength: 1, maxLength: 1024, pattern: *printable, examples: [app/mode] }
   ListKeysRequest.prefix: &prefix { maxLength: 1024, pattern: *printable }
-  KeyOperation.action: { enum: [get, list, put, delete, delete_prefix, check_revision, check_fence] }
+  KeyOperation.action: { enum: [get, list, put, put_unless_held, delete, delete_prefix, check_revision, check_fence] }
   TransactRequest.operations: { minItems: 1, maxItems: 128, examples: [[{ action: get, key: app/mode }]] }
   BatchKeysRequest.gets: { maxItems: 256 }
   BatchKeysRequest.puts: { maxItems: 256 }

@@ -193,6 +193,7 @@ fn key_command(command: &KeyCommand) -> Value {
         KeyCommand::Stage { upload, .. } | KeyCommand::Commit { upload, .. } => {
             json!({ "upload": format!("{upload:016x}") })
         }
+        KeyCommand::EndDelay { key } => json!({ "key": key }),
         KeyCommand::EndWait | KeyCommand::Resume { .. } => json!({}),
     };
     fields["do"] = command.name().into();

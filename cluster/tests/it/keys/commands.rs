@@ -27,6 +27,8 @@ fn values_keep_their_bytes_and_conditions_have_exit_codes() {
             ("kv delete a/n --cas 1", 6, "revision"),
             ("kv delete --prefix", 2, ""),
             ("kv delete a/", 3, "does not exist"),
+            ("kv delete a/", 3, "--prefix"),
+            ("kv get /a/n", 3, "leading slash"),
             ("kv get a", 3, "does not exist"),
         ] {
             assert_eq!(run(cluster, line).await.ends(code, message), b"", "{line}");
@@ -74,5 +76,13 @@ fn import_checks_the_whole_file_and_export_returns_it() {
             run_with(cluster, "kv import --timeout-s 30", format!("\u{feff}{file:#}").as_bytes()).await;
         assert_eq!(imported.ok(), b"imported 140 keys\n");
         assert!(run(cluster, "kv export").await.json() == file, "the export differs");
+
+        let lock = client(cluster).await.lock("leader").ttl(std::time::Duration::from_secs(600)).value("new");
+        let _held = lock.acquire().await.unwrap();
+        run(cluster, "kv export leader").await.ends(0, "held as a lock");
+        let file = json!([record("leader", "AAAA"), record("other", "")]).to_string();
+        let imported = run_with(cluster, "kv import", file.as_bytes()).await;
+        assert_eq!(imported.ends(0, r#"skipped "leader""#), b"imported 1 key\n");
+        assert_eq!(run(cluster, "kv get leader").await.ok(), b"new");
     });
 }

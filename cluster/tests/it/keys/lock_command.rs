@@ -48,10 +48,10 @@ fn commands_take_turns_and_keep_their_exit_codes() {
             start(cluster, "job --ttl 1h", &format!("{write} && echo $FLUX_LOCK_FENCE && exec sleep 99"));
         wait_for_waiters(cluster, 2).await;
         signal(&interrupted, Signal::SIGINT);
-        assert_eq!(Outcome::of(interrupted).await.ends(130, ""), b"");
+        assert_eq!(Outcome::of(interrupted).await.ends(130, "not started"), b"");
 
         drop(first.stdin.take());
-        Outcome::of(first).await.ends(42, "");
+        Outcome::of(first).await.ends(42, "left behind");
         assert!(fence(&mut second).await > earlier);
         run(cluster, &format!("kv put k late --lock job --fence {earlier}")).await.ends(6, "not held");
         signal(&second, Signal::SIGTERM);
@@ -59,7 +59,11 @@ fn commands_take_turns_and_keep_their_exit_codes() {
 
         run(cluster, "lock job --no-wait --min-hold 1h -- ./absent").await.ends(127, "cannot start");
         run(cluster, "lock job --no-wait --min-hold 1h -- true").await.ok();
-        run(cluster, "lock job --no-wait -- true").await.ends(6, "unavailable");
+        run(cluster, "lock job --no-wait -- true").await.ends(6, "--min-hold");
+        run(cluster, "kv end-wait job").await.ok();
+        run(cluster, "lock job --no-wait -- true").await.ok();
+        let deleting = start(cluster, "gone --ttl 1h", r#""$EXE" registryctl kv delete gone"#);
+        Outcome::of(deleting).await.ends(4, "its key was deleted");
         run(cluster, "lock brief --min-hold 300ms -- true").await.ok();
         run(cluster, "lock brief -- true").await.ok();
 
@@ -74,7 +78,8 @@ fn command_ends_with_its_wrapper_or_its_lock() {
     const STUBBORN: &str = "trap '' TERM; setsid sleep 99 & echo $FLUX_LOCK_FENCE; sleep 99";
     with_cluster(one_node("lock_losses"), async |cluster| {
         client(cluster).await;
-        let mut killed = start(cluster, "killed", STUBBORN);
+        // Like `su -`, this replaces both the process group and the environment.
+        let mut killed = start(cluster, "killed", &format!("env -i setsid sleep 99 & sleep 1; {STUBBORN}"));
         let mut deleted = start(cluster, "deleted --ttl 5s", "echo $FLUX_LOCK_FENCE; exec sleep 99");
         let mut cut_off = start(cluster, "cut-off --ttl 5s --grace 1h --timeout-s 2", STUBBORN);
         let mut stopped = start(cluster, "stopped --ttl 5s --timeout-s 2", STUBBORN);

@@ -85,6 +85,12 @@ impl Transaction {
         self.with("put", key, |it| (it.value, it.flags) = (value.into(), flags))
     }
 
+    /// Like [`Transaction::put_with_flags`], but leaves a key alone if a session holds it. If that key differs, its
+    /// [`OperationResult::mod_rev`] is 0.
+    pub fn put_unless_held(self, key: &str, value: impl Into<Vec<u8>>, flags: u64) -> Transaction {
+        self.with("put_unless_held", key, |it| (it.value, it.flags) = (value.into(), flags))
+    }
+
     /// Deletes a key, if it exists.
     pub fn delete(self, key: &str) -> Transaction {
         self.with("delete", key, |_| {})

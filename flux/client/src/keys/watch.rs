@@ -172,6 +172,15 @@ impl Reader {
                         sleep_until(next).await;
                     }
                 }
+                // A long poll can spend its whole timeout on one dead node. The next poll tries the others.
+                Err(error)
+                    if failures == 0
+                        && self.position.is_some()
+                        && matches!(error.code(), Code::Unavailable | Code::Timeout) =>
+                {
+                    failures = 1;
+                    sleep(RETRY.wait(failures, &mut rng)).await;
+                }
                 Err(error) => {
                     failures = failures.saturating_add(1);
                     if error.is_retryable() || error.code() == Code::Compacted {

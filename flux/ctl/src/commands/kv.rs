@@ -7,6 +7,7 @@ mod transfer;
 mod write;
 
 use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
 use flux_client::{Code, Error};
 
 use crate::{CliError, Session};
@@ -38,8 +39,12 @@ pub(crate) enum Command {
         /// Only the locks whose names start with this.
         prefix: Option<String>,
     },
-    /// Grant locks again after a rebuild or a recovery. Make sure first that all earlier holders have stopped.
-    EndWait,
+    /// Grant locks again after a rebuild or a recovery, or end the --min-hold of one lock. Make sure first that all earlier holders have stopped.
+    EndWait {
+        /// End only the --min-hold or lock delay of this key.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        key: Option<String>,
+    },
 }
 
 pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
@@ -52,7 +57,7 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         Command::Import(what) => transfer::import(session, what).await,
         Command::Export(range) => transfer::export(session, range).await,
         Command::Locks { prefix } => locks::list(session, prefix.as_deref().unwrap_or_default()).await,
-        Command::EndWait => locks::end_wait(session).await,
+        Command::EndWait { key } => locks::end_wait(session, key.as_deref()).await,
     }
 }
 
@@ -70,7 +75,20 @@ pub(crate) fn failed(what: impl Into<String>, error: Error) -> CliError {
     }
 }
 
+/// Warns about a key or a prefix that starts with a slash.
+pub(crate) fn warn_of_slash(session: &Session<'_>, key: &str) {
+    if let Some(rest) = key.strip_prefix('/') {
+        session.log(&format!(
+            "warning: {key:?} does not match {rest:?}; most of Consul's clients drop a leading slash"
+        ));
+    }
+}
+
 fn no_key(key: &str) -> CliError {
-    let hint = "list the keys with `registryctl kv list`".to_owned();
+    let hint = if key.ends_with('/') {
+        "for the keys below it, use `kv list`, `kv export` or `kv delete --prefix`".to_owned()
+    } else {
+        "list the keys with `registryctl kv list`".to_owned()
+    };
     CliError::NotFound { what: format!("the key {key:?} does not exist"), hint }
 }

@@ -73,6 +73,9 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
 
 async fn create(session: &mut Session<'_>, what: &Create) -> Result<(), CliError> {
     let Create { name, grants, expires, out, force, reason } = what;
+    for (_, prefix) in grants.iter().filter_map(|grant| grant.strip_prefix("kv-")?.split_once(':')) {
+        super::kv::warn_of_slash(session, prefix);
+    }
     let file = match out {
         Some(path) => OutFile::prepare(path, *force, 0o600).await?,
         None => OutFile::Stdout,

@@ -3,6 +3,8 @@
 mod handles;
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::ops::Range;
@@ -15,7 +17,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal::{self, SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGSTOP, SIGTERM};
 use nix::sys::signal::{kill, killpg};
-use nix::unistd::Pid;
+use nix::unistd::{self, Pid};
 use tokio::process::{self, Command};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -51,9 +53,14 @@ const HOLD_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for the processes after SIGKILL. Only one that is stuck in the kernel takes this long.
 const KILL_WAIT: Duration = Duration::from_secs(5);
 
-/// Kills the process group `$0`, and the processes with the variable `$1`, when standard input closes. That happens
-/// however `registryctl` ends. Any further arguments are then run twice, in case a container was still being created.
-const GUARD: &str = r#"trap '' HUP INT QUIT TERM USR1 USR2; read -r line; kill -s KILL -- "-$0"
+/// The interval of [`Child::report_groups`].
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Kills the process group `$0`, the groups in the last line of standard input, and the processes with the variable `$1`,
+/// when that input closes. That happens however `registryctl` ends.
+/// Any further arguments are then run twice, in case a container was still being created.
+const GUARD: &str = r#"trap '' HUP INT QUIT TERM USR1 USR2; groups=; while read -r line; do groups=$line; done
+kill -s KILL -- "-$0" $groups
 for file in $(grep -lsF "$1" /proc/[0-9]*/environ); do file=${file%/*}; kill -s KILL "${file##*/}"; done
 shift; [ $# = 0 ] || { "$@"; sleep 3; "$@"; }"#;
 
@@ -187,6 +194,27 @@ impl Child {
     /// Returns the processes that have not exited. Returns none if `/proc` cannot be used.
     pub fn processes(&self) -> Vec<Process> {
         self.family.processes(self.main)
+    }
+
+    /// Keeps the guard informed of the copy's process groups. It has no other way to find a process that has replaced
+    /// both its group and its environment, as under `su -`. Do not use it on an adopted copy, whose guard may be of a
+    /// release that kills at the first line.
+    pub async fn report_groups(&self) -> Infallible {
+        let mut reported = BTreeSet::new();
+        loop {
+            sleep(REPORT_INTERVAL).await;
+            // For `kill`, 0 and -1 are not groups.
+            let is_own = |group: &Pid| group.as_raw() > 1 && *group != unistd::getpgrp();
+            let groups: BTreeSet<Pid> = self.processes().iter().map(|it| it.group).filter(is_own).collect();
+            if let Some(guard) =
+                self.guard.as_ref().filter(|it| groups != reported && processes::is_active(it.pid))
+            {
+                let line = Vec::from_iter(groups.iter().map(|group| format!("-{group}"))).join(" ") + "\n";
+                if unistd::write(&guard.input, line.as_bytes()).is_ok() {
+                    reported = groups;
+                }
+            }
+        }
     }
 
     /// Waits until the first process exits. It is cancel-safe, and can be called again.

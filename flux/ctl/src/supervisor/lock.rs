@@ -15,13 +15,13 @@ use nix::sys::signal::{SigEvent, SigevNotify};
 use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
 use nix::time::ClockId;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{sleep, sleep_until, timeout_at};
 
 use super::child::{Child, Program, Stopped, exit_code};
 use super::family::Family;
 use super::signals::Signals;
 use super::{sys, terminal};
-use crate::commands::kv::failed;
+use crate::commands::kv::{failed, warn_of_slash};
 use crate::credential_flags::IDENTITY_VARIABLES;
 use crate::values::duration;
 use crate::{CliError, Session};
@@ -94,7 +94,16 @@ async fn hold(session: &Session<'_>, flags: &Lock, family: &Rc<Family>) -> Resul
     let guard = Box::pin(acquire(session, flags)).await?;
     let run = async {
         let child = start(session, flags, family, &guard)?;
-        Ok::<_, CliError>(supervise(session, flags, child, &guard).await)
+        let result = tokio::select! {
+            biased;
+            result = supervise(session, flags, &child, &guard) => result,
+            never = child.report_groups() => match never {},
+        };
+        drop(child);
+        Ok::<_, CliError>(match result {
+            Ok(()) => Box::pin(confirm(session, flags, &guard)).await,
+            failure => failure,
+        })
     };
     // The order sets the timer before the command starts.
     let ran = tokio::select! {
@@ -114,6 +123,7 @@ async fn hold(session: &Session<'_>, flags: &Lock, family: &Rc<Family>) -> Resul
 
 async fn acquire(session: &Session<'_>, flags: &Lock) -> Result<LockGuard, CliError> {
     let name = &flags.name;
+    warn_of_slash(session, name);
     let lock = session.client.lock(name).ttl(flags.ttl).min_hold(flags.min_hold.unwrap_or_default());
     let report = async {
         sleep(QUIET_WAIT).await;
@@ -130,7 +140,7 @@ async fn acquire(session: &Session<'_>, flags: &Lock) -> Result<LockGuard, CliEr
     let result = if flags.no_wait { lock.try_acquire().await } else { lock.acquire_until(give_up).await };
     match result {
         Ok(Acquisition::Acquired(guard)) => Ok(guard),
-        _ if session.stop.is_cancelled() => Err(CliError::Interrupted),
+        _ if session.stop.is_cancelled() => Err(interrupted(session)),
         Ok(Acquisition::Unavailable(why)) => Err(CliError::Refused {
             what: format!("the lock {name:?} is unavailable: {why}"),
             hint: String::new(),
@@ -140,6 +150,26 @@ async fn acquire(session: &Session<'_>, flags: &Lock) -> Result<LockGuard, CliEr
         }
         Err(error) => Err(failed(format!("cannot acquire the lock {name:?}"), error)),
     }
+}
+
+/// Fails if the registry has taken the lock away since the last renewal. Without a response, the lease decides.
+async fn confirm(session: &Session<'_>, flags: &Lock, guard: &LockGuard) -> Result<(), CliError> {
+    let check = session.client.keys().transaction().check_fence(&flags.name, guard.fence()).commit();
+    match timeout_at(guard.deadline().into(), check).await {
+        Ok(Ok(answer)) if answer.value.is_err() => Err(CliError::TimedOut {
+            what: format!(
+                "lost the lock {:?} while the command ran: the session was ended, or its key was deleted",
+                flags.name
+            ),
+            hint: String::new(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+fn interrupted(session: &Session<'_>) -> CliError {
+    session.log("interrupted; the command was not started");
+    CliError::Exit(130)
 }
 
 fn lost(flags: &Lock, when: &str, error: &Error) -> CliError {
@@ -156,7 +186,7 @@ fn start(
     guard: &LockGuard,
 ) -> Result<Child, CliError> {
     if session.stop.is_cancelled() {
-        return Err(CliError::Interrupted);
+        return Err(interrupted(session));
     }
     let mut variables: Vec<(&str, OsString)> =
         vec![("FLUX_LOCK", flags.name.clone().into()), ("FLUX_LOCK_FENCE", guard.fence().to_string().into())];
@@ -172,7 +202,10 @@ fn start(
         capture: None,
     };
     Child::spawn(family, program).map_err(|error| CliError::NotStarted {
-        what: format!("cannot start {:?}: {error}; check the command after `--`", flags.command[0]),
+        what: format!(
+            "cannot start {:?}: {error}; check the command after `--`, and use `sh -c` for shell syntax",
+            flags.command[0]
+        ),
         is_missing: error.kind() == io::ErrorKind::NotFound,
     })
 }
@@ -193,7 +226,7 @@ async fn resume_at_deadline(guard: &LockGuard, ttl: Duration) -> Infallible {
 async fn supervise(
     session: &Session<'_>,
     flags: &Lock,
-    child: Child,
+    child: &Child,
     guard: &LockGuard,
 ) -> Result<(), CliError> {
     let (exited, doubt) = tokio::select! {
@@ -204,6 +237,8 @@ async fn supervise(
     };
     if doubt.is_some() {
         session.log("stopping the command, because the lock is in doubt");
+    } else if exited.is_some() && !child.processes().is_empty() {
+        session.log("stopping the processes that the command has left behind");
     }
     let deadline = async {
         guard.lost().await;

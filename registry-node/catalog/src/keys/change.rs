@@ -137,6 +137,22 @@ impl<'a> Change<'a> {
         true
     }
 
+    /// Returns whether the key had a lock delay. Other keys that share its timer stay delayed.
+    pub fn end_delay(&mut self, key: &Key) -> bool {
+        let Some(span) = self.keys.delays.get(key).copied() else { return false };
+        let mut others = self.keys.remove_delay(span).unwrap_or_default();
+        others.remove(key);
+        if others.is_empty() {
+            self.batch.ended.push(span.as_delay().0);
+        }
+        for other in others {
+            self.keys.add_delay(other, span);
+        }
+        self.freed.push(key.clone());
+        self.is_due = true;
+        true
+    }
+
     /// Returns whether the timer was running.
     pub fn expire(&mut self, timer: &Timer) -> bool {
         match *timer {

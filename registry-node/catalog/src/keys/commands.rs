@@ -115,6 +115,7 @@ impl Change<'_> {
             KeyCommand::Expire { timers, .. } => KeyResult::Ended {
                 found: timers.iter().fold(false, |found, timer| self.expire(timer) | found),
             },
+            KeyCommand::EndDelay { key } => KeyResult::Ended { found: self.end_delay(key) },
             KeyCommand::EndWait => KeyResult::Ended { found: self.end_wait() },
             KeyCommand::Resume { revision, lifetime_ms, now_us } => {
                 self.resume(*revision, *lifetime_ms, *now_us);

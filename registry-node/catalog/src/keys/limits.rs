@@ -82,6 +82,7 @@ impl KeyCommand {
             KeyCommand::Resume { lifetime_ms, .. } => {
                 check_time("lifetime", *lifetime_ms, Duration::ZERO, 2 * TTL_MAX)
             }
+            KeyCommand::EndDelay { key } => check_key(key),
             KeyCommand::EndWait | KeyCommand::Stage { .. } | KeyCommand::Commit { .. } => Ok(()),
         }
     }

@@ -210,6 +210,38 @@ fn native_lock_spares_an_existing_value() {
 }
 
 #[test]
+fn value_written_under_a_lock_outlasts_its_holders() {
+    for ending in [unlock("l", "a"), end("a", true, 0), expire("a")] {
+        let mut world = World::new();
+        for command in [lock("l", "a"), lock("l", "b"), txn([put("l", 9, None)]), ending] {
+            world.run(command);
+        }
+        world.pass_delays();
+        assert_eq!(world.holder("l"), Some("b"));
+        world.run(unlock("l", "b"));
+        assert_eq!(world.watched["l"].value.len(), 9);
+    }
+}
+
+#[test]
+fn delay_ends_for_one_key() {
+    let mut world = World::new();
+    for command in [lock("l", "a"), lock("m", "a"), lock("l", "b"), end("a", true, 5_000)] {
+        world.run(command);
+    }
+    for (key, found) in [("l", true), ("l", false), ("m", true)] {
+        assert_eq!(world.run(KeyCommand::EndDelay { key: key.into() }), KeyResult::Ended { found });
+        assert_eq!(world.catalog.keys(), restarted(&world.catalog).keys());
+    }
+    assert_eq!(world.holder("l"), Some("b"));
+    assert!(world.pass_delays().is_empty());
+    assert_eq!(
+        hex(&registry_envelope::encode(&KeyCommand::EndDelay { key: "l".into() })),
+        hex(&[10, 1, b'l'])
+    );
+}
+
+#[test]
 fn session_ends_with_its_check() {
     for failure in [set_health("i", 1, "up", Health::Critical, ""), parse("deregister i")] {
         let mut world = World::new();

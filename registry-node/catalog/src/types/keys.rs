@@ -100,9 +100,10 @@ pub enum Timer {
 }
 
 impl SessionSpec {
-    /// Returns whether freeing a held key deletes it. A native session spares a key that is older than its lock.
+    /// Returns whether freeing a held key deletes it. A native session spares a key that is older than its lock, or that
+    /// has been written since.
     pub fn deletes(&self, key: &Meta) -> bool {
-        self.delete_keys && (!self.native || key.create_rev >= key.fence)
+        self.delete_keys && (!self.native || (key.create_rev >= key.fence && key.mod_rev == key.create_rev))
     }
 
     /// Returns how long the session lasts without a renewal. Consul's clients expect twice the TTL.

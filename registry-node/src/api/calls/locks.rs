@@ -137,7 +137,8 @@ pub async fn end_lock_wait(
     request: pb::EndLockWaitRequest,
     client: Client,
 ) -> Result<pb::EndLockWaitResponse, Error> {
-    let answer = client.registry.end_lock_wait(client.caller(request.by, request.why)?).await?;
+    let key = (!request.key.is_empty()).then(|| request.key.as_str().into());
+    let answer = client.registry.end_lock_wait(key, client.caller(request.by, request.why)?).await?;
     let mut response = pb::EndLockWaitResponse::default();
     (response.header, response.found) = (Some(header(&answer.header)), answer.value);
     Ok(response)

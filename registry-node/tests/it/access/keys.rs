@@ -38,6 +38,8 @@ async fn a_token_reaches_only_its_prefixes_and_its_sessions() {
         keys(&ok(node, &app, "GET /v1/keys/watch?prefix=app&after_revision=1", "").await["changes"]),
         ["app/a"]
     );
+    let export = ["kv", "export", "--token", app.as_str()];
+    crate::ctl::ctl(&secured.cluster.nodes[0].grpc, &export).await.expect(0, "the export omits");
     let both = r#"{"operations":[{"action":"put","key":"app/a"},{"action":"list","key":"app"}]}"#;
     for (request, body, grant) in [
         ("GET /v1/key?key=apple", "", "kv-read:apple"),

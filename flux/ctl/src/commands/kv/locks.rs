@@ -48,9 +48,9 @@ fn fields(lock: wire::HeldLock) -> Value {
     })
 }
 
-pub(super) async fn end_wait(session: &mut Session<'_>) -> Result<(), CliError> {
+pub(super) async fn end_wait(session: &mut Session<'_>, key: Option<&str>) -> Result<(), CliError> {
     let mut request = wire::EndLockWaitRequest::default();
-    request.by = session.actor();
+    (request.by, request.key) = (session.actor(), key.unwrap_or_default().to_owned());
     let text = match session
         .call(request)
         .await
@@ -59,6 +59,7 @@ pub(super) async fn end_wait(session: &mut Session<'_>) -> Result<(), CliError> 
         .found
     {
         found if session.output.json => line(&json!({ "found": found })),
+        true if key.is_some() => "the lock's delay has ended\n".to_owned(),
         true => "locks are granted again\n".to_owned(),
         false => "there was no wait to end\n".to_owned(),
     };

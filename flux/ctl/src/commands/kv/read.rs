@@ -7,7 +7,7 @@ use clap::Args;
 use flux_client::{KeyChange, KeyEntry, KeySelector, KeyUpdate, Keys};
 use serde_json::{Value, json};
 
-use super::{failed, no_key};
+use super::{failed, no_key, warn_of_slash};
 use crate::console::printable;
 use crate::output::{aligned, line, table};
 use crate::{CliError, Session};
@@ -53,6 +53,7 @@ pub(super) fn keys(session: &Session<'_>, stale: bool) -> Keys {
 }
 
 pub(super) async fn get(session: &mut Session<'_>, what: &Get) -> Result<(), CliError> {
+    warn_of_slash(session, &what.key);
     let answer = keys(session, what.stale).get(&what.key).await;
     let answer = answer.map_err(|error| failed("cannot read the key", error))?;
     let entry = answer.value.ok_or_else(|| no_key(&what.key))?;
@@ -77,6 +78,7 @@ fn for_terminal(value: &[u8]) -> String {
 }
 
 pub(super) async fn list(session: &mut Session<'_>, range: &Range) -> Result<(), CliError> {
+    warn_of_slash(session, range.prefix());
     let answer = keys(session, range.stale).list_without_values(range.prefix()).await;
     let answer = answer.map_err(|error| failed("cannot list the keys", error))?;
     if session.output.json {
@@ -91,6 +93,7 @@ pub(super) async fn list(session: &mut Session<'_>, range: &Range) -> Result<(),
 }
 
 pub(super) async fn watch(session: &mut Session<'_>, what: &Watch) -> Result<(), CliError> {
+    warn_of_slash(session, what.key.as_deref().unwrap_or_default());
     let selector = match &what.key {
         Some(key) if !what.prefix && !key.ends_with('/') => KeySelector::key(key),
         prefix => KeySelector::prefix(prefix.clone().unwrap_or_default()),

@@ -9,7 +9,7 @@ use flux_client::{VALUE_BYTES_MAX, check_key};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{failed, input, read};
+use super::{failed, input, read, warn_of_slash};
 use crate::console::printable_json;
 use crate::output::line;
 use crate::{CliError, Session};
@@ -46,9 +46,22 @@ struct Record {
 }
 
 pub(super) async fn export(session: &mut Session<'_>, range: &read::Range) -> Result<(), CliError> {
+    warn_of_slash(session, range.prefix());
     let answer = read::keys(session, range.stale).list(range.prefix()).await;
-    let entries = answer.map_err(|error| failed("cannot export the keys", error))?.value.into_iter();
+    let entries = answer.map_err(|error| failed("cannot export the keys", error))?.value;
+    if let Ok(caller) = Box::pin(session.client.whoami()).await
+        && !caller.value.grants.iter().any(|grant| covers(grant, range.prefix()))
+    {
+        session.log("warning: the export omits any keys that the token may not read; `registryctl whoami` shows its grants");
+    }
+    for held in entries.iter().filter(|it| it.session.is_some()) {
+        session.log(&format!(
+            "warning: {:?} is held as a lock, so its value may be wrong by the time of an import",
+            held.key
+        ));
+    }
     let records: Vec<Record> = entries
+        .into_iter()
         .map(|it| Record { key: it.key, flags: it.flags, value: Some(BASE64_STANDARD.encode(it.value)) })
         .collect();
     let text = if session.output.json {
@@ -60,11 +73,18 @@ pub(super) async fn export(session: &mut Session<'_>, range: &read::Range) -> Re
     session.print(&printable_json(&text))
 }
 
+/// Returns whether `grant` allows reading all keys with `prefix`.
+fn covers(grant: &str, prefix: &str) -> bool {
+    let (role, scope) = grant.split_once(':').unwrap_or((grant, ""));
+    grant == "admin" || (role.starts_with("kv-") && prefix.starts_with(scope.trim_end_matches('*')))
+}
+
 pub(super) async fn import(session: &mut Session<'_>, what: &Import) -> Result<(), CliError> {
     // `consul kv import` takes a file as @FILE.
     let unmarked = what.file.to_str().and_then(|name| name.strip_prefix('@')).filter(|_| !what.file.exists());
     let path = unmarked.map_or(what.file.as_path(), Path::new);
     let prefix = what.prefix.as_deref().unwrap_or_default();
+    warn_of_slash(session, prefix);
     let entries = parse(&input::read(session, path, FILE_BYTES_MAX, "2 GiB").await?, prefix);
     let entries = entries.map_err(|why| CliError::Usage {
         what: format!("nothing was imported: {why}"),
@@ -72,31 +92,38 @@ pub(super) async fn import(session: &mut Session<'_>, what: &Import) -> Result<(
             .to_owned(),
     })?;
     let (keys, total, mut done) = (session.client.because("import").keys(), entries.len(), 0);
-    let mut entries = entries.into_iter();
+    let (mut entries, mut skipped) = (entries.into_iter(), Vec::new());
     while done < total {
-        let (mut transaction, mut bytes) = (keys.transaction(), 0);
+        let (mut transaction, mut names, mut bytes) = (keys.transaction(), Vec::new(), 0);
         for (key, (value, flags)) in entries.by_ref().take(OPERATIONS_MAX) {
             bytes += key.len() + value.len();
-            transaction = transaction.put_with_flags(&key, value, flags);
+            transaction = transaction.put_unless_held(&key, value, flags);
+            names.push(key);
             if bytes >= TRANSACTION_BYTES {
                 break;
             }
         }
         let failure = format!("the import failed after {done} of {total} keys, and can be repeated");
-        if let Err(checks) = transaction.commit().await.map_err(|error| failed(&failure, error))?.value {
+        let outcome = transaction.commit().await.map_err(|error| failed(&failure, error))?.value;
+        let results = outcome.map_err(|checks| {
             let why: Vec<String> = checks.into_iter().map(|check| check.message).collect();
-            return Err(CliError::Other(format!("{failure}: {}", why.join("; "))));
-        }
+            CliError::Other(format!("{failure}: {}", why.join("; ")))
+        })?;
+        skipped.extend(names.into_iter().zip(results).filter(|(_, it)| it.mod_rev == 0).map(|(key, _)| key));
         done = total - entries.len();
         if done < total {
             session.console.progress(&format!("imported {done} of {total} keys"));
         }
     }
     session.console.end_progress();
-    let text = match total {
-        _ if session.output.json => line(&json!({ "imported": total })),
+    for key in &skipped {
+        session.log(&format!("skipped {key:?}, which is held as a lock"));
+    }
+    let imported = total - skipped.len();
+    let text = match imported {
+        _ if session.output.json => line(&json!({ "imported": imported, "skipped": skipped })),
         1 => "imported 1 key\n".to_owned(),
-        _ => format!("imported {total} keys\n"),
+        _ => format!("imported {imported} keys\n"),
     };
     session.print(&text)
 }

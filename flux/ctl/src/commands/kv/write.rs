@@ -9,7 +9,7 @@ use clap::builder::NonEmptyStringValueParser;
 use flux_client::{Answer, OperationResult, Transaction, VALUE_BYTES_MAX};
 use serde_json::json;
 
-use super::{failed, input, no_key};
+use super::{failed, input, no_key, warn_of_slash};
 use crate::console::printable;
 use crate::output::line;
 use crate::{CliError, Session};
@@ -69,6 +69,7 @@ impl KeyWriteOptions {
 
     /// Starts a transaction with the conditions for a change to `key`.
     fn begin(&self, session: &Session<'_>, key: &str) -> Transaction {
+        warn_of_slash(session, key);
         let mut transaction = self.keys(session).transaction();
         if let Some((lock, fence)) = self.lock.as_ref().zip(self.fence) {
             transaction = transaction.check_fence(lock, fence);

@@ -86,6 +86,11 @@ pub enum KeyCommand {
         /// The digest of the command.
         digest: u64,
     },
+    /// Ends the lock delay of one key.
+    EndDelay {
+        /// The key.
+        key: Key,
+    },
 }
 
 /// One operation of a transaction.
@@ -172,6 +177,7 @@ impl KeyCommand {
             KeyCommand::Resume { .. } => "resume_keys",
             KeyCommand::Stage { .. } => "stage_keys",
             KeyCommand::Commit { .. } => "commit_keys",
+            KeyCommand::EndDelay { .. } => "end_lock_delay",
         }
     }
 }

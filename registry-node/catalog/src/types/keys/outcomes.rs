@@ -87,7 +87,10 @@ pub enum Failure {
         session: Option<SessionId>,
     },
     /// The key is in a lock delay.
-    #[error("the key cannot be acquired until the lock delay of its last holder ends")]
+    #[error(
+        "the key cannot be acquired until the lock delay or --min-hold of its last holder ends; if that holder has \
+         stopped, an administrator can run `registryctl kv end-wait KEY`"
+    )]
     LockDelay,
     /// The sessions of a lost cluster may still be in use.
     #[error(

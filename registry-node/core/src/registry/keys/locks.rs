@@ -123,10 +123,11 @@ impl Registry {
         self.propose_end(core, "release_lock", KeyCommand::Unlock { key, session }, caller).await
     }
 
-    /// Ends the wait after a rebuild or a recovery. Returns whether there was one.
-    pub async fn end_lock_wait(&self, caller: Caller) -> Result<Answer<bool>, Error> {
+    /// Ends the lock delay of `key`, or else the wait after a rebuild or a recovery. Returns whether there was one.
+    pub async fn end_lock_wait(&self, key: Option<Key>, caller: Caller) -> Result<Answer<bool>, Error> {
         let core = self.authorize("end_lock_wait", Need::Admin)?;
-        self.propose_end(core, "end_lock_wait", KeyCommand::EndWait, caller).await
+        let command = key.map_or(KeyCommand::EndWait, |key| KeyCommand::EndDelay { key });
+        self.propose_end(core, "end_lock_wait", command, caller).await
     }
 
     /// Lists the held keys with `prefix` that the caller may read, from after the key `after`.

@@ -142,6 +142,7 @@ fn describe(command: &KeyCommand) -> Value {
         KeyCommand::Lock { key, session, .. } | KeyCommand::Unlock { key, session } => {
             json!({ "key": &**key, "session": &**session })
         }
+        KeyCommand::EndDelay { key } => json!({ "key": &**key }),
         _ => json!({}),
     }
 }

@@ -31,9 +31,10 @@ pub fn change((revision, event): &(u64, KeyEvent)) -> pb::KeyChange {
 pub fn operation((index, from): (usize, pb::KeyOperation)) -> Result<Op, Error> {
     let wrong = |field: &str, why: &str| invalid(&format!("operations[{index}].{field}"), why);
     let (name, expected) = (from.action.as_str(), from.expected_revision);
+    let is_put = matches!(name, "put" | "put_unless_held");
     let unused = [
-        ("value", !from.value.is_empty() && name != "put"),
-        ("flags", from.flags != 0 && name != "put"),
+        ("value", !from.value.is_empty() && !is_put),
+        ("flags", from.flags != 0 && !is_put),
         ("expected_revision", expected.is_some() && !matches!(name, "put" | "check_revision")),
         ("fence", from.fence != 0 && name != "check_fence"),
     ];
@@ -42,6 +43,9 @@ pub fn operation((index, from): (usize, pb::KeyOperation)) -> Result<Op, Error> 
             "get" => Action::Get { required: false },
             "list" => Action::List,
             "put" => Action::Put { value: from.value.into(), flags: from.flags, expected },
+            "put_unless_held" => {
+                Action::Restore { value: Some(from.value.into()), flags: from.flags, replace: true }
+            }
             "delete" => Action::Delete { expected: None },
             "delete_prefix" => Action::DeletePrefix,
             "check_revision" => Action::CheckRevision(expected.ok_or_else(|| {
@@ -52,7 +56,8 @@ pub fn operation((index, from): (usize, pb::KeyOperation)) -> Result<Op, Error> 
             }
             "check_fence" => Action::CheckFence(from.fence),
             _ => {
-                let known = "get, list, put, delete, delete_prefix, check_revision or check_fence";
+                let known =
+                    "get, list, put, put_unless_held, delete, delete_prefix, check_revision or check_fence";
                 return Err(wrong("action", &format!("is {}; use {known}", quote(name))));
             }
         };
