@@ -237,7 +237,7 @@ fn delay_ends_for_one_key() {
     assert!(world.pass_delays().is_empty());
     assert_eq!(
         hex(&registry_envelope::encode(&KeyCommand::EndDelay { key: "l".into() })),
-        hex(&[10, 1, b'l'])
+        hex(&[10, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, b'l'])
     );
 }
 
