@@ -61,7 +61,8 @@ pub fn spawn<'a>(
 fn pick_endpoint(context: &RequestContext, selector: usize) -> Result<InFlight, PickError> {
     let requests_max = IN_FLIGHT_MAX.min(context.route().load_balancing.requests_max / 2);
     let settings = Settings { requests_max, ..Strategy::LeastRequest.into() };
-    let (latest, request) = (context.worker.table.latest(), PickRequest::random(context.metrics.started(), false));
+    let (latest, request) =
+        (context.worker.table.latest(), PickRequest::random(context.metrics.started(), false));
     let pool = context.local.table.pool(selector, &latest.table);
     let entry = picker::pick_with_splits(&settings, pool, &request, &|_| 0)?;
     let slot = entry

@@ -31,6 +31,7 @@ const LIST_RESTARTS_MAX: u32 = 3;
 /// are repeated after a failure, and take effect at most once.
 ///
 /// ```no_run
+/// # use flux_client as flux;
 /// # async fn example(client: flux::Client) -> Result<(), flux::Error> {
 /// let keys = client.keys();
 /// let revision = keys.put("config/web/colour", "blue").await?.value;

@@ -31,6 +31,7 @@ const POLL_GAP: Duration = Duration::from_millis(100);
 /// A lock and the options for acquiring it. Created by [`Client::lock`](crate::Client::lock).
 ///
 /// ```no_run
+/// # use flux_client as flux;
 /// # async fn work(fence: u64) {}
 /// # async fn example(client: flux::Client) -> Result<(), flux::Error> {
 /// let guard = client.lock("locks/report").acquire().await?;

@@ -8392,13 +8392,13 @@ pub struct DeleteKeyResponse {
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyOperation {
-    /// `get`, `list`, `put`, `delete`, `delete_prefix`, `check_revision` or `check_fence`.
+    /// `get`, `list`, `put`, `put_unless_held`, `delete`, `delete_prefix`, `check_revision` or `check_fence`.
     #[prost(string, tag = "1")]
     pub action: ::prost::alloc::string::String,
     /// The key, or the prefix for `list` and `delete_prefix`. It is never empty.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
-    /// For `put`.
+    /// For `put` and `put_unless_held`.
     #[prost(bytes = "vec", tag = "3")]
     pub value: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint64, tag = "4")]
@@ -8583,7 +8583,7 @@ pub struct CreateSessionRequest {
     /// How long its locks stay unavailable if it expires or another caller ends it, at most 24 h.
     #[prost(uint32, tag = "4")]
     pub lock_delay_ms: u32,
-    /// Keeps a key when its lock is released. By default, a key that the lock has created is deleted.
+    /// Keeps a key when its lock is released. By default, a key that the lock has created is deleted, unless it has been written since.
     #[prost(bool, tag = "5")]
     pub keep_keys: bool,
     #[prost(string, tag = "6")]
@@ -8766,6 +8766,9 @@ pub struct EndLockWaitRequest {
     pub by: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub why: ::prost::alloc::string::String,
+    /// If set, only the lock delay of this key ends.
+    #[prost(string, tag = "3")]
+    pub key: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9789,7 +9792,7 @@ pub mod locks_client {
                 .insert(GrpcMethod::new("registry.v1.Locks", "ListLocks"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends the time after a rebuild or a recovery in which no lock is granted.
+        /// Ends the time after a rebuild or a recovery in which no lock is granted, or the lock delay of one key.
         pub async fn end_lock_wait(
             &mut self,
             request: impl tonic::IntoRequest<super::EndLockWaitRequest>,
@@ -9886,7 +9889,7 @@ pub mod locks_server {
             tonic::Response<super::ListLocksResponse>,
             tonic::Status,
         >;
-        /// Ends the time after a rebuild or a recovery in which no lock is granted.
+        /// Ends the time after a rebuild or a recovery in which no lock is granted, or the lock delay of one key.
         async fn end_lock_wait(
             &self,
             request: tonic::Request<super::EndLockWaitRequest>,

@@ -8179,12 +8179,18 @@ impl serde::Serialize for EndLockWaitRequest {
         if !self.why.is_empty() {
             len += 1;
         }
+        if !self.key.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.EndLockWaitRequest", len)?;
         if !self.by.is_empty() {
             struct_ser.serialize_field("by", &self.by)?;
         }
         if !self.why.is_empty() {
             struct_ser.serialize_field("why", &self.why)?;
+        }
+        if !self.key.is_empty() {
+            struct_ser.serialize_field("key", &self.key)?;
         }
         struct_ser.end()
     }
@@ -8198,12 +8204,14 @@ impl<'de> serde::Deserialize<'de> for EndLockWaitRequest {
         const FIELDS: &[&str] = &[
             "by",
             "why",
+            "key",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             By,
             Why,
+            Key,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -8228,6 +8236,7 @@ impl<'de> serde::Deserialize<'de> for EndLockWaitRequest {
                         match value {
                             "by" => Ok(GeneratedField::By),
                             "why" => Ok(GeneratedField::Why),
+                            "key" => Ok(GeneratedField::Key),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -8249,6 +8258,7 @@ impl<'de> serde::Deserialize<'de> for EndLockWaitRequest {
             {
                 let mut by__ = None;
                 let mut why__ = None;
+                let mut key__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::By => {
@@ -8263,6 +8273,12 @@ impl<'de> serde::Deserialize<'de> for EndLockWaitRequest {
                             }
                             why__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Key => {
+                            if key__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("key"));
+                            }
+                            key__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -8271,6 +8287,7 @@ impl<'de> serde::Deserialize<'de> for EndLockWaitRequest {
                 Ok(EndLockWaitRequest {
                     by: by__.unwrap_or_default(),
                     why: why__.unwrap_or_default(),
+                    key: key__.unwrap_or_default(),
                 })
             }
         }
