@@ -24,7 +24,7 @@ pub(in crate::install) fn found(layout: &Layout, changes: &mut Changes<'_>) -> R
         changes.write(BACKUP_KEY, &generate(), 0o600, None)?;
     }
     let public = own_public(layout)?;
-    changes.write(BACKUP_RECIPIENTS, &format!("{public}\n"), 0o644, None)?;
+    changes.write(BACKUP_RECIPIENTS, &format!("{public}\n"), 0o600, None)?;
     Ok(public)
 }
 
@@ -138,7 +138,7 @@ fn store_public(layout: &Layout, public: &str) -> Result<(), CliError> {
         let hint = "run `registryctl upgrade` on a node".to_owned();
         return Err(CliError::Refused { what: "the cluster has no backup key".to_owned(), hint });
     }
-    write(layout, BACKUP_RECIPIENTS, &format!("{public}\n"), 0o644)
+    write(layout, BACKUP_RECIPIENTS, &format!("{public}\n"), 0o600)
 }
 
 fn own_public(layout: &Layout) -> Result<String, CliError> {
