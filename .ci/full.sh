@@ -19,6 +19,8 @@ long_cpu_bound_steps() {
         step "build of $release" build_release "$release"
     done
     step "package of 063d211" cluster/tests/acceptance/released-package.sh 063d211
+    step "type check for macOS" .ci/cross macos
+    step "type check for aarch64" .ci/cross aarch64
     # The suite `simulation` runs seeds 1 to 1,000.
     simulation 1001 1000
     simulation "$sim_from" "$sim_seeds"
