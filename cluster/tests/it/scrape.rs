@@ -78,6 +78,11 @@ pub fn needs_security(metric: &str) -> bool {
     ["certificate_expiry", "denied_requests"].iter().any(|part| metric.contains(part))
 }
 
+/// Returns whether only a cluster from `init` must have this metric. The `hosts` tests check those.
+pub fn needs_hosts(metric: &str) -> bool {
+    metric.starts_with("registry_host_backup_")
+}
+
 /// Returns the metrics that the dashboard and the alert rules read.
 pub fn monitored_metrics() -> BTreeSet<String> {
     let mut found = Vec::new();
@@ -136,7 +141,7 @@ fn dashboard_metrics_and_targets_exist_in_a_live_cluster() {
     let backend_args = ["--ttl-ms", "3000"].map(String::from).to_vec();
     with_cluster(Options { backend_args, ..options("scrape") }, async |cluster| {
         let mut wanted = monitored_metrics();
-        wanted.retain(|name| !needs_security(name));
+        wanted.retain(|name| !needs_security(name) && !needs_hosts(name));
         assert!(wanted.len() > 10, "too few metrics found in the dashboard: {wanted:?}");
         let mut targets: Vec<_> =
             targets().into_iter().map(|(job, at)| (job, actual(cluster, &at))).collect();

@@ -4,8 +4,10 @@ use std::fs;
 
 use serde_json::{Value, json};
 use testkit::http::{self, Client};
+use tokio::process::Command;
 
 use super::machine::{Machine, Outcome, files, text};
+use crate::scrape::{monitored_metrics, needs_hosts};
 use crate::support::{TIMEOUT, eventually, run};
 
 async fn status(url: &str, token: &str) -> Option<u16> {
@@ -34,6 +36,14 @@ fn one_token_scrapes_every_balancer() {
         assert_eq!(first.read("p/prometheus.yml"), first.read("p/flux.yml"));
         assert_eq!(first.read("p/prometheus.yml.before-flux"), "# mine\n");
         assert_eq!(first.read("p/flux/balancer.token"), token);
+
+        let mut curl = Command::new("curl");
+        curl.args(["-fsS", "--noproxy", "*", "--cacert"]).arg(first.path("etc/flux/ca.pem"));
+        curl.args(["--oauth2-bearer", first.read("p/flux/registry.token").trim()]);
+        let metrics = Outcome::of(curl.arg(format!("https://{}:8081/metrics", first.address))).await.ok().out;
+        for metric in monitored_metrics().iter().filter(|metric| needs_hosts(metric)) {
+            assert!(metrics.contains(&format!("{metric}{{host=\"second\"}} ")), "{metric}: {metrics}");
+        }
 
         let targets = [first.address, second.address].map(|address| format!("{address}:8062"));
         let listed: Value = serde_json::from_str(&first.read("p/flux/balancer.json")).expect("JSON");

@@ -6,7 +6,7 @@ use super::machine::{HTTP_PORT, Machine, Outcome, files};
 use crate::support::run;
 
 /// `init` and `join` write fewer files than this.
-const FILES_MAX: usize = 18;
+const FILES_MAX: usize = 20;
 
 /// Runs a command, and kills it as soon as it has begun `count` files. Returns whether it was still running.
 async fn kill_after(machine: &Machine, line: &str, count: usize) -> bool {
