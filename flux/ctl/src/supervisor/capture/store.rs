@@ -8,6 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use memchr::{memchr, memrchr};
 use proto::registry::v1::{LogEntry, LogPage};
 
+use super::excerpt::{SEARCHED_LINES, excerpt};
 use super::secrets::Secrets;
 use crate::output::unix_ms;
 use crate::supervisor::inheritance;
@@ -24,8 +25,7 @@ pub(super) const LINE_BYTES_MAX: usize = 16 << 10;
 const PIECE_BYTES: usize = 4_096;
 /// The size of an entry as JSON, without its texts.
 const ENTRY_BYTES: usize = 128;
-/// The number of lines that show why a copy has failed, and the most that each of them has.
-const LAST_LINES: usize = 20;
+/// The maximum length of each line that shows why a copy has failed.
 const LAST_LINE_BYTES_MAX: usize = 1_000;
 /// Ends a line whose rest is missing.
 const CUT: &str = " [cut]";
@@ -155,12 +155,11 @@ impl Store {
     pub fn last_lines(&self, id: u64) -> String {
         let state = self.lock();
         let Some(tail) = state.copies.get(&id) else { return String::new() };
-        let newest = tail.chunks.range(tail.chunks.len().saturating_sub(LAST_LINES)..).cloned();
+        let newest = tail.chunks.range(tail.chunks.len().saturating_sub(SEARCHED_LINES)..).cloned();
         let texts: Vec<String> =
             newest.chain(tail.unfinished(state.end)).map(|it| it.text(&tail.origin)).collect();
         let lines: Vec<&str> = texts.iter().flat_map(|text| text.split('\n')).collect();
-        let last = &lines[lines.len().saturating_sub(LAST_LINES)..];
-        last.iter().map(|line| clip(line, LAST_LINE_BYTES_MAX) + "\n").collect()
+        excerpt(&lines).iter().map(|line| clip(line, LAST_LINE_BYTES_MAX) + "\n").collect()
     }
 
     /// Returns the output of all copies from `position` on, in order, up to about `bytes_max`.

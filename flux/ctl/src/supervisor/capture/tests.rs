@@ -90,6 +90,21 @@ fn each_copy_keeps_its_last_lines_whatever_the_size_of_writes_and_pages() {
 }
 
 #[test]
+fn last_lines_have_the_exception_that_later_output_would_hide() {
+    for later in 0..150 {
+        let store = Store::default();
+        let id = open(&store, "a");
+        let cause = "  File \"wsgi.py\", line 17\n    connect()\n    ^^^\nRuntimeError: no database\n";
+        let output =
+            ["start\n".repeat(30), cause.into(), "  frame\n".repeat(later), "halt\n".into()].concat();
+        output.split_inclusive('\n').for_each(|line| store.record(id, Stream::Error, line.as_bytes()));
+        let shown = store.last_lines(id);
+        assert!(shown.contains(cause) && shown.ends_with("halt\n"), "{shown}");
+        assert_eq!((shown.lines().count(), shown.contains("[...]")), (20, later > 15), "{shown}");
+    }
+}
+
+#[test]
 fn only_the_copies_that_ended_last_are_kept() {
     for (lines, expected) in [(1, ENDED_MAX), (KEPT_BYTES, 4)] {
         let store = Store::default();
