@@ -33,8 +33,9 @@ pub(super) fn next(
     {
         return Err(format!("{host} to report"));
     }
+    let may_wait = waited < timeout + fleet.catalog.settings().min_drain(&rows.service) + BARRIER_MAX;
     if let Some(hosts) = stopping(deploy, view).filter(|_| !failpoints::is(Bug::DeployEndsEarly))
-        && waited < timeout + fleet.catalog.settings().min_drain(&rows.service) + BARRIER_MAX
+        && may_wait
     {
         return Err(format!("{} to stop on {hosts}", deploy.loser().unwrap_or_default()));
     }
@@ -58,7 +59,23 @@ pub(super) fn next(
             return Err(format!("{from} to start again on {hosts}"));
         }
     }
+    // Held requests must not wait for a lease.
+    if let Some(id) = left_behind(deploy, view).filter(|_| may_wait && !control.paused) {
+        return Err(format!("the lease of {id}, which has stopped, to expire"));
+    }
     Ok(Next::End)
+}
+
+/// Returns an instance of the losing version that its follower has stopped, but has failed to deregister.
+fn left_behind<'a>(deploy: &Deploy, view: &View<'a>) -> Option<&'a str> {
+    let loser = deploy.loser()?;
+    let has_stopped = |follower: &Follower| {
+        follower.report.copies.iter().all(|it| it.version != loser || it.state == CopyState::Failed)
+    };
+    let hosts =
+        view.hosts.values().filter(|host| !host.is_absent() && host.follower.is_some_and(has_stopped));
+    let record = hosts.flat_map(|host| &host.records).find(|record| record.spec.version == loser)?;
+    Some(record.spec.id.as_str())
 }
 
 /// Names the followers that still run the losing version.

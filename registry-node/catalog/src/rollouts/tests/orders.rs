@@ -72,6 +72,30 @@ fn the_command_runs_once_and_one_host_starts_first() {
 }
 
 #[test]
+fn a_deploy_waits_for_a_stopped_copy_that_is_still_registered() {
+    for expires in [true, false] {
+        let mut world = World::new(&["a"]);
+        world.deploy("v2", plan()).unwrap();
+        world.reach(Phase::Trial, 10);
+        world.request(ROLL_BACK).unwrap();
+        for _ in 0..100 {
+            world.tick();
+            // The copy ends without its deregistration.
+            world.hosts.get_mut("a").unwrap().copies.retain(|copy| copy.state != CopyState::Stopping);
+        }
+        assert_eq!(world.instances(), ["a-v1", "a-v2"]);
+        assert_eq!(world.latest().stage().phase, Phase::RollingBack);
+        if expires {
+            world.deregister("a-v2");
+        } else {
+            world.pass(plan().start_timeout() + 120 * SECOND);
+        }
+        world.pass(SECOND);
+        assert_eq!(world.latest().stage().phase, Phase::Done);
+    }
+}
+
+#[test]
 fn a_command_that_fails_vanishes_or_outlasts_its_deploy() {
     let mut world = World::supervised(&["a", "b"], &Profile { before_deploy: true, ..profile() });
     world.host("a").fails = vec!["migrate v2"];
