@@ -8,6 +8,7 @@ mod examples;
 pub(crate) mod metrics_port;
 mod openapi;
 mod origin;
+mod paced;
 mod page;
 mod problem;
 mod query;

@@ -45,6 +45,7 @@ pub mod policy;
 #[doc(hidden)]
 pub mod pool;
 mod preflight;
+mod priority;
 mod reload;
 #[doc(hidden)]
 pub mod report;

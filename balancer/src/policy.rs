@@ -10,7 +10,6 @@ use crate::cidr::AddressRange;
 
 mod htpasswd;
 mod passwords;
-mod priority;
 mod users;
 
 #[cfg(test)]

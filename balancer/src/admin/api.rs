@@ -21,9 +21,9 @@ use super::problem::Problem;
 use super::response::{json, text, typed};
 use super::state::Admin;
 use super::views::{Draining, Endpoints, Overview, Routes};
-use super::{auth, examples, page, query};
+use super::{auth, examples, paced, page, query};
 use crate::http::explain::{self, Explanation};
-use crate::reload;
+use crate::{priority, reload};
 
 /// The state that handlers share.
 #[derive(Clone)]
@@ -201,11 +201,12 @@ async fn readiness(State(api): State<Api>) -> Response {
 }
 
 async fn metrics(State(api): State<Api>) -> Response {
-    api.render(|admin| typed(StatusCode::OK, admin.exposition(), prometheus::TEXT_FORMAT)).await
+    api.render(|admin| typed(StatusCode::OK, paced::body(admin.exposition().into()), prometheus::TEXT_FORMAT))
+        .await
 }
 
 async fn endpoints(State(api): State<Api>) -> Response {
-    api.render(|admin| json(StatusCode::OK, &Endpoints::of(admin))).await
+    api.render(|admin| priority::run_low(|| json(StatusCode::OK, &Endpoints::of(admin)))).await
 }
 
 async fn overview(State(api): State<Api>) -> Response {

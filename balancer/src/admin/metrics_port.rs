@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::auth::bearer;
+use super::paced;
 use super::problem::Problem;
 use super::server::serve_router;
 use super::state::Admin;
@@ -119,7 +120,8 @@ async fn scrape(State(port): State<Arc<Port>>, headers: HeaderMap) -> Response {
     };
     match verdict {
         Verdict::Valid => {
-            ([(CONTENT_TYPE, prometheus::TEXT_FORMAT)], port.exposition.text().await).into_response()
+            ([(CONTENT_TYPE, prometheus::TEXT_FORMAT)], paced::body(port.exposition.text().await))
+                .into_response()
         }
         Verdict::Invalid => {
             let detail = format!(

@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use super::priority;
 use super::users::{Credentials, Digest, Users};
+use crate::priority;
 
 /// The maximum number of different credentials that wait for a check, in all and from one address.
 const WAITING_MAX: usize = 128;

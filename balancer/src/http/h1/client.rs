@@ -146,6 +146,8 @@ impl Client {
         let head = &head[std::mem::take(&mut self.head_bytes_sent)..];
         let mut is_sent = self.write_all(&[head, first], until).await;
         for part in rest.chunks(REPLY_WRITE_BYTES) {
+            // A scrape can have megabytes. Serve the worker's other requests meanwhile.
+            tokio::task::yield_now().await;
             is_sent = is_sent && self.write_all(&[part], until).await;
         }
         is_sent

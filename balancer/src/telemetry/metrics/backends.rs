@@ -4,7 +4,7 @@
 use crate::pool::{Entry, HealthStatus};
 use crate::table::Services;
 
-/// About 0.1 ms of work. A worker that wakes on the same CPU would otherwise wait for a whole time slice.
+/// About 0.1 ms of work. Before Linux 6.12, a worker that wakes on the same CPU may otherwise wait for a whole time slice.
 const LINES_PER_YIELD: usize = 256;
 
 /// Appends the gauges in the Prometheus text format.

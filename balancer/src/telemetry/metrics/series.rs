@@ -13,6 +13,7 @@ use super::local::{LocalSeries, LocalSeriesSet};
 use super::traffic::Traffic;
 use super::{Metrics, NO_BACKEND, backends};
 use crate::pool::{HealthStatus, Pool, hash};
+use crate::priority;
 use crate::route::{Route, Routes};
 use crate::table::{Services, Table};
 
@@ -159,20 +160,21 @@ impl Metrics {
         exists.then(|| series.new_locals.add(&self.upstream.get([service]), None))
     }
 
-    /// Updates the gauges from `table` and `age`, and renders all metrics in the Prometheus text format.
+    /// Updates the gauges from `table` and `age`, and renders all metrics in the Prometheus text format. The steps that
+    /// the control task does not wait for run at a low priority.
     pub fn render(&self, table: &Table, age: Option<Duration>) -> String {
-        let states: Vec<HealthStatus> = table.entries().map(|entry| entry.health).collect();
-        for health in HealthStatus::ALL {
-            let count = states.iter().filter(|state| **state == health).count();
-            self.endpoints.with_label_values(&[health.name()]).set(count as i64);
-        }
+        let healthy = priority::run_low(|| self.count_endpoints(table));
         self.pool_age.set(age.map_or(f64::INFINITY, |age| age.as_secs_f64()));
         let mut scrape = self.scrape();
-        self.count_healthy(&mut scrape, table);
+        self.set_healthy(&mut scrape, healthy);
         self.flush(&mut scrape);
         self.versions.expire(&table.services, Instant::now());
         self.versions.flush();
         drop(scrape);
+        priority::run_low(|| self.encode())
+    }
+
+    fn encode(&self) -> String {
         let mut out = String::new();
         let families = self.registry.gather();
         if let Err(error) = TextEncoder::new().encode_utf8(&families, &mut out) {
@@ -184,8 +186,14 @@ impl Metrics {
         out
     }
 
-    /// Sets `balancer_healthy_endpoints` for each service that a route uses. The others are not checked.
-    fn count_healthy(&self, scrape: &mut Scrape, table: &Table) {
+    /// Sets `balancer_endpoints`, and returns the number of healthy endpoints of each service that a route uses. The others
+    /// are not checked.
+    fn count_endpoints(&self, table: &Table) -> HashMap<Arc<str>, usize> {
+        let states: Vec<HealthStatus> = table.entries().map(|entry| entry.health).collect();
+        for health in HealthStatus::ALL {
+            let count = states.iter().filter(|state| **state == health).count();
+            self.endpoints.with_label_values(&[health.name()]).set(count as i64);
+        }
         let selectors = table.routes.selectors().iter().chain(table.routes.subsets().map(|of| &of.selector));
         let named = selectors.filter_map(|selector| selector.service.clone());
         let mut counts: HashMap<Arc<str>, usize> = named.map(|service| (service, 0)).collect();
@@ -196,6 +204,11 @@ impl Metrics {
                 pool.entries().iter().filter(|e| e.health == HealthStatus::Up).count(),
             );
         }
+        counts
+    }
+
+    /// Replaces the series of `balancer_healthy_endpoints`.
+    fn set_healthy(&self, scrape: &mut Scrape, counts: HashMap<Arc<str>, usize>) {
         for gone in scrape.counted_services.iter().filter(|service| !counts.contains_key(*service)) {
             // This fails only if the series is already absent.
             let _ = self.healthy_endpoints.remove_label_values(&[&**gone]);

@@ -70,8 +70,8 @@ impl Run<'_> {
         proxy.shutdown().await
     }
 
-    /// Compares a window that has one scrape and 100 changes a second with a quiet one. They are not interleaved, because
-    /// a scrape outlasts a slice.
+    /// Compares windows that have one scrape, 100 changes a second or both with a quiet one. They are not interleaved,
+    /// because a scrape outlasts a slice.
     pub(super) async fn scrapes(&mut self, dir: &Path, addresses: &[SocketAddr]) -> Result<()> {
         let (proxy, registry) = Box::pin(Proxy::ours(dir, Setup::AllRouted, addresses)).await?;
         let (services, admin) = (Services::register(registry, addresses[0], ROUTED).await?, proxy.admin()?);
@@ -81,26 +81,35 @@ impl Run<'_> {
             sleep(SETTLE).await;
         }
         let (proxies, window) = ([&proxy], self.window());
-        let (mut with, mut without) = (Vec::new(), Vec::new());
+        // Each case says whether it has a scrape, and whether it has changes. The first is the baseline.
+        let cases = [
+            ("", false, false),
+            ("a scrape", true, false),
+            ("100 changes/s", false, true),
+            ("a scrape and 100 changes/s", true, true),
+        ];
+        let mut p99 = cases.map(|_| Vec::new());
         for _ in 0..self.args.rounds {
-            sleep(SETTLE).await;
-            without.push(quantile(
-                &rounds::round_at_rate(&proxies, &AT_RATE, RATE, window, |_| ()).await?[0],
-                0.99,
-            ));
-            let (churn, scraping) = (services.change(), tokio::spawn(scrape(admin)));
-            with.push(quantile(
-                &rounds::round_at_rate(&proxies, &AT_RATE, RATE, window, |_| ()).await?[0],
-                0.99,
-            ));
-            churn.end().await?;
-            scraping.await??;
+            for ((_, scrapes, changes), p99) in cases.iter().zip(&mut p99) {
+                sleep(SETTLE).await;
+                let (churn, scraping) =
+                    (changes.then(|| services.change()), scrapes.then(|| tokio::spawn(scrape(admin))));
+                let millis = rounds::round_at_rate(&proxies, &AT_RATE, RATE, window, |_| ()).await?;
+                p99.push(quantile(&millis[0], 0.99));
+                if let Some(churn) = churn {
+                    churn.end().await?;
+                }
+                if let Some(scraping) = scraping {
+                    scraping.await??;
+                }
+            }
         }
-        let what =
-            format!("{}, 50 000 routed endpoints, a scrape and 100 changes/s: p99 vs neither", AT_RATE.what);
-        let shown = format!("with {:.2} ms, without {:.2} ms", median(&with), median(&without));
-        let line = Line::info(LATENCY, what, ratios(&with, &without), "x");
-        self.line(line.with_bound(at_most(1.5, 1.5)).with_detail(shown));
+        for ((case, ..), with) in cases.iter().zip(&p99).skip(1) {
+            let what = format!("{}, 50 000 routed endpoints, {case}: p99 vs quiet", AT_RATE.what);
+            let shown = format!("with {:.2} ms, without {:.2} ms", median(with), median(&p99[0]));
+            let line = Line::info(LATENCY, what, ratios(with, &p99[0]), "x");
+            self.line(line.with_bound(at_most(1.5, 1.5)).with_detail(shown));
+        }
         self.progress("with a scrape of many endpoints");
         proxy.shutdown().await
     }
