@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use balancer_http1::Request;
 use http::{Method, StatusCode};
+use uuid::fmt::Hyphenated;
 
 use super::affinity::Affinity;
 use super::compression::{Coding, etag};
@@ -63,7 +64,7 @@ pub struct RequestContext {
     /// The request target, if the route rewrites it.
     rewritten_target: Option<String>,
     /// The request ID, if the client did not send a valid one.
-    generated_id: Option<String>,
+    generated_id: Option<[u8; Hyphenated::LENGTH]>,
     /// Present if the access log or tracing is enabled.
     record: Option<Box<RequestRecord>>,
 }
@@ -106,7 +107,9 @@ impl RequestContext {
         let affinity = Affinity::of(route, request, client.address);
         let generated_id = headers::request_id(&request.fields).is_none().then(|| {
             let random = uuid::Builder::from_random_bytes(fastrand::u128(..).to_ne_bytes());
-            random.into_uuid().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned()
+            let mut id = [0; Hyphenated::LENGTH];
+            random.into_uuid().hyphenated().encode_lower(&mut id);
+            id
         });
         let is_safe = deploy::is_safe(request);
         let metrics =
@@ -208,7 +211,8 @@ impl RequestContext {
 
     /// Returns the ID that identifies the request in the logs of the balancer and of the endpoint.
     pub fn request_id<'a>(&'a self, request: &'a Request) -> &'a str {
-        self.generated_id.as_deref().or_else(|| headers::request_id(&request.fields)).unwrap_or_default()
+        let generated = self.generated_id.as_ref().and_then(|id| str::from_utf8(id).ok());
+        generated.or_else(|| headers::request_id(&request.fields)).unwrap_or_default()
     }
 
     /// Returns the request target after the route's rewrite.

@@ -94,11 +94,18 @@ impl Http2Fields {
 
     fn append(&mut self, name: &[u8], value: Bytes) -> Option<()> {
         let mut value = HeaderValue::from_maybe_shared(value).ok()?;
-        // Constants spare the most frequent non-standard names an allocation.
+        // Constants spare the most frequent names their validation, and non-standard ones an allocation.
         let name = match name {
+            b"content-length" | b"Content-Length" => header::CONTENT_LENGTH,
+            b"content-type" | b"Content-Type" => header::CONTENT_TYPE,
+            b"date" | b"Date" => header::DATE,
+            b"user-agent" => header::USER_AGENT,
             b"x-forwarded-for" => const { HeaderName::from_static("x-forwarded-for") },
             b"x-forwarded-host" => const { HeaderName::from_static("x-forwarded-host") },
             b"x-forwarded-proto" => const { HeaderName::from_static("x-forwarded-proto") },
+            b"grpc-accept-encoding" => const { HeaderName::from_static("grpc-accept-encoding") },
+            b"grpc-encoding" => const { HeaderName::from_static("grpc-encoding") },
+            b"grpc-timeout" => const { HeaderName::from_static("grpc-timeout") },
             b"grpc-status" => const { HeaderName::from_static("grpc-status") },
             b"x-request-id" => {
                 // An ID never repeats, so in the HPACK table it would only evict fields that do.

@@ -30,51 +30,63 @@ use crate::upstream::binding::Bindings;
 use crate::upstream::connection::UpstreamConnection;
 use crate::{clock, grpc};
 
-/// Serves `request` and writes the response to `writer`.
-pub async fn serve(client: Rc<Client>, stream: Stream, request: http::Request<RecvStream>, writer: Writer) {
-    let _active = stream;
-    let worker = &client.worker;
-    let (parts, body) = request.into_parts();
-    let mut request = worker.take_request();
-    let mut buffers = worker.exchange_buffers.take();
-    match heads::read(&parts, body.is_end_stream(), &mut request) {
-        Err(why) => {
-            let reply = local_reply::reject_malformed(worker, &client.peer.address, why.status(), why);
-            send_local_reply(worker, &writer, &reply, parts.method == Method::HEAD).await;
-        }
-        Ok(()) => {
-            let real_client = forwarded::resolve(
-                worker.table.latest().table.routes.forwarding(),
-                &mut request,
-                &client.peer.address,
-                client.peer.scheme,
-            );
-            let (reader, timer) = (RequestReader::new(body, &request), worker.deadlines.add());
-            let downstream = H2Downstream {
-                client: &client,
-                real_client,
-                request: &request,
-                reader,
-                writer: &writer,
-                timer,
-            };
-            let mut exchange = Exchange::new(worker, downstream, &mut buffers);
-            let outcome = tokio::select! {
-                biased;
-                outcome = exchange.run() => Some(outcome),
-                () = writer.gone() => None,
-            };
-            match outcome {
-                None => record_reset(&mut exchange),
-                // Dropping the writer resets the stream, which discards the data that `h2` still holds. Let the connection
-                // send that data first.
-                Some(Outcome::Truncated) => tokio::task::yield_now().await,
-                Some(Outcome::Complete | Outcome::ClientGone) => {}
+/// Returns the task that serves `received` and writes the response to `writer`.
+///
+/// The head is converted first, while it is in the CPU's cache, so that the task need not hold it. An `async fn` would also
+/// store each argument twice.
+pub fn serve(
+    client: Rc<Client>,
+    stream: Stream,
+    received: http::Request<RecvStream>,
+    writer: Writer,
+) -> impl Future<Output = ()> {
+    let (parts, body) = received.into_parts();
+    let mut request = client.worker.take_request();
+    let (converted, is_head) =
+        (heads::read(&parts, body.is_end_stream(), &mut request), parts.method == Method::HEAD);
+    async move {
+        let _active = stream;
+        let worker = &client.worker;
+        let mut buffers = worker.exchange_buffers.take();
+        match converted {
+            Err(why) => {
+                let reply = local_reply::reject_malformed(worker, &client.peer.address, why.status(), why);
+                send_local_reply(worker, &writer, &reply, is_head).await;
+            }
+            Ok(()) => {
+                let real_client = forwarded::resolve(
+                    worker.table.latest().table.routes.forwarding(),
+                    &mut request,
+                    &client.peer.address,
+                    client.peer.scheme,
+                );
+                let (reader, timer) = (RequestReader::new(body, &request), worker.deadlines.add());
+                let downstream = H2Downstream {
+                    client: &client,
+                    real_client,
+                    request: &request,
+                    reader,
+                    writer: &writer,
+                    timer,
+                };
+                let mut exchange = Exchange::new(worker, downstream, &mut buffers);
+                let outcome = tokio::select! {
+                    biased;
+                    outcome = exchange.run() => Some(outcome),
+                    () = writer.gone() => None,
+                };
+                match outcome {
+                    None => record_reset(&mut exchange),
+                    // Dropping the writer resets the stream, which discards the data that `h2` still holds. Let the connection
+                    // send that data first.
+                    Some(Outcome::Truncated) => tokio::task::yield_now().await,
+                    Some(Outcome::Complete | Outcome::ClientGone) => {}
+                }
             }
         }
+        worker.requests.give_back(request);
+        buffers.release(worker);
     }
-    worker.requests.give_back(request);
-    buffers.release(worker);
 }
 
 /// Records that the client reset the stream or closed the connection.

@@ -38,9 +38,10 @@ impl HeadError {
 
 /// Converts `head` into `request`, with the same validation as for HTTP/1. `is_over` means that no body follows.
 pub fn read(head: &request::Parts, is_over: bool, request: &mut Request) -> Result<(), HeadError> {
-    check(&head.headers)?;
+    let present = check(&head.headers)?;
     let authority = head.uri.authority().map(|authority| authority.as_str().as_bytes());
-    let hosts = || head.headers.get_all(header::HOST).iter().map(HeaderValue::as_bytes);
+    let hosts = present.host.then(|| head.headers.get_all(header::HOST));
+    let hosts = || hosts.iter().flatten().map(HeaderValue::as_bytes);
     if authority.is_some_and(|a| hosts().any(|host| !host.eq_ignore_ascii_case(a))) {
         return Err(HeadError::TwoHosts);
     }
@@ -50,9 +51,9 @@ pub fn read(head: &request::Parts, is_over: bool, request: &mut Request) -> Resu
         (_, None, _) => b"/",
     };
     let named = authority.into_iter().chain(hosts().filter(|_| authority.is_none()));
-    let is_framed = match head.headers.get_all(header::CONTENT_LENGTH).iter().count() {
+    let is_framed = match present.lengths {
         0 => is_over,
-        1 => is_over || !head.headers.contains_key(header::TRAILER),
+        1 => is_over || !present.trailer,
         // Keep repeated Content-Length fields, so that the codec rejects them.
         _ => true,
     };
@@ -61,7 +62,7 @@ pub fn read(head: &request::Parts, is_over: bool, request: &mut Request) -> Resu
         header::CONTENT_LENGTH => is_framed,
         _ => true,
     });
-    let cookies = cookies(&head.headers);
+    let cookies = present.cookie.then(|| cookies(&head.headers));
     let fields = named
         .map(|host| (&b"host"[..], host))
         .chain(others.map(|(name, value)| (name.as_str().as_bytes(), value.as_bytes())))
@@ -70,14 +71,29 @@ pub fn read(head: &request::Parts, is_over: bool, request: &mut Request) -> Resu
     Ok(request.set_parts(head.method.clone(), target, true, fields)?)
 }
 
-fn check(headers: &HeaderMap) -> Result<(), HeadError> {
-    if headers.keys().any(|name| is_connection_specific(Name::of(name.as_str().as_bytes()))) {
-        return Err(HeadError::ConnectionSpecific);
+/// Which of the fields that need special treatment a head has. One pass costs less than a lookup for each.
+#[derive(Default)]
+struct Present {
+    host: bool,
+    cookie: bool,
+    trailer: bool,
+    lengths: usize,
+}
+
+fn check(headers: &HeaderMap) -> Result<Present, HeadError> {
+    let mut present = Present::default();
+    for (name, value) in headers {
+        match Name::of(name.as_str().as_bytes()) {
+            Name::Host => present.host = true,
+            Name::Cookie => present.cookie = true,
+            Name::Trailer => present.trailer = true,
+            Name::ContentLength => present.lengths += 1,
+            Name::Te if !value.as_bytes().eq_ignore_ascii_case(b"trailers") => return Err(HeadError::Te),
+            other if is_connection_specific(other) => return Err(HeadError::ConnectionSpecific),
+            _ => {}
+        }
     }
-    match headers.get_all(header::TE).iter().all(|te| te.as_bytes().eq_ignore_ascii_case(b"trailers")) {
-        true => Ok(()),
-        false => Err(HeadError::Te),
-    }
+    Ok(present)
 }
 
 /// Whether a field is connection-specific (RFC 9113 §8.2.2).
@@ -86,9 +102,9 @@ fn is_connection_specific(name: Name) -> bool {
 }
 
 /// Joins the Cookie fields. HTTP/2 clients may split them, but HTTP/1 allows only one (RFC 9113 §8.2.3).
-fn cookies(headers: &HeaderMap) -> Option<Vec<u8>> {
+fn cookies(headers: &HeaderMap) -> Vec<u8> {
     let cookies: Vec<&[u8]> = headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect();
-    (!cookies.is_empty()).then(|| cookies.join(&b"; "[..]))
+    cookies.join(&b"; "[..])
 }
 
 /// Validates request trailers.

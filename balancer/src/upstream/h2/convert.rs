@@ -28,6 +28,9 @@ pub fn response(
 /// Whether a response announces trailers. HTTP/1 allows trailers only in chunked bodies, so the Content-Length is
 /// dropped, as for a request that announces trailers. h2 still enforces the declared length.
 fn announces_trailers(response: &HeaderMap) -> bool {
-    response.contains_key(header::TRAILER)
-        || response.get(header::CONTENT_TYPE).is_some_and(|kind| grpc::is_grpc_content_type(kind.as_bytes()))
+    response.iter().any(|(name, value)| match *name {
+        header::TRAILER => true,
+        header::CONTENT_TYPE => grpc::is_grpc_content_type(value.as_bytes()),
+        _ => false,
+    })
 }
