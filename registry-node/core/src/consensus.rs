@@ -131,6 +131,11 @@ impl Consensus {
         self.0.node.await_change(deadline).await;
     }
 
+    /// Waits until another node has replaced `leader` and the responses of `leader` are overdue. Returns the successor.
+    pub(crate) async fn await_replacement(&self, leader: u64) -> u64 {
+        self.0.node.await_replacement(leader).await
+    }
+
     /// Returns whether a call that began at `since` should give up, because this node leads without a quorum.
     pub fn is_isolated_leader(&self, since: Instant) -> bool {
         self.0.node.is_isolated_leader(since)
@@ -277,7 +282,7 @@ impl Consensus {
         match node.leader_state() {
             LeaderState::Elsewhere { id, address } => {
                 // A hung leader would block the call until the deadline, and short leases would expire first.
-                node.until_leader_changes(node.peers().heartbeat(id, &address, &beats, deadline)).await
+                node.until_leader_changes(id, node.peers().heartbeat(id, &address, &beats, deadline)).await
             }
             _ => Err(Error::NoLeader),
         }
@@ -293,6 +298,7 @@ impl Consensus {
     pub async fn forward_deploy(&self, call: Bytes, deadline: Instant) -> Result<Bytes, Error> {
         let node = &self.0.node;
         let LeaderState::Elsewhere { id, address } = node.leader_state() else { return Err(Error::NoLeader) };
-        node.until_leader_changes(deploy_calls::call_leader(node.peers(), id, &address, call, deadline)).await
+        node.until_leader_changes(id, deploy_calls::call_leader(node.peers(), id, &address, call, deadline))
+            .await
     }
 }

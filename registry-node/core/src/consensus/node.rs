@@ -245,18 +245,51 @@ impl Node {
         Some(if age <= 2 * self.settings.timers.heartbeat { Duration::ZERO } else { age })
     }
 
-    /// Runs a request to the leader, and cancels it with [`Error::NoLeader`] if the leader changes. The request must be
-    /// safe to repeat.
+    /// Runs a request to node `leader`, and cancels it with [`Error::NoLeader`] as soon as that node is not known as the
+    /// leader. The request must be safe to repeat.
     pub async fn until_leader_changes<T>(
         &self,
+        leader: u64,
         asked: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let mut lead = self.lead.clone();
-        lead.mark_unchanged();
+        if self.leader_id(&lead.borrow_and_update()) != Some(leader) {
+            return Err(Error::NoLeader);
+        }
         tokio::select! {
             biased;
             answer = asked => answer,
             _ = lead.changed() => Err(Error::NoLeader),
+        }
+    }
+
+    /// Waits until another node has replaced `leader` and the responses of `leader` are overdue. Returns the successor.
+    ///
+    /// A replaced leader that still runs learns the outcomes of its last writes from its successor's first commit, as
+    /// after a transfer. It gets one heartbeat interval from then to report them.
+    pub async fn await_replacement(&self, leader: u64) -> u64 {
+        let (mut lead, mut applied) = (self.lead.clone(), self.applied.clone());
+        let successor = loop {
+            let current = self.leader_id(&lead.borrow_and_update());
+            if let Some(successor) = current.filter(|id| *id != leader) {
+                break successor;
+            }
+            if lead.changed().await.is_err() {
+                return std::future::pending().await; // Raft has stopped
+            }
+        };
+        let Timers { heartbeat, election_min, .. } = self.settings.timers;
+        let committed = applied.wait_for(|last| last.is_some_and(|id| id.leader_id.node_id == successor));
+        let _ = tokio::time::timeout(election_min, committed).await; // this node may be far behind
+        tokio::time::sleep(heartbeat).await;
+        successor
+    }
+
+    fn leader_id(&self, lead: &LeaderState) -> Option<u64> {
+        match lead {
+            LeaderState::Here { .. } => Some(self.id()),
+            LeaderState::Elsewhere { id, .. } => Some(*id),
+            LeaderState::Nowhere => None,
         }
     }
 

@@ -152,7 +152,7 @@ impl Rounds {
                 _ => Err(Error::NoLeader),
             }
         };
-        self.node.until_leader_changes(asked).await
+        self.node.until_leader_changes(self.node.id(), asked).await
     }
 
     /// Requests a read index from the remote leader.
@@ -163,7 +163,7 @@ impl Rounds {
         self.counts[1].fetch_add(1, Ordering::Relaxed);
         let deadline = Instant::now() + READ_INDEX_TIMEOUT;
         let answer =
-            self.node.until_leader_changes(self.node.peers().read_index(id, &address, deadline)).await;
+            self.node.until_leader_changes(id, self.node.peers().read_index(id, &address, deadline)).await;
         if let Err(Error::NotReady { why }) = &answer {
             // The leader reported that this node was removed.
             self.leadership.halt(why.clone()).await;

@@ -104,19 +104,11 @@ impl Consensus {
 
         let settings = Settings::new(config, bootstrapped.cluster_id);
         let quarantine = Quarantine::found(recovered.quarantine.as_ref());
-        let node = Node::start(
-            settings,
-            raft.clone(),
-            peers.clone(),
-            watchable,
-            applied,
-            quarantine,
-            tracker.clone(),
-        );
+        let node =
+            Node::start(settings, raft.clone(), peers, watchable, applied, quarantine, tracker.clone());
         let leadership = Leadership::new(node.clone(), recovered.vote.is_some());
         let proposer = Proposer::start(raft.clone(), store.space().clone(), network, tracker);
-        let writes =
-            Writes::new(node.clone(), proposer, Forwarder::start(peers, node.lead().clone(), tracker));
+        let writes = Writes::new(node.clone(), proposer, Forwarder::start(node.clone()));
         let level = FeatureLevel::new(node.clone(), leadership.clone(), writes.clone(), is_new);
         // A newer binary may have written the snapshot and log. Check this before serving any peer.
         level.halt_if_outdated().await;

@@ -46,8 +46,24 @@ impl Coordinator {
         let header = self.0.consensus.header(0, 0);
         match header.leader.ok_or(Error::NoLeader)? {
             leader if leader.id == header.node_id => self.0.consensus.transfer(to).await,
-            leader => self.call(&leader, Call::MoveLeader { to }, TRANSFER_TIMEOUT).await.map(drop),
+            leader => self.forward_transfer(&leader, to).await,
         }
+    }
+
+    /// Asks `leader` to hand over. If it is replaced without a response, its successor decides the result.
+    async fn forward_transfer(&self, leader: &Member, to: Option<u64>) -> Result<(), Error> {
+        let id = leader.id;
+        let successor = tokio::select! {
+            biased;
+            reply = self.call(leader, Call::MoveLeader { to }, TRANSFER_TIMEOUT) => return reply.map(drop),
+            successor = self.0.consensus.await_replacement(id) => successor,
+        };
+        if to.is_some_and(|to| to != successor) {
+            let why =
+                format!("node {id} did not respond, and node {successor} has become the leader instead");
+            return Err(Error::Unknown { why });
+        }
+        Ok(())
     }
 
     pub(super) async fn call(&self, member: &Member, call: Call, limit: Duration) -> Result<Reply, Error> {

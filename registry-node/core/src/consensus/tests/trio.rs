@@ -168,6 +168,11 @@ impl Trio {
         self.net().deaf.insert(id);
     }
 
+    /// Ends [`Trio::deafen`]. The dropped responses stay lost.
+    pub fn restore_hearing(&self, id: u64) {
+        self.net().deaf.remove(&id);
+    }
+
     /// Silently drops all messages to and from a node. Its connections stay open.
     pub fn hang(&self, id: u64) {
         self.net().hung.insert(id);

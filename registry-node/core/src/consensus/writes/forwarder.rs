@@ -1,6 +1,6 @@
 //! Forwards this node's proposals to a remote leader. Proposals that queue up during earlier calls are batched into the
-//! next call. A hung leader blocks only the proposals already sent to it, whose outcome is unknown. Queued proposals
-//! proceed as soon as the leader changes.
+//! next call. A hung leader blocks proposals only until it is replaced. Those already sent to it then have an unknown
+//! outcome, and queued ones go to its successor.
 
 use std::{pin::pin, sync::Arc};
 
@@ -9,17 +9,13 @@ use tokio::{
     sync::{Semaphore, mpsc},
     time::Instant,
 };
-use tokio_util::task::TaskTracker;
 
 use super::proposer::Reply;
-use crate::{
-    consensus::{
-        error::{Error, rejected_by_queue},
-        peer::clients::{MESSAGE_BYTES_MAX, Peers},
-        types::LeaderState,
-    },
-    ordered_watch,
-    sim_context::scoped,
+use crate::consensus::{
+    error::{Error, rejected_by_queue},
+    node::Node,
+    peer::clients::MESSAGE_BYTES_MAX,
+    types::LeaderState,
 };
 
 /// Maximum size of one proposal's outcome: a record of up to 24 KiB, its provenance and a margin.
@@ -47,9 +43,9 @@ pub struct Forwarder {
 
 impl Forwarder {
     /// Starts the forwarding task.
-    pub fn start(peers: Peers, lead: ordered_watch::Receiver<LeaderState>, tracker: &TaskTracker) -> Self {
+    pub fn start(node: Arc<Node>) -> Self {
         let (queue, waiting) = mpsc::channel(QUEUE);
-        tracker.spawn(scoped(forward_all(peers, lead, waiting, tracker.clone())));
+        node.spawn(forward_all(node.clone(), waiting));
         Self { queue }
     }
 
@@ -63,12 +59,7 @@ impl Forwarder {
     }
 }
 
-async fn forward_all(
-    peers: Peers,
-    lead: ordered_watch::Receiver<LeaderState>,
-    mut queue: mpsc::Receiver<Forward>,
-    tracker: TaskTracker,
-) {
+async fn forward_all(node: Arc<Node>, mut queue: mpsc::Receiver<Forward>) {
     let permits = Arc::new(Semaphore::new(CALLS));
     while let Some(first) = queue.recv().await {
         let permit = permits.clone().acquire_owned().await.expect("the semaphore is never closed");
@@ -87,26 +78,32 @@ async fn forward_all(
         if batch.is_empty() {
             continue;
         }
-        let (peers, mut lead) = (peers.clone(), lead.clone());
+        let (sender, mut lead) = (node.clone(), node.lead().clone());
         let leader = lead.borrow_and_update().clone();
-        tracker.spawn(scoped(async move {
-            let mut call = pin!(forward(&peers, leader, batch));
+        node.spawn(async move {
+            let mut call = pin!(forward(&sender, leader, batch));
             tokio::select! {
                 biased;
                 () = &mut call => return,
                 Ok(()) = lead.changed() => drop(permit),
             }
             call.await;
-        }));
+        });
     }
 }
 
-async fn forward(peers: &Peers, lead: LeaderState, batch: Vec<Forward>) {
+async fn forward(node: &Node, lead: LeaderState, batch: Vec<Forward>) {
     // Each caller enforces its own deadline, so the call uses the latest one.
     let deadline = batch.iter().map(|forward| forward.deadline).max().unwrap_or_else(Instant::now);
     let commands = batch.iter().map(|forward| forward.bytes.clone()).collect();
     let outcomes = match lead {
-        LeaderState::Elsewhere { id, address } => peers.propose(id, &address, commands, deadline).await,
+        LeaderState::Elsewhere { id, address } => tokio::select! {
+            biased;
+            outcomes = node.peers().propose(id, &address, commands, deadline) => outcomes,
+            successor = node.await_replacement(id) => Err(Error::Unknown {
+                why: format!("node {id} did not respond, and node {successor} has replaced it as the leader"),
+            }),
+        },
         _ => Err(Error::NoLeader),
     };
     match outcomes {
