@@ -24,7 +24,7 @@ pub fn run<T>(test: impl Future<Output = T>) -> T {
     runtime.expect("a runtime can be built").block_on(test)
 }
 
-/// Returns an empty directory for the test `name`. The directory is kept after the test.
+/// Returns an empty directory for the test `name`. The directory is kept after the test. No two tests may use one name.
 pub fn fresh_dir(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     match std::fs::remove_dir_all(&dir) {
@@ -51,6 +51,12 @@ pub fn options(name: &str) -> Options {
 /// Returns options for a cluster without balancers or backends.
 pub fn only_nodes(name: &str) -> Options {
     Options { balancers: 0, backends: 0, ..options(name) }
+}
+
+/// Raises the election timeouts, so that a busy machine causes no election. A new leader forgets the counts of requests.
+pub fn steady(mut options: Options) -> Options {
+    options.node_args.extend(["--election-min-ms=1500", "--election-max-ms=3000"].map(String::from));
+    options
 }
 
 /// Launches a cluster, runs `test` and kills all processes. The `lifecycle` tests cover graceful shutdown.

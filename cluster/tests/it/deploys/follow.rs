@@ -98,11 +98,15 @@ impl<'a> Site<'a> {
         kill(Pid::from_raw(pid.cast_signed()), signal).expect("the process exists");
     }
 
+    /// Returns the processes that the host `nth` has started, in order.
+    fn programs(&self, nth: usize) -> Vec<Pid> {
+        let pid = |rest: &str| rest.split_once(' ')?.0.parse().ok().map(Pid::from_raw);
+        self.log(nth).split("started process ").skip(1).filter_map(pid).collect()
+    }
+
     fn kill_last_program(&self, nth: usize) {
-        let log = self.log(nth);
-        let pid = log.rsplit_once("started process ").and_then(|it| it.1.split(' ').next()?.parse().ok());
-        kill(Pid::from_raw(pid.expect("a program was started")), Signal::SIGKILL)
-            .expect("the process exists");
+        let pid = self.programs(nth).pop().expect("a program was started");
+        kill(pid, Signal::SIGKILL).expect("the process exists");
     }
 
     fn log(&self, nth: usize) -> String {

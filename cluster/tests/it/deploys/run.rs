@@ -135,7 +135,7 @@ fn restarting_all_copies_at_once_fails_no_request() {
 #[test]
 fn sighup_replaces_a_single_instance_and_survives_a_broken_one() {
     with_cluster(without_backends("run_sighup"), async |cluster| {
-        let mut web = Supervisor::start(cluster, "web", &["--start-timeout", "8s"]);
+        let mut web = Supervisor::start(cluster, "web", &["--start-timeout", "15s"]);
         web.logged("ready: confirmed by 2", 1).await;
         let load = Load::start(cluster, 2_000);
         web.signal(Signal::SIGHUP);

@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 
 use super::{client, expect};
 use crate::support::{
-    TIMEOUT, balancers, eventually, follower, get_json, leader, metric, options, request, rest_urls,
+    TIMEOUT, balancers, eventually, follower, get_json, leader, metric, options, request, rest_urls, steady,
     with_cluster,
 };
 
@@ -26,7 +26,7 @@ async fn instance(version: &str, status: StatusCode) -> Instance {
 
 #[test]
 fn a_release_that_passes_its_health_check_but_fails_requests_is_reported() {
-    with_cluster(cluster::Options { backends: 0, ..options("traffic") }, async |cluster| {
+    with_cluster(cluster::Options { backends: 0, ..steady(options("traffic")) }, async |cluster| {
         let (client, mut registrations) = (client(cluster), Vec::new());
         for (version, status) in [("v1", StatusCode::OK), ("v2", StatusCode::INTERNAL_SERVER_ERROR)] {
             registrations

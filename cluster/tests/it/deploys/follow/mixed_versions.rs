@@ -6,7 +6,7 @@ use cluster::Options;
 use flux::{DeployPhase, tables::Table};
 
 use super::{Site, Traffic, full_size, one_node};
-use crate::support::{EXE, TIMEOUT, eventually, rest_urls, with_cluster};
+use crate::support::{EXE, TIMEOUT, eventually, rest_urls, steady, with_cluster};
 
 fn released() -> PathBuf {
     std::env::var_os("RELEASED_CLUSTER").expect("RELEASED_CLUSTER names that release's `cluster`").into()
@@ -58,8 +58,7 @@ impl Site<'_> {
 #[ignore = "needs the build of an earlier release"]
 fn deploys_work_at_each_step_of_an_upgrade() {
     // The earlier build may be unoptimised.
-    let node_args = ["--election-min-ms=1500", "--election-max-ms=3000"].map(String::from).to_vec();
-    with_cluster(Options { exe: Some(released()), node_args, ..full_size("mixed") }, async |cluster| {
+    with_cluster(Options { exe: Some(released()), ..steady(full_size("mixed")) }, async |cluster| {
         // Of the two hosts and the two balancers, one each stays old.
         let mut site = Site::start(cluster, 1, "--version good1").await;
         site.upgrade("lb-1").await;

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use nix::sys::signal::kill;
+
 use super::{Site, Traffic, one_node, result};
 use crate::support::with_cluster;
 
@@ -41,7 +43,7 @@ fn program_with_a_lock_is_replaced_in_every_way_without_a_failed_request() {
 
 #[test]
 fn resume_says_that_a_deploy_still_holds_the_requests() {
-    with_cluster(one_node("follow_resume"), async |cluster| {
+    with_cluster(one_node("follow_held"), async |cluster| {
         let site = Site::start(cluster, 1, "--version good1").await;
         site.expect(0, "deploy web unready --stop-first --detach").await;
         site.logged(0, ": stopped").await;
@@ -60,10 +62,16 @@ fn workers_are_deployed_and_rolled_back() {
             Site::start(cluster, 0, "--version worker1 --port none --copies 2 --ready-after 2s").await;
         site.hosts.push(site.spawn(0));
         site.logged(0, "web-2: ready").await;
-        let output = site.deploy(7, "crash").await;
-        assert!(output.contains("exited with 3") && !site.log(0).contains(": stopped"), "{output}");
+        let running = || Vec::from_iter(site.programs(0).into_iter().filter(|pid| kill(*pid, None).is_ok()));
+        let old = running();
+        assert_eq!(old.len(), 2, "{}", site.log(0));
+        // On a busy machine, the crash can come after --ready-after. A second copy then starts, and is stopped.
+        let output = site.expect(7, "deploy web crash --hold 1m").await;
+        assert!(output.contains("exited with 3"), "{output}");
+        assert_eq!(running(), old, "{}", site.log(0));
         site.deploy(0, "worker2").await;
-        site.logged(0, "web-2: stopped").await;
+        let new = running();
+        assert!(new.len() == 2 && new.iter().all(|pid| !old.contains(pid)), "{}", site.log(0));
         let placements = site.registry.placements(Some("web")).await.expect("the registry responds").value;
         assert_eq!((placements[0].ready, site.versions().await.len()), (2, 0), "{placements:?}");
     });

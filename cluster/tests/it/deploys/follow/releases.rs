@@ -5,7 +5,7 @@ use std::{fs, time::Duration};
 use flux::DeployPhase;
 
 use super::{Site, Traffic, full_size, result};
-use crate::support::with_cluster;
+use crate::support::{steady, with_cluster};
 
 /// Deploys `version`, and checks that it is rolled back with `evidence` and that no request fails.
 async fn assert_harmless(site: &Site<'_>, version: &str, evidence: &str) {
@@ -18,7 +18,7 @@ async fn assert_harmless(site: &Site<'_>, version: &str, evidence: &str) {
 
 #[test]
 fn release_that_cannot_start_or_fails_everything_fails_no_request() {
-    with_cluster(full_size("follow_broken"), async |cluster| {
+    with_cluster(steady(full_size("follow_broken")), async |cluster| {
         let site = Site::start(cluster, 3, "--version good1").await;
         assert_harmless(&site, "crash", "exited with 3").await;
         assert_harmless(&site, "errors --check none", "errors failed").await;
@@ -41,7 +41,7 @@ fn release_of_404s_is_rolled_back_when_the_reports_pass_through_another_node() {
 
 #[test]
 fn release_that_fails_some_posts_is_rolled_back_early() {
-    with_cluster(full_size("follow_posts"), async |cluster| {
+    with_cluster(steady(full_size("follow_posts")), async |cluster| {
         let site = Site::start(cluster, 3, "--version good1").await;
         let traffic = Traffic::start(cluster);
         let output = site.expect(7, "deploy web posts --hold 5s").await;
@@ -55,7 +55,7 @@ fn release_that_fails_some_posts_is_rolled_back_early() {
 #[test]
 #[ignore = "part of the full CI tier"]
 fn release_that_never_becomes_ready_or_dies_later_fails_no_request() {
-    with_cluster(full_size("follow_unready"), async |cluster| {
+    with_cluster(steady(full_size("follow_unready")), async |cluster| {
         let site = Site::start(cluster, 3, "--version good1 --start-timeout 15s").await;
         assert_harmless(&site, "unready", "got 503; the limit is the --start-timeout of `run`").await;
         assert_harmless(&site, "unready --start-timeout 10s", "got 503)").await;
@@ -66,7 +66,7 @@ fn release_that_never_becomes_ready_or_dies_later_fails_no_request() {
 #[test]
 #[ignore = "part of the full CI tier"]
 fn release_that_fails_everything_is_rolled_back_within_two_seconds_of_its_first_request() {
-    with_cluster(full_size("follow_errors"), async |cluster| {
+    with_cluster(steady(full_size("follow_errors")), async |cluster| {
         let site = Site::start(cluster, 3, "--version good1").await;
         let (traffic, command) = (Traffic::start(cluster), site.command("deploy web errors --check none"));
         site.reach("errors", DeployPhase::RollingBack).await;
@@ -82,7 +82,7 @@ fn release_that_fails_everything_is_rolled_back_within_two_seconds_of_its_first_
 #[test]
 #[ignore = "part of the full CI tier"]
 fn good_release_is_promoted_while_both_versions_fail() {
-    with_cluster(full_size("follow_flaky"), async |cluster| {
+    with_cluster(steady(full_size("follow_flaky")), async |cluster| {
         let site = Site::start(cluster, 3, "--version flaky1").await;
         let traffic = Traffic::start(cluster);
         site.expect(0, "deploy web flaky2 --hold 5s").await;
