@@ -91,16 +91,22 @@ async fn only_instance_of_a_version_is_avoided_with_a_reason_but_not_ejected() {
 async fn posts_and_routes_that_opt_out_are_not_repeated() {
     let routes =
         "routes:\n- { match: { path: /once }, service: '*', retry: { on: [connect] } }\n- { service: '*' }\n";
-    let system = System::start(routes, 1, &[("", ERROR)]).await;
-    let (before, mut failed) = (system.good[0].requests(), [0, 0]);
-    for _ in 0..20 {
-        failed[0] += usize::from(client::post(system.lb.http, "/", "").await.unwrap().status == 500);
-    }
-    for _ in 0..20 {
-        failed[1] += usize::from(client::get(system.lb.http, "/once").await.unwrap().status == 500);
-    }
-    assert!(failed[0] > 0 && failed[1] > 0, "{failed:?}");
-    assert_eq!(system.good[0].requests() - before + system.bad_requests(), 40);
+    // Each case has its own balancer, because the failures of one would keep the other away from the instance.
+    let check = async |is_post: bool| {
+        let system = System::start(routes, 1, &[("", ERROR)]).await;
+        let (before, mut sent) = (system.good[0].requests(), 0);
+        let status = eventually("a request reaches the failing instance", async || {
+            sent += 1;
+            let response = match is_post {
+                true => client::post(system.lb.http, "/", "").await,
+                false => client::get(system.lb.http, "/once").await,
+            };
+            Some(response.unwrap().status).filter(|_| system.bad_requests() > 0)
+        })
+        .await;
+        assert_eq!((status, system.good[0].requests() - before + system.bad_requests()), (500, sent));
+    };
+    tokio::join!(check(true), check(false));
 }
 
 #[tokio::test(flavor = "multi_thread")]

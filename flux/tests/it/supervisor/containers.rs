@@ -28,14 +28,14 @@ async fn rig() -> Rig {
 #[tokio::test]
 async fn image_is_pulled_before_the_start_timeout_and_the_container_is_removed() {
     let mut rig = rig().await;
-    let flags = "--start-timeout 5s --version v2 --image 'shop:{version}' --container-port 3000";
-    rig.start(&format!("PULL_S=5 exec $RUN --engine ./engine {flags} -- --env A=b -- server --fast"));
+    let flags = "--start-timeout 12s --version v2 --image 'shop:{version}' --container-port 3000";
+    rig.start(&format!("PULL_S=12 exec $RUN --engine ./engine {flags} -- --env A=b -- server --fast"));
+    let started = rig.noted("run --name").await;
     rig.ready().await;
     let port =
         flux::Client::connect([rig.node.url()]).expect("a client").list(None).await.expect("a list").value[0]
             .port;
     rig.stop().await;
-    let started = rig.noted("run --name").await;
     let [name, "--label", label, ..] = started.split(' ').collect::<Vec<_>>()[..] else {
         panic!("{started}")
     };

@@ -68,8 +68,12 @@ async fn grpc_server_is_registered_only_once_it_is_serving() {
 async fn start_timeout_names_the_reason() {
     let check = async |(flags, reason): (&str, &str)| {
         let mut rig = Rig::new().await;
-        rig.python("app.py", "serve(lambda request: 404)");
-        rig.start(&format!("exec $RUN --start-timeout 3s {flags} -- python3 app.py"));
+        // The test responds in place of the program, because Python can take longer than the timeout to start.
+        rig.write("app.sh", "echo port $PORT >>events; exec sleep 60");
+        rig.start(&format!("exec $RUN --start-timeout 3s --any-listener {flags} -- sh app.sh"));
+        let port: u16 = rig.noted("port").await.parse().expect("a port");
+        let listener = TcpListener::bind(("127.0.0.1", port)).await.expect("the port is free");
+        tokio::spawn(axum::serve(listener, axum::Router::new()).into_future());
         assert_eq!(rig.exit_code().await, Some(4));
         let log = rig.read("log");
         assert!(
