@@ -1,6 +1,6 @@
 //! `cluster bench balancer`: compares the balancer with HAProxy and nginx.
 //!
-//! The proxies, three backends and the load generator (this process) share the machine's CPUs. The proxies are measured
+//! The proxies, three backends and the load generator share the machine's CPUs. The proxies are measured
 //! in short interleaved slices within one run. Each round yields one ratio, and the result is the median over the
 //! rounds. CPU time comes from the kernel and covers only the proxy's processes, so on a busy machine it is more
 //! reliable than throughput.
@@ -12,6 +12,8 @@ mod churn;
 mod edge;
 mod figures;
 mod flood;
+mod grpc;
+mod http2;
 mod load;
 mod others;
 mod reconnects;
@@ -19,8 +21,14 @@ mod rounds;
 pub(crate) mod routes;
 pub(crate) mod sick;
 mod slow;
+mod tools;
+pub(crate) mod training;
 
-use std::{net::SocketAddr, path::Path, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result, bail};
 use clap::ValueEnum;
@@ -29,15 +37,16 @@ use tokio::time::Instant;
 
 use self::{
     baselines::{Proxy, Registry, Setup},
-    certificate::Certificate,
     churn::Services,
     figures::{Comparison, Figures},
     load::{Backend, GET, HUGE, LARGE, Workload},
     rounds::{Sample, Side},
+    tools::Tool,
 };
 use super::{
     machine,
     report::{Baseline, Bound, CHANGES, Line, Report, median, quantile, with_unit},
+    servers,
 };
 
 /// Arguments of the balancer benchmark.
@@ -55,7 +64,10 @@ pub(crate) struct Args {
     /// Number of idle connections for the memory measurement.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u16).range(1..=9_000))]
     resting: u16,
-    /// Fail if HAProxy or nginx is not installed, instead of skipping it.
+    /// Also measure the balancer of this `cluster` executable, wherever HAProxy or nginx is measured.
+    #[arg(long, value_name = "FILE", value_parser = servers::parse_executable)]
+    versus: Option<PathBuf>,
+    /// Fail if HAProxy, nginx, wrk or h2load is not installed, instead of skipping it.
     #[arg(long)]
     require_peers: bool,
     /// Fail if a result misses its required bound.
@@ -66,15 +78,17 @@ pub(crate) struct Args {
 /// A group of measurements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Section {
+    /// CPU time and throughput of HTTP/1 GETs from wrk.
+    Wrk,
     /// CPU time and throughput for several HTTP/1 workloads.
     Http1,
     /// CPU time of 1 MiB responses without TLS.
     Downloads,
-    /// CPU time of HTTP/2 requests to HTTP/1 backends.
+    /// CPU time of HTTP/2 requests from h2load to HTTP/1 backends.
     Http2,
-    /// CPU time of HTTP/2 requests over TLS to HTTP/1 backends.
+    /// CPU time of HTTP/2 requests from h2load over TLS to HTTP/1 backends.
     Http2Tls,
-    /// CPU time of HTTP/2 requests to HTTP/2 backends: GETs, and gRPC calls with a body and trailers.
+    /// CPU time of HTTP/2 requests from h2load to HTTP/2 backends: GETs, and gRPC calls with a body and trailers.
     H2c,
     /// CPU time of requests that each open a TLS connection.
     Reconnects,
@@ -106,18 +120,27 @@ enum Section {
 }
 
 impl Section {
+    fn tool(self) -> Option<Tool> {
+        match self {
+            Section::Wrk => Some(Tool::Wrk),
+            Section::Http2 | Section::Http2Tls | Section::H2c => Some(Tool::H2load),
+            _ => None,
+        }
+    }
+
     /// Returns the number of windows per round for this number of `proxies`.
     fn windows(self, proxies: u32) -> u32 {
         match self {
             Section::Http1 => workloads().len() as u32 * proxies,
             Section::Downloads | Section::Http2 | Section::Http2Tls | Section::Latency => proxies,
-            Section::Reconnects | Section::NoIoUring => proxies,
+            Section::Wrk | Section::Reconnects | Section::NoIoUring => proxies,
             Section::Gzip => proxies.min(2),
-            Section::H2c | Section::Tcp => 2 * proxies.min(2),
-            Section::Passwords => 4,
+            Section::H2c => 3 * proxies,
+            Section::Tcp => 2 * proxies.min(2),
+            Section::Passwords | Section::Scrapes => 4,
             Section::Memory => 0,
             Section::Full | Section::Slow => 2,
-            Section::Others | Section::Unrouted | Section::Scrapes => 3,
+            Section::Others | Section::Unrouted => 3,
             Section::Changes => 5,
         }
     }
@@ -145,17 +168,7 @@ const fn at_most(must: f64, goal: f64) -> Bound {
 const DOWNLOADS: Workload =
     Workload { what: "GET 1 MiB, 16 connections", connections: 16, response_bytes: HUGE, ..GET };
 
-/// The bounds on the CPU time for HTTP/2 clients and HTTP/1 backends, with and without TLS.
-const HTTP2_TO_HTTP1: Comparison =
-    Comparison::Each { haproxy: at_most(1.15, 0.85), nginx: at_most(0.95, 0.95) };
-
-/// The HTTP/2 workload, with at least as many concurrent requests as the 64-connection HTTP/1 workloads.
-const HTTP2: Workload = Workload {
-    what: "HTTP/2 GET 1 KiB, 16 connections of 8 streams",
-    connections: 16,
-    http2_streams: Some(8),
-    ..GET
-};
+const WRK: Workload = Workload { what: "GET 1 KiB from wrk, 64 connections", tool: Some(Tool::Wrk), ..GET };
 
 /// The request rate per second for latency measurements. `AT_RATE` sets the number of connections.
 const RATE: u32 = 2_000;
@@ -172,6 +185,8 @@ const MEMORY: &str = "memory";
 /// The state of one benchmark run.
 struct Run<'a> {
     args: &'a Args,
+    /// The sections to run, in order.
+    sections: Vec<Section>,
     note: fn(&str),
     report: Report,
     begun: Instant,
@@ -180,9 +195,19 @@ struct Run<'a> {
 /// Runs the benchmark. `note` receives progress messages.
 pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let found = baselines::detect();
-    for baseline in found.iter().filter(|baseline| baseline.version.is_none()) {
+    let mut sections = Section::value_variants().to_vec();
+    sections.retain(|section| args.only.is_empty() || args.only.contains(section));
+    let mut programs = found.clone();
+    for tool in [Tool::Wrk, Tool::H2load] {
+        if sections.iter().any(|section| section.tool() == Some(tool)) {
+            let program = tool.detect();
+            sections.retain(|section| program.version.is_some() || section.tool() != Some(tool));
+            programs.push(program);
+        }
+    }
+    for baseline in programs.iter().filter(|baseline| baseline.version.is_none()) {
         let how = format!("{} is not installed: `apt-get install {}`", baseline.name, baseline.package);
-        if args.require_peers {
+        if args.require_peers || (sections.is_empty() && !found.contains(baseline)) {
             bail!("{how}");
         }
         note(&format!("{how}; measuring without it"));
@@ -197,14 +222,21 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let limit = u64::from(args.resting) + DESCRIPTORS;
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, limit.min(hard), hard).context("cannot raise the open file limit")?;
-    let report = Report { cores: machine::cores(), peers: found.clone(), ..Report::default() };
-    let mut run = Run { args, note, report, begun: Instant::now() };
+    let report = Report { cores: machine::cores(), peers: programs, ..Report::default() };
+    let mut run = Run { args, sections, note, report, begun: Instant::now() };
     let peers = found.iter().filter(|baseline| baseline.version.is_some()).count() as u32;
-    let windows: u32 = run.sections().map(|section| section.windows(1 + peers)).sum();
+    let proxies = 1 + peers + u32::from(args.versus.is_some());
+    let window = |section: &Section| match section.tool() {
+        Some(_) => run.window().max(rounds::TOOL_SLICE_MAX),
+        // The balancer settles before each window.
+        None if *section == Section::Scrapes => run.window() + Duration::from_secs(1),
+        None => run.window(),
+    };
+    let round: Duration = run.sections.iter().map(|section| window(section) * section.windows(proxies)).sum();
     let large =
-        run.sections().filter(|section| matches!(section, Section::Unrouted | Section::Scrapes)).count();
+        run.sections.iter().filter(|section| matches!(section, Section::Unrouted | Section::Scrapes)).count();
     let setup = Duration::from_secs(45) + catalogs::SETUP_TIME * large as u32;
-    let total = Duration::from_millis(args.window_ms) * args.rounds * windows + setup;
+    let total = round * args.rounds + setup;
     note(&format!("estimated duration: {} s", total.as_secs()));
     run.report.load.push(("before".into(), machine::load_average()));
     let measured = tokio::time::timeout(2 * total + Duration::from_secs(60), run.measure(dir.path(), &found));
@@ -226,35 +258,53 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
         "for 1 MiB responses, haproxy splices and nginx has a 256 KiB buffer and no temporary files".into(),
         "proxies, backends and load generator share the machine; CPU time covers only the proxy".into(),
     ]);
+    run.report.method.extend(args.versus.as_deref().map(servers::describe_other));
     run.report.seconds = run.begun.elapsed().as_secs_f64();
     Ok(run.report)
 }
 
-impl<'a> Run<'a> {
-    /// Returns the selected sections in the order in which they run.
-    fn sections(&self) -> impl Iterator<Item = Section> + use<'a> {
-        let only = &self.args.only;
-        let all = Section::value_variants().iter().copied();
-        all.filter(move |section| only.is_empty() || only.contains(section))
+impl Run<'_> {
+    /// Starts the balancer, the baselines and the balancer of `--versus`.
+    async fn proxies(
+        &self,
+        dir: &Path,
+        setup: Setup<'_>,
+        backends: &[SocketAddr],
+        found: &[Baseline],
+    ) -> Result<Vec<Proxy>> {
+        let mut proxies = Box::pin(Proxy::all(dir, setup, backends, found)).await?;
+        proxies.extend(self.other_build(dir, setup, backends).await?);
+        Ok(proxies)
+    }
+
+    async fn other_build(
+        &self,
+        dir: &Path,
+        setup: Setup<'_>,
+        backends: &[SocketAddr],
+    ) -> Result<Option<Proxy>> {
+        let Some(other) = &self.args.versus else { return Ok(None) };
+        Ok(Some(Box::pin(Proxy::of_build(Some(other), dir, setup, backends)).await?.0))
     }
 
     async fn measure(&mut self, dir: &Path, found: &[Baseline]) -> Result<()> {
         let backends = [Backend::start().await?, Backend::start().await?, Backend::start().await?];
         let addresses = backends.each_ref().map(|backend| backend.address);
-        let proxies = Proxy::all(dir, Setup::Bare, &addresses, found).await?;
+        let proxies = self.proxies(dir, Setup::Bare, &addresses, found).await?;
         let has = if machine::uses_io_uring(proxies[0].pid) { "uses" } else { "cannot use" };
         self.report.method.push(format!("the balancer {has} io_uring here"));
-        for section in self.sections() {
+        for section in self.sections.clone() {
             match section {
+                Section::Wrk => self.compare(&proxies, &WRK, Comparison::Nginx(at_most(0.85, 0.65))).await?,
                 Section::Http1 => {
                     for (work, comparison) in workloads() {
                         self.compare(&proxies, &work, comparison).await?;
                     }
                 }
                 Section::Downloads => self.downloads(dir, &addresses, found).await?,
-                Section::Http2 => self.compare(&proxies, &HTTP2, HTTP2_TO_HTTP1).await?,
+                Section::Http2 => self.http2(&proxies).await?,
                 Section::Http2Tls => self.http2_tls(dir, &addresses, found).await?,
-                Section::H2c => self.h2c(dir, found).await?,
+                Section::H2c => Box::pin(self.h2c(dir, found)).await?,
                 Section::Reconnects => Box::pin(self.reconnects(dir, &addresses, found)).await?,
                 Section::NoIoUring => Box::pin(self.no_io_uring(dir, &addresses, found)).await?,
                 Section::Others => Box::pin(self.others(dir, &addresses)).await?,
@@ -274,33 +324,13 @@ impl<'a> Run<'a> {
     }
 
     async fn downloads(&mut self, dir: &Path, addresses: &[SocketAddr], found: &[Baseline]) -> Result<()> {
-        let proxies = Proxy::all(dir, Setup::Downloads, addresses, found).await?;
+        let proxies = self.proxies(dir, Setup::Downloads, addresses, found).await?;
         self.compare(&proxies, &DOWNLOADS, Comparison::Nginx(at_most(0.8, 0.6))).await?;
         shut_down(proxies).await
     }
 
-    async fn http2_tls(&mut self, dir: &Path, addresses: &[SocketAddr], found: &[Baseline]) -> Result<()> {
-        let certificate = Certificate::issue(&dir.join("certificate"))?;
-        let proxies = Proxy::all(dir, Setup::Tls(&certificate), addresses, found).await?;
-        let work = Workload { what: "HTTP/2 GET 1 KiB with TLS", ..HTTP2 };
-        self.compare(&proxies, &work, HTTP2_TO_HTTP1).await?;
-        shut_down(proxies).await
-    }
-
-    async fn h2c(&mut self, dir: &Path, found: &[Baseline]) -> Result<()> {
-        let backends =
-            [Backend::start_http2().await?, Backend::start_http2().await?, Backend::start_http2().await?];
-        let addresses = backends.each_ref().map(|backend| backend.address);
-        let proxies = Proxy::all(dir, Setup::H2c, &addresses, found).await?;
-        let work = Workload { what: "HTTP/2 GET 1 KiB to HTTP/2 backends", ..HTTP2 };
-        self.compare(&proxies, &work, Comparison::Haproxy(at_most(1.15, 1.0))).await?;
-        let calls = Workload { what: "gRPC calls of 1 KiB", posts: true, ..HTTP2 };
-        self.compare(&proxies, &calls, Comparison::Haproxy(at_most(0.8, 0.8))).await?;
-        shut_down(proxies).await
-    }
-
     async fn no_io_uring(&mut self, dir: &Path, addresses: &[SocketAddr], found: &[Baseline]) -> Result<()> {
-        let proxies = Proxy::all(dir, Setup::NoIoUring, addresses, found).await?;
+        let proxies = self.proxies(dir, Setup::NoIoUring, addresses, found).await?;
         let work = Workload { what: "GET 1 KiB without io_uring", ..GET };
         self.compare_cpu(&proxies, &work, Comparison::Nginx(at_most(0.85, 0.85))).await?;
         shut_down(proxies).await
@@ -379,11 +409,9 @@ impl<'a> Run<'a> {
             Figures { section, what: work.what.into(), unit, proxies, rounds }
         };
         self.report.lines.extend(figures(CPU, "µs", Sample::micros).lines(comparison));
-        if work.http2_streams.is_none() {
-            let must = if work.connections > 64 { 0.95 } else { 1.0 };
-            let comparison = Comparison::Better(Bound::AtLeast { must, goal: must });
-            self.report.lines.extend(figures(RATES, "/s", Sample::rate).lines(comparison));
-        }
+        let must = if work.connections > 64 { 0.95 } else { 1.0 };
+        let comparison = Comparison::Better(Bound::AtLeast { must, goal: must });
+        self.report.lines.extend(figures(RATES, "/s", Sample::rate).lines(comparison));
         self.progress(work.what);
         Ok(())
     }

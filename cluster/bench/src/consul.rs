@@ -166,7 +166,12 @@ impl Http {
 
     /// Reads the whole response without parsing it, and returns its index.
     pub async fn get(&mut self, path: &str) -> Result<u64> {
-        let mut response = self.send(Method::GET, path, Bytes::new()).await?;
+        self.request(Method::GET, path).await
+    }
+
+    /// Like [`Http::get`], with any method.
+    pub async fn request(&mut self, method: Method, path: &str) -> Result<u64> {
+        let mut response = self.send(method, path, Bytes::new()).await?;
         while response.body_mut().frame().await.transpose()?.is_some() {}
         Ok(index(&response))
     }

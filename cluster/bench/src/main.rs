@@ -8,6 +8,7 @@
 //! | `balancer` | Measures the balancer against HAProxy and nginx, also with sick instances, and the cost of stored routes |
 //! | `deploys` | Counts failed requests while a whole cluster is restarted and reconfigured |
 //! | `certificates` | Measures a balancer with many automatic certificates, against HAProxy |
+//! | `training` | Runs the workload for a profile-guided build |
 //! | `drains` | Times drain barriers, for `registry` and `deploys` |
 //! | `machine` | Reads CPU and memory usage from the kernel |
 //! | `servers` | Finds and runs `registry-node` and `balancer` |
@@ -27,6 +28,7 @@ mod net;
 mod registry;
 mod report;
 mod servers;
+mod training;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -44,13 +46,24 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[command(name = "cluster-bench", version = flux_runtime::VERSION, max_term_width = 100)]
 struct Cli {
     #[command(subcommand)]
-    bench: Bench,
+    task: Task,
+    /// Run the servers of this `cluster` executable, such as /usr/bin/flux-cluster [default: the one built with this program].
+    #[arg(long, global = true, value_name = "FILE", value_parser = servers::parse_executable)]
+    executable: Option<PathBuf>,
     /// Output format.
     #[arg(short, long, value_enum, default_value_t, global = true)]
     output: Format,
     /// Accepted because it is a global flag of `cluster`. Benchmarks always use a temporary directory.
     #[arg(long, global = true, hide = true, value_name = "DIR")]
     dir: Option<PathBuf>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Task {
+    #[command(flatten)]
+    Bench(Bench),
+    /// Send the fixed mix of requests that trains a profile-guided build. Needs h2load, from Debian's nghttp2-client.
+    Train,
 }
 
 #[derive(Debug, Subcommand)]
@@ -117,16 +130,30 @@ fn main() -> ExitCode {
 }
 
 async fn run(cli: &Cli) -> Result<()> {
+    if let Some(executable) = &cli.executable {
+        servers::select(executable)?;
+    }
     if cli.dir.is_some() {
         note("warning: --dir has no effect with `bench`, which uses a temporary directory");
     }
     servers::prepare()?;
     let mut signals = Signals::new()?;
-    let report = tokio::select! {
-        // Dropping this future kills the processes that it started.
-        report = Box::pin(cli.bench.run()) => report?,
-        () = signals.recv() => bail!("interrupted; all processes were stopped"),
+    let task = async {
+        match &cli.task {
+            Task::Bench(bench) => Box::pin(measure(bench, cli)).await,
+            Task::Train => training::run(note).await,
+        }
     };
+    tokio::select! {
+        // Dropping this future kills the processes that it started.
+        result = task => result,
+        () = signals.recv() => bail!("interrupted; all processes were stopped"),
+    }
+}
+
+async fn measure(bench: &Bench, cli: &Cli) -> Result<()> {
+    let mut report = Box::pin(bench.run()).await?;
+    report.method.push(format!("executable: {}", servers::command("balancer")?.get_program().display()));
     match cli.output {
         Format::Json => print_line(&serde_json::to_string_pretty(&report)?),
         Format::Table => print_line(&report.table()),
@@ -135,7 +162,7 @@ async fn run(cli: &Cli) -> Result<()> {
         bail!("some measurements failed: {}", report.failed.join("; "));
     }
     match report.missed() {
-        missed if missed > 0 && cli.bench.checks() => bail!("{missed} results miss their required bounds"),
+        missed if missed > 0 && bench.checks() => bail!("{missed} results miss their required bounds"),
         _ => Ok(()),
     }
 }

@@ -16,6 +16,7 @@ mod pipeline;
 mod scale;
 mod security;
 mod store;
+pub(crate) mod training;
 mod watchers;
 mod writes;
 
@@ -34,6 +35,7 @@ use super::{
     etcd::{self, Etcd},
     machine,
     report::{Baseline, Line, Report},
+    servers,
 };
 
 /// Arguments of the registry benchmark.
@@ -49,6 +51,9 @@ pub(crate) struct Args {
     /// Run the writes section only with these numbers of callers [default: 1,16,64,256].
     #[arg(long, value_delimiter = ',', value_name = "N", value_parser = writes::parse_callers)]
     callers: Vec<usize>,
+    /// In the writes section, also measure the nodes of this `cluster` executable, with the first log store.
+    #[arg(long, value_name = "FILE", value_parser = servers::parse_executable)]
+    versus: Option<PathBuf>,
     /// Number of rounds of each comparison. The result is their median.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
@@ -257,6 +262,7 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     }
     run.report.method = run.method();
     run.report.method.extend(sections.contains(&Section::Consul).then(consul::method));
+    run.report.method.extend(args.versus.as_deref().map(servers::describe_other));
     run.report.seconds = run.begun.elapsed().as_secs_f64();
     Ok(run.report)
 }

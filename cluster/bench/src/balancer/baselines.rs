@@ -32,6 +32,7 @@ use crate::{
     external::spawn,
     net::{connect, free_port},
     report::Baseline,
+    servers,
 };
 
 /// Time for a proxy to start serving requests.
@@ -52,8 +53,11 @@ pub(super) fn version(program: &str, flag: &str) -> Option<String> {
     let output = Command::new(program).arg(flag).stdin(Stdio::null()).output().ok()?;
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8_lossy(&text).into_owned();
-    let version =
-        text.lines().next()?.split_whitespace().find(|w| w.contains(|c: char| c.is_ascii_digit()))?;
+    let version = text
+        .lines()
+        .next()?
+        .split_whitespace()
+        .find(|w| *w != program && w.contains(|c: char| c.is_ascii_digit()))?;
     Some(version.trim_start_matches("nginx/").to_owned())
 }
 
@@ -172,6 +176,8 @@ pub(super) enum Setup<'a> {
     OneRouted,
     /// A route to each of many services.
     AllRouted,
+    /// Common settings that are not the defaults, for training.
+    Alternatives,
 }
 
 impl Setup<'_> {
@@ -191,6 +197,7 @@ impl Setup<'_> {
             Setup::NoIoUring => "no-io-uring",
             Setup::OneRouted => "one-routed",
             Setup::AllRouted => "all-routed",
+            Setup::Alternatives => "alternatives",
         };
         let dir = parent.join(format!("{name}-{setup}"));
         std::fs::create_dir_all(&dir)?;
@@ -219,6 +226,7 @@ impl Setup<'_> {
                 dir.join("users").display()
             )),
             Setup::NoIoUring => Some("ioUring: false\n".to_owned()),
+            Setup::Alternatives => Some("strategy: adaptive\ncompress: true\nioUring: false\n".to_owned()),
             Setup::OneRouted => Some("routes:\n- {service: bench}\n".to_owned()),
             Setup::AllRouted => {
                 let route = |n| format!("- {{match: {{host: s{n}.example}}, service: other-{n}}}\n");
@@ -266,7 +274,18 @@ impl Drop for KillOnDrop {
 impl Proxy {
     /// Starts the balancer and a single-node registry in which the backends are registered.
     pub async fn ours(dir: &Path, setup: Setup<'_>, backends: &[SocketAddr]) -> Result<(Proxy, Registry)> {
-        let (dir, tls) = (setup.dir(dir, "balancer")?, setup.tls_client());
+        Self::of_build(None, dir, setup, backends).await
+    }
+
+    /// Like [`Proxy::ours`], but runs the balancer of the `other` executable if there is one.
+    pub async fn of_build(
+        other: Option<&Path>,
+        dir: &Path,
+        setup: Setup<'_>,
+        backends: &[SocketAddr],
+    ) -> Result<(Proxy, Registry)> {
+        let name = if other.is_some() { servers::OTHER } else { "balancer" };
+        let (dir, tls) = (setup.dir(dir, name)?, setup.tls_client());
         let tls_address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
         if matches!(setup, Setup::Passwords) {
             std::fs::write(dir.join("users"), flood::USERS)?;
@@ -284,6 +303,7 @@ impl Proxy {
                 spec.unset_flag("--port");
             }
             spec.set_flag("--workers", "2");
+            spec.env.extend(other.map(servers::variable));
             Ok(())
         };
         let (cluster, registry) = launch(dir.join("cluster"), 1, adjust).await?;
@@ -298,7 +318,7 @@ impl Proxy {
         }
         let address = http.trim_start_matches("http://").parse().context("invalid balancer address")?;
         let http2 = if tls.is_some() { tls_address } else { address };
-        let proxy = Proxy { name: "balancer", address, http2, tls, pid, process: Process::Ours(cluster) };
+        let proxy = Proxy { name, address, http2, tls, pid, process: Process::Ours(cluster) };
         Ok((proxy.ready(backends.len()).await?, registry))
     }
 
@@ -444,11 +464,17 @@ impl Proxy {
 
     /// Returns clients that send `work` to this proxy.
     pub fn callers(&self, work: &Workload) -> Callers {
-        Callers::new(
-            if work.http2_streams.is_some() || self.tls.is_some() { self.http2 } else { self.address },
-            self.tls.clone(),
-            work,
-        )
+        Callers::new(self.address_for(work), self.tls.clone(), work)
+    }
+
+    /// Returns the URL that `work` requests.
+    pub fn url(&self, work: &Workload) -> String {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}{}", self.address_for(work), work.path())
+    }
+
+    fn address_for(&self, work: &Workload) -> SocketAddr {
+        if work.http2_streams.is_some() || self.tls.is_some() { self.http2 } else { self.address }
     }
 
     /// Opens `count` idle connections, each of which has served one request.

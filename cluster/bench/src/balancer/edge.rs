@@ -44,6 +44,7 @@ impl Run<'_> {
         found: &[Baseline],
     ) -> Result<()> {
         let mut proxies = vec![Box::pin(Proxy::ours(dir, Setup::Gzip(0), addresses)).await?.0];
+        proxies.extend(self.other_build(dir, Setup::Gzip(0), addresses).await?);
         let ours = load::compressed_bytes(proxies[0].address, &GZIP).await?;
         let has_nginx = found.iter().any(|baseline| baseline.name == "nginx" && baseline.version.is_some());
         for level in (1..=9).filter(|_| has_nginx) {
@@ -69,7 +70,7 @@ impl Run<'_> {
         addresses: &[SocketAddr],
         found: &[Baseline],
     ) -> Result<()> {
-        let proxies = Proxy::all(dir, Setup::Tcp, addresses, found).await?;
+        let proxies = self.proxies(dir, Setup::Tcp, addresses, found).await?;
         let small = Workload { what: "TCP, 1 KiB messages, 64 connections", ..GET };
         for work in [small, Workload { what: "TCP, 1 MiB messages, 16 connections", ..DOWNLOADS }] {
             self.compare_cpu(&proxies, &work, Comparison::Haproxy(at_most(1.0, 1.0))).await?;

@@ -1,7 +1,10 @@
 //! Turns the measurements of the proxies into ratios for the report.
 
 use super::baselines::Proxy;
-use crate::report::{Bound, Line, median, with_unit};
+use crate::{
+    report::{Bound, Line, median, with_unit},
+    servers::OTHER,
+};
 
 /// The baseline that the balancer's result is divided by, and the bound on the ratio.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +46,8 @@ impl Figures<'_> {
                 names.iter().map(|&name| self.versus(name, &[name], None)).collect()
             }
         };
-        let mut lines: Vec<Line> = lines.into_iter().flatten().collect();
+        let mut lines: Vec<Line> =
+            lines.into_iter().chain([self.versus(OTHER, &[OTHER], None)]).flatten().collect();
         if lines.is_empty() {
             let ours = self.rounds.iter().map(|round| round[0]).collect();
             lines

@@ -1,13 +1,14 @@
-//! The HTTP load generator and the backends. Both are minimal, because they share the CPUs with the proxies.
+//! The built-in HTTP/1 load generator and the backends. Both are minimal, because they share the CPUs with the proxies.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    net::SocketAddr,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result, bail};
-use futures_util::future::try_join_all;
-use http_body_util::{
-    BodyExt as _, Full, StreamBody,
-    combinators::{BoxBody, MapFrame},
-};
+use http_body_util::{BodyExt as _, Full, StreamBody, combinators::BoxBody};
 use hyper::{
     body::{Bytes, Frame, Incoming},
     server::conn::http2,
@@ -17,30 +18,24 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
+    runtime::Runtime,
     task::{AbortHandle, JoinSet},
     time::Instant,
 };
-use tokio_util::either::Either;
+
+use super::{grpc::MESSAGE, tools::Tool};
 
 /// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size of a small body in bytes.
-const SMALL: usize = 1 << 10;
+pub(super) const SMALL: usize = 1 << 10;
 /// The size of a large body in bytes.
 pub(super) const LARGE: usize = 64 << 10;
 /// The size of an HTML page in bytes. It is requested with gzip.
 pub(super) const PAGE: usize = 50 << 10;
 /// The size of a download in bytes.
 pub(super) const HUGE: usize = 1 << 20;
-
-/// A gRPC message that has [`SMALL`] bytes with its prefix.
-static MESSAGE: [u8; SMALL] = {
-    let (mut message, len) = ([0; SMALL], (SMALL as u16 - 5).to_be_bytes());
-    message[3] = len[0];
-    message[4] = len[1];
-    message
-};
 
 /// The path of each body size. The last also serves all other paths, such as those of health checks.
 const PATHS: [(&str, usize); 4] = [("/huge", HUGE), ("/page", PAGE), ("/large", LARGE), ("/small", SMALL)];
@@ -55,8 +50,10 @@ pub(super) struct Workload {
     pub response_bytes: usize,
     /// Whether each request uses a new connection.
     pub closes: bool,
-    /// If set, use HTTP/2 with this many concurrent streams per connection.
+    /// If set, use HTTP/2 with this many concurrent streams per connection. This needs h2load.
     pub http2_streams: Option<usize>,
+    /// The program that sends the requests in place of [`Callers`].
+    pub tool: Option<Tool>,
 }
 
 /// The basic workload.
@@ -67,11 +64,16 @@ pub(super) const GET: Workload = Workload {
     response_bytes: SMALL,
     closes: false,
     http2_streams: None,
+    tool: None,
 };
 
 impl Workload {
+    pub fn path(&self) -> &'static str {
+        PATHS.iter().find(|(_, len)| *len == self.response_bytes).map_or("/", |(path, _)| path)
+    }
+
     fn request(&self) -> Vec<u8> {
-        let path = PATHS.iter().find(|(_, len)| *len == self.response_bytes).map_or("/", |(path, _)| path);
+        let path = self.path();
         let close = if self.closes { "connection: close\r\n" } else { "" };
         match self.posts {
             false if self.response_bytes == PAGE => {
@@ -213,10 +215,6 @@ pub(super) async fn idle(address: SocketAddr) -> Result<TcpStream> {
     caller.stream.context("the connection was not kept alive")
 }
 
-/// Hides the length of a body, which gRPC clients do not announce.
-type Unchanged = fn(Frame<Bytes>) -> Frame<Bytes>;
-type Sender = hyper::client::conn::http2::SendRequest<MapFrame<Full<Bytes>, Unchanged>>;
-
 /// The clients of one workload. Their connections are reused across calls.
 pub(super) struct Callers {
     address: SocketAddr,
@@ -224,21 +222,17 @@ pub(super) struct Callers {
     tls: Option<Arc<flux_tls::Client>>,
     work: Workload,
     idle: Vec<Caller>,
-    senders: Vec<Sender>,
 }
 
 impl Callers {
     /// Creates the clients without connecting them.
     pub fn new(address: SocketAddr, tls: Option<Arc<flux_tls::Client>>, work: &Workload) -> Callers {
-        Callers { address, tls, work: *work, idle: Vec::new(), senders: Vec::new() }
+        Callers { address, tls, work: *work, idle: Vec::new() }
     }
 
-    /// Sends requests in a closed loop for `window`, at least one per HTTP/1 client. Returns the number of requests,
+    /// Sends requests in a closed loop for `window`, at least one per client. Returns the number of requests,
     /// and fails if any request fails.
     pub async fn closed_loop(&mut self, window: Duration) -> Result<u64> {
-        if let Some(streams) = self.work.http2_streams {
-            return self.closed_loop_http2(streams, window).await;
-        }
         let end = Instant::now() + window;
         let task_for = |_, mut caller: Caller| async move {
             let mut completed = 0;
@@ -249,20 +243,6 @@ impl Callers {
             Ok((caller, completed))
         };
         Ok(self.each(window, task_for).await?.iter().sum())
-    }
-
-    async fn closed_loop_http2(&mut self, streams: usize, window: Duration) -> Result<u64> {
-        while self.senders.len() < self.work.connections {
-            self.senders.push(connect_http2(self.address, self.tls.as_deref()).await?);
-        }
-        let end = Instant::now() + window;
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let uri: http::Uri = format!("{scheme}://{}/small", self.address).parse()?;
-        let task_for = |sender: &Sender| {
-            try_join_all((0..streams).map(|_| stream_loop(sender.clone(), uri.clone(), self.work, end)))
-        };
-        let tasks = self.senders.iter().map(task_for).collect();
-        Ok(gather(tasks, self.work.what, window).await?.iter().flatten().sum())
     }
 
     /// Sends `rate` HTTP/1 requests per second, rotating over the connections. Returns the latencies in milliseconds.
@@ -319,55 +299,6 @@ pub(super) async fn resumes(address: SocketAddr, tls: &flux_tls::Client) -> Resu
     Ok(stream.get_ref().1.handshake_kind() == Some(flux_tls::rustls::HandshakeKind::Resumed))
 }
 
-/// Opens an HTTP/2 connection, over TLS or with prior knowledge. It closes when its last sender is dropped.
-async fn connect_http2(address: SocketAddr, tls: Option<&flux_tls::Client>) -> Result<Sender> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    let stream = match tls {
-        Some(tls) => Either::Left(tls.connect(&address.ip().to_string(), stream).await?),
-        None => Either::Right(stream),
-    };
-    let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
-    let (sender, connection) = handshake.await.context("the HTTP/2 handshake failed")?;
-    tokio::spawn(connection);
-    Ok(sender)
-}
-
-async fn stream_loop(mut sender: Sender, uri: http::Uri, work: Workload, end: Instant) -> Result<u64> {
-    let mut completed = 0;
-    while Instant::now() < end {
-        let (head, body) = match work.posts {
-            true => {
-                let head = hyper::Request::post(uri.clone()).header("content-type", "application/grpc");
-                (head.header("te", "trailers"), Full::new(Bytes::from_static(&MESSAGE)))
-            }
-            false => (hyper::Request::get(uri.clone()), Full::default()),
-        };
-        let unchanged: Unchanged = |frame| frame;
-        let request = head.body(body.map_frame(unchanged))?;
-        sender.ready().await?;
-        let response = sender.send_request(request).await?;
-        if response.status() != hyper::StatusCode::OK {
-            bail!("unexpected status {}", response.status());
-        }
-        let body = response.into_body().collect().await?;
-        if work.posts
-            && body
-                .trailers()
-                .and_then(|trailers| trailers.get("grpc-status"))
-                .is_none_or(|status| status != "0")
-        {
-            bail!("the call did not end with grpc-status 0");
-        }
-        let len = body.to_bytes().len();
-        if len != work.response_bytes {
-            bail!("the response body has {len} bytes, expected {}", work.response_bytes);
-        }
-        completed += 1;
-    }
-    Ok(completed)
-}
-
 /// Answers a POST as a unary gRPC call, and any other request with the small body.
 async fn respond_http2(
     request: hyper::Request<Incoming>,
@@ -396,6 +327,10 @@ async fn gather<T: 'static>(mut callers: JoinSet<Result<T>>, what: &str, window:
     };
     tokio::time::timeout(window + TIMEOUT, all).await.with_context(|| format!("{what}: timed out"))?
 }
+
+/// The threads of the backends. Real clients and backends are scheduled separately. Sharing the generator's threads would
+/// change how many requests a proxy finds each time it wakes, and so its CPU time.
+static BACKENDS: LazyLock<std::io::Result<Runtime>> = LazyLock::new(Runtime::new);
 
 /// An in-process backend that responds with a body of a fixed size. It stops accepting connections when dropped.
 #[derive(Debug)]
@@ -437,9 +372,10 @@ impl Backend {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let runtime = BACKENDS.as_ref().context("cannot start the threads of the backends")?;
+        let listener = runtime.spawn(TcpListener::bind("127.0.0.1:0")).await??;
         let address = listener.local_addr()?;
-        let task = tokio::spawn(async move {
+        let task = runtime.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 drop(stream.set_nodelay(true));
                 tokio::spawn(serve(stream));

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{
     Run, at_most,
-    baselines::{Proxy, Setup},
+    baselines::Setup,
     certificate::Certificate,
     figures::Comparison,
     load::{self, GET, Workload},
@@ -27,7 +27,7 @@ impl Run<'_> {
     ) -> Result<()> {
         let dir = dir.join("reconnects");
         let certificate = Certificate::issue(&dir.join("certificate"))?;
-        let mut proxies = Proxy::all(&dir, Setup::Tls(&certificate), addresses, found).await?;
+        let mut proxies = self.proxies(&dir, Setup::Tls(&certificate), addresses, found).await?;
         for proxy in &mut proxies {
             proxy.tls = Some(certificate.http1_client()?);
         }

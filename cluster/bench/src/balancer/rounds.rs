@@ -18,6 +18,9 @@ use crate::machine;
 /// Maximum length of a slice. It spans thousands of requests, so the first and last ones have little effect.
 const SLICE_MAX: Duration = Duration::from_millis(200);
 
+/// Maximum length of a slice of wrk or h2load, which open new connections for each one.
+pub(super) const TOOL_SLICE_MAX: Duration = Duration::from_secs(1);
+
 /// Unmeasured time before each slice when services change. By its end, the balancer's deferred work has started and
 /// that of the previous slice has finished.
 const WARM_UP: Duration = Duration::from_millis(100);
@@ -70,14 +73,18 @@ pub(super) async fn round(sides: &[Side<'_>], work: &Workload, window: Duration)
     let before: Vec<Duration> = sides.iter().map(cpu).collect();
     let mut callers: Vec<Callers> = sides.iter().map(|side| side.proxy.callers(work)).collect();
     let mut samples = vec![Sample::default(); sides.len()];
-    for (nth, slice) in order(sides.len(), window) {
+    let slice_max = if work.tool.is_some() { TOOL_SLICE_MAX } else { SLICE_MAX };
+    for (nth, slice) in order(sides.len(), window, slice_max) {
         let (Side { proxy, changing }, sample) = (sides[nth], &mut samples[nth]);
         let (changing, changing_since) = (changing.map(Services::change), Instant::now());
         if sides.iter().any(|side| side.changing.is_some()) {
             callers[nth].closed_loop(WARM_UP).await?;
         }
         let begun = Instant::now();
-        let completed = callers[nth].closed_loop(slice).await;
+        let completed = match work.tool {
+            Some(tool) => Box::pin(tool.closed_loop(proxy, work, slice)).await,
+            None => callers[nth].closed_loop(slice).await,
+        };
         sample.completed += completed.with_context(|| format!("through {}", proxy.name))?;
         sample.took += begun.elapsed();
         if let Some(changing) = changing {
@@ -102,7 +109,7 @@ pub(super) async fn round_at_rate(
 ) -> Result<Vec<Vec<f64>>> {
     let mut callers: Vec<Callers> = proxies.iter().map(|proxy| proxy.callers(work)).collect();
     let mut millis = vec![Vec::new(); proxies.len()];
-    for (nth, slice) in order(proxies.len(), window) {
+    for (nth, slice) in order(proxies.len(), window, SLICE_MAX) {
         begins(nth);
         millis[nth].extend(callers[nth].fixed_rate(rate, slice).await?);
     }
@@ -110,8 +117,8 @@ pub(super) async fn round_at_rate(
 }
 
 /// Returns the side and duration of each slice, so that each of `sides` gets one `window` in total.
-fn order(sides: usize, window: Duration) -> impl Iterator<Item = (usize, Duration)> {
-    let slices = window.as_millis().div_ceil(SLICE_MAX.as_millis()) as u32;
+fn order(sides: usize, window: Duration, slice_max: Duration) -> impl Iterator<Item = (usize, Duration)> {
+    let slices = window.as_millis().div_ceil(slice_max.as_millis()) as u32;
     (0..slices).flat_map(move |_| {
         let mut each: Vec<_> = (0..sides).map(|nth| (nth, window / slices)).collect();
         fastrand::shuffle(&mut each);

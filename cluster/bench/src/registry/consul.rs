@@ -10,7 +10,10 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Run, nodes::Nodes};
+use super::{
+    Run,
+    nodes::{self, Nodes},
+};
 use crate::{
     consul::{Consul, Http, Reader, Resolver, Server},
     load::{Window, closed_loop},
@@ -131,7 +134,8 @@ async fn fill(servers: &[Server]) -> Result<()> {
     Ok(())
 }
 
-async fn apply(load: Load, server: Server, window: Duration) -> Result<Window> {
+/// Returns the callers of `load`. One of the two lists is empty.
+async fn callers(load: Load, server: Server) -> Result<(Vec<Reader>, Vec<Resolver>)> {
     let (mut readers, mut resolvers) = (Vec::new(), Vec::new());
     for _ in 0..CALLERS {
         match load {
@@ -145,6 +149,22 @@ async fn apply(load: Load, server: Server, window: Duration) -> Result<Window> {
             }
         }
     }
+    Ok((readers, resolvers))
+}
+
+/// Sends a fixed number of each request, for [`crate::training`].
+pub(super) async fn train(servers: &[Server]) -> Result<()> {
+    fill(servers).await?;
+    for (_, load) in STEPS {
+        let (readers, resolvers) = callers(load, servers[0]).await?;
+        nodes::fill(readers, 0..200).await?;
+        nodes::fill(resolvers, 0..2_000).await?;
+    }
+    Ok(())
+}
+
+async fn apply(load: Load, server: Server, window: Duration) -> Result<Window> {
+    let (readers, resolvers) = callers(load, server).await?;
     Ok(match load {
         Load::Http { .. } => closed_loop(readers, 1, window).await,
         Load::Dns { .. } => closed_loop(resolvers, 1, window).await,

@@ -1,6 +1,6 @@
 //! Measures keys and locks beside etcd and Consul, in alternating windows.
 
-mod callers;
+pub(super) mod callers;
 mod handover;
 
 use std::time::Duration;

@@ -16,6 +16,7 @@ use crate::{
     load::{Caller, explain},
     machine,
     net::{connect, connect_with, free_addresses},
+    servers,
 };
 
 /// The size of an instance record, and of a value in etcd.
@@ -86,6 +87,15 @@ impl Nodes {
     /// Starts the nodes in `dir` and waits until they are ready.
     pub async fn launch(dir: &Path, log_store: &str) -> Result<Self> {
         Self::launch_with(dir, log_store, Cluster::launch).await
+    }
+
+    /// Like [`Nodes::launch`], but runs the nodes of the `other` executable if there is one.
+    pub async fn launch_build(other: Option<&Path>, dir: &Path, log_store: &str) -> Result<Self> {
+        let launch = |mut options: Options| {
+            options.env.extend(other.map(servers::variable));
+            Cluster::launch(options)
+        };
+        Self::launch_with(dir, log_store, launch).await
     }
 
     /// Like [`Nodes::launch`], with TLS and tokens.
@@ -185,6 +195,13 @@ impl Nodes {
     /// Restarts a node without waiting for it; see [`Nodes::ready`].
     pub async fn start(&self, name: &str) -> Result<()> {
         Ok(self.cluster.start(name).await?)
+    }
+
+    /// Stops a node gracefully, starts it again and waits until it is ready.
+    pub async fn restart(&self, name: &str) -> Result<()> {
+        self.cluster.stop(name).await?;
+        self.start(name).await?;
+        self.ready(name).await
     }
 
     /// Kills a node, starts it again and waits until it is ready.

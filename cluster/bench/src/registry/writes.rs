@@ -14,6 +14,7 @@ use crate::{
     load::{Window, closed_loop},
     machine,
     report::{Bound, Line, median, with_unit},
+    servers::OTHER,
 };
 
 pub(super) const NAME: &str = "writes";
@@ -63,17 +64,20 @@ fn steps(run: &Run<'_>) -> Vec<Step> {
 }
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
-    let ways = 2 * run.args.log_store.len() as u32 + u32::from(run.etcd_version.is_some());
+    let registries = run.args.log_store.len() as u32 + u32::from(run.args.versus.is_some());
+    let ways = 2 * registries + u32::from(run.etcd_version.is_some());
     run.window().mul_f64(1.15) * ways * run.rounds() * steps(run).len() as u32 + Duration::from_secs(6)
 }
 
 pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     let mut registries = Vec::new();
-    for (number, store) in run.args.log_store.iter().enumerate() {
-        let nodes = Nodes::launch(&run.dir.join(format!("writes-{number}")), store).await?;
+    let stores = &run.args.log_store;
+    let other = run.args.versus.as_deref().map(|other| (&stores[0], Some(other)));
+    for (number, (store, build)) in stores.iter().map(|store| (store, None)).chain(other).enumerate() {
+        let nodes = Nodes::launch_build(build, &run.dir.join(format!("writes-{number}")), store).await?;
         let clients = nodes.clients(run.connections()).await?;
         let pipelines = Pipeline::open(&clients).await?;
-        registries.push((store.clone(), nodes, clients, pipelines));
+        registries.push((nodes, clients, pipelines));
     }
     let etcd = run.etcd("writes-etcd").await?;
     let puts = match &etcd {
@@ -88,7 +92,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
             // Rotate the order in each round, so that no method always runs first.
             for method in (round..round + methods).map(|turn| turn % methods) {
                 let measured = &mut measured[method];
-                if let Some((_, nodes, clients, pipelines)) = registries.get(method / 2) {
+                if let Some((nodes, clients, pipelines)) = registries.get(method / 2) {
                     let cpu = || nodes.cpu_time().unwrap_or_default();
                     if method % 2 == 0 {
                         let callers = Writes::callers(pipelines, step.callers);
@@ -107,15 +111,22 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
         }
         run.progress(&format!("writes, {} callers: done", step.callers));
         let baseline = &measured[methods - 1];
-        let journal = registries.iter().position(|(store, ..)| store == "journal");
-        for ((store, ..), ours) in registries.iter().zip(measured.chunks(2)) {
-            let label = if registries.len() > 1 { format!("{store}, ") } else { String::new() };
+        let journal = stores.iter().position(|store| store == "journal");
+        for (store, ours) in stores.iter().zip(measured.chunks(2)) {
+            let label = if stores.len() > 1 { format!("{store}, ") } else { String::new() };
             let has_share = store == "sled" && step.callers == SLED_SHARE_CALLERS;
             let share = if has_share { SLED_SHARE } else { 1.0 };
             for (nth, way, (must, goal)) in [(0, "pipeline", step.pipeline), (1, "unary", step.unary)] {
                 let what = format!("{label}{way}, {} callers", step.callers);
                 for line in lines(&what, &ours[nth], baseline, (must * share, goal * share), step.p99) {
                     run.line(line);
+                }
+                if other.is_some() && *store == stores[0] {
+                    run.report.lines.extend(versus_other(
+                        &what,
+                        &ours[nth],
+                        &measured[2 * stores.len() + nth],
+                    ));
                 }
                 if let Some(journal) = journal.filter(|_| store == "sled") {
                     let line = versus_journal(&what, &ours[nth], &measured[2 * journal + nth]);
@@ -132,7 +143,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
             "etcd's leader changed during the measurement, which skews its results; run the benchmark again"
         );
     }
-    for (_, nodes, ..) in registries {
+    for (nodes, ..) in registries {
         nodes.shutdown().await?;
     }
     Ok(())
@@ -170,6 +181,19 @@ impl Measurements {
             with_unit(of(|w| w.quantile(0.99)), "ms")
         )
     }
+}
+
+/// Returns the throughput and the CPU time as ratios of the other executable's in the same round.
+fn versus_other(what: &str, ours: &Measurements, other: &Measurements) -> [Line; 2] {
+    let line = |figure: &str, unit: &str, ours: &[f64], other: &[f64]| {
+        let ratios = ours.iter().zip(other).map(|(ours, other)| ours / other).collect();
+        let detail = format!("{}; {OTHER} {}", with_unit(median(ours), unit), with_unit(median(other), unit));
+        Line::info(NAME, format!("{what}: {figure} vs {OTHER}"), ratios, "x").with_detail(detail)
+    };
+    [
+        line("rate", "/s", &ours.each(Window::rate), &other.each(Window::rate)),
+        line("CPU time", "µs", &ours.server_micros, &other.server_micros),
+    ]
 }
 
 /// Returns sled's throughput as a ratio of the journal's in the same round.

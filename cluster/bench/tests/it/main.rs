@@ -31,3 +31,23 @@ fn balancer_is_the_benchmark_unless_the_launcher_starts_it() -> anyhow::Result<(
     }
     Ok(())
 }
+
+#[test]
+fn servers_run_from_the_given_executable() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let run = || {
+        let output = Command::new(env!("CARGO_BIN_EXE_cluster-bench"))
+            .args(["train", "--executable", "given"])
+            .current_dir(&dir)
+            .env("LC_ALL", "C")
+            .output()?;
+        assert!(!output.status.success());
+        anyhow::Ok(String::from_utf8(output.stderr)?)
+    };
+    assert!(run()?.contains("not an executable file"));
+    // It rejects the flags of a node, and the error quotes its output.
+    symlink("/bin/sleep", dir.path().join("given"))?;
+    let error = run()?;
+    assert!(error.contains("unrecognized option"), "{error}");
+    Ok(())
+}

@@ -15,7 +15,7 @@ use crate::{
 
 /// A way to reach the leader of a cluster.
 #[derive(Clone)]
-pub(super) enum System {
+pub(crate) enum System {
     /// One client, which batches concurrent calls.
     Sdk(flux::Client),
     /// One gRPC call for each operation.
@@ -25,7 +25,7 @@ pub(super) enum System {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Operation {
+pub(crate) enum Operation {
     Put,
     /// A linearizable read of a key that exists.
     Get,
@@ -62,7 +62,7 @@ enum Connection {
     Consul(Http),
 }
 
-pub(super) struct KeyCaller {
+pub(crate) struct KeyCaller {
     connection: Connection,
     operation: Operation,
     /// With `seq`, numbers the unary writes as the SDK does.
