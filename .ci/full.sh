@@ -111,6 +111,7 @@ benchmark_smoke_tests() {
     "$bin/cluster" bench sick --only errors,hang --seconds 2 --warm-up-seconds 1 --recovery-seconds 1
 }
 
+step "install load generators" .ci/need wrk:wrk h2load:nghttp2-client
 step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests
 
 in_background long_cpu_bound_steps
@@ -151,9 +152,10 @@ for release in "${releases[@]}"; do
 done
 RELEASED_CLUSTER=$cache/flux-063d211/cluster step "deploys during an upgrade from 063d211" ignored_tests mixed_versions
 step "upgrade of three hosts from the package of 063d211" cluster/tests/acceptance/run.sh "$logs/package" --upgrade-from 063d211
-# These check figures, so they have the machine to themselves.
+# These check figures or allow no failed request, so they have the machine to themselves.
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
 step "backup and rebuild with 100,000 instances" cluster/tests/acceptance/run.sh "$logs/package" backups.large_catalog
+step "the training for profile-guided builds" "$bin/cluster" bench train
 step "keys beside etcd and Consul, and a full key store" key_benchmarks
 step "2,000 certificates" "$bin/cluster" bench certificates --check
 step "deploys without a failed request" "$bin/cluster" bench deploys --rate 1000 --seconds 10 --answers 20000 --check
