@@ -327,8 +327,10 @@ impl Response {
         if !STATUS_CODES.contains(&status.as_u16()) {
             return Err(Malformed::StartLine);
         }
-        (self.status, self.reason) = (status, Span::default());
+        self.status = status;
         self.fields.clear();
+        // HTTP/2 has no reason phrase, but some HTTP/1 clients, such as h2load, fail without one.
+        self.reason = self.fields.keep(status.canonical_reason().unwrap_or_default().as_bytes());
         for (nth, (name, value)) in fields.enumerate() {
             if nth == self.fields.limit() {
                 return Err(Malformed::TooMany);
@@ -377,7 +379,7 @@ impl Response {
         named.next().is_some_and(|name| name.eq_ignore_ascii_case(protocol)) && named.next().is_none()
     }
 
-    /// Returns the reason phrase, which is often empty.
+    /// Returns the reason phrase, which may be empty.
     #[inline]
     pub fn reason(&self) -> &[u8] {
         self.fields.at(self.reason)

@@ -549,7 +549,10 @@ async fn interim_responses_reach_http1_and_http2_clients() {
     client.read_to_end(&mut answer).await.unwrap();
     let answer = String::from_utf8(answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 103 ") && answer.contains("\r\nlink: </a>\r\n\r\n"), "{answer}");
-    assert!(answer.contains("\r\n\r\nHTTP/1.1 200 ") && answer.contains("\"body_bytes\":5"), "{answer}");
+    assert!(
+        answer.contains("\r\n\r\nHTTP/1.1 200 OK\r\n") && answer.contains("\"body_bytes\":5"),
+        "{answer}"
+    );
 
     let stream = TcpStream::connect(lb.http).await.unwrap();
     let (sender, connection) = h2::client::handshake(stream).await.unwrap();
