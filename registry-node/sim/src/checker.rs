@@ -530,7 +530,7 @@ impl State {
                     if applied.events.is_empty() {
                         continue;
                     }
-                    let origin = proposal.origin.as_ref().map(|o| (o.client.to_string(), o.seq));
+                    let origin = request_of(proposal);
                     if let Some(origin) = &origin {
                         self.note_effect(origin.clone(), applied.revision);
                     }
@@ -800,4 +800,12 @@ impl Checker {
 
 fn quorum(voters: &BTreeSet<u64>, has: impl Fn(&u64) -> bool) -> bool {
     voters.iter().filter(|voter| has(voter)).count() * 2 > voters.len()
+}
+
+/// Identifies a write by its client and number. A client that sends no number gives it as the write's reason.
+fn request_of(proposal: &Proposal) -> Option<(String, u64)> {
+    match &proposal.origin {
+        Some(origin) => Some((origin.client.to_string(), origin.seq)),
+        None => Some((proposal.cause.by.to_string(), proposal.cause.why.parse().ok()?)),
+    }
 }

@@ -37,6 +37,7 @@ pub struct Client {
     pub stop: Arc<AtomicBool>,
     seq: u64,
     call_timeout: Duration,
+    resender: Resender,
     /// The highest revision that this client has received.
     seen: u64,
 }
@@ -46,6 +47,16 @@ enum Write {
     Register { id: InstanceId, expected: Option<u64> },
     Deregister { id: InstanceId, reg_rev: Option<u64> },
     SetStatus { id: InstanceId, status: Status },
+}
+
+/// Who sends a write again after an unknown outcome.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Resender {
+    /// Nobody, because the write has no number.
+    Nobody,
+    Node,
+    /// The client, and for half of the writes the node too.
+    Client,
 }
 
 /// A write with its sequence number.
@@ -89,7 +100,17 @@ impl Client {
         rng: fastrand::Rng,
         stop: Arc<AtomicBool>,
     ) -> Self {
-        Self { number, cluster, trace, rng, stop, seq: 0, call_timeout: CALL_TIMEOUT, seen: 0 }
+        Self {
+            number,
+            cluster,
+            trace,
+            rng,
+            stop,
+            seq: 0,
+            call_timeout: CALL_TIMEOUT,
+            resender: Resender::Client,
+            seen: 0,
+        }
     }
 
     fn checker(&self) -> Checker {
@@ -133,6 +154,13 @@ impl Client {
         }
     }
 
+    /// Registers a shared instance and returns whether that was acknowledged.
+    pub async fn register(mut self, node: &Process, resender: Resender) -> bool {
+        self.resender = resender;
+        let id = id(format!("shared-{}", self.rng.u64(..SHARED)));
+        self.write(node, Write::Register { id, expected: None }).await
+    }
+
     /// Sends a random write and returns whether it was acknowledged.
     pub async fn write_something(&mut self, node: &Process) -> bool {
         let id = id(format!("shared-{}", self.rng.u64(..SHARED)));
@@ -159,7 +187,11 @@ impl Client {
         let asked = WriteRequest {
             write,
             service,
-            repeats: self.rng.bool(),
+            repeats: match self.resender {
+                Resender::Nobody => false,
+                Resender::Node => true,
+                Resender::Client => self.rng.bool(),
+            },
             seq,
             client: client.clone(),
             floor: checker.floor(),
@@ -170,6 +202,7 @@ impl Client {
         let unknown = outcome.as_ref().is_none_or(|o| o.as_ref().is_err_and(|error| !error.had_no_effect()));
         // A client with the short timeout sends a new request instead.
         if unknown
+            && self.resender == Resender::Client
             && self.call_timeout == CALL_TIMEOUT
             && !self.stopped()
             && let Some(other) = self.some_node()
@@ -203,8 +236,11 @@ impl Client {
     async fn send(&self, node: &Process, asked: &WriteRequest) -> Option<Result<WriteAck, Error>> {
         let WriteRequest { client, seq, floor, repeats, .. } = asked;
         let (registry, seq, after) = (node.registry.clone(), *seq, *floor);
-        let origin = Some(Origin { client: client.as_str().into(), seq });
-        let caller = Caller { by: client.clone(), why: String::new(), origin, repeats: *repeats };
+        let (origin, why) = match self.resender {
+            Resender::Nobody => (None, seq.to_string()),
+            _ => (Some(Origin { client: client.as_str().into(), seq }), String::new()),
+        };
+        let caller = Caller { by: client.clone(), why, origin, repeats: *repeats };
         let took = |revision, client| Claim::Took { after, revision, client, seq };
         let call = async {
             match asked.write.clone() {

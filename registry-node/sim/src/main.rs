@@ -325,6 +325,7 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.faults.members), "membership changes"),
         (sum(|r| r.faults.cores), "healthy-majority phases"),
         (sum(|r| r.faults.leader_kills), "timed failovers"),
+        (sum(|r| r.faults.leader_freezes), "frozen leaders"),
         (sum(|r| r.faults.flaky_links), "flaky-link phases"),
         (sum(|r| r.faults.firewalls), "firewalled leaders"),
         (sum(|r| r.faults.messages), "messages"),

@@ -41,6 +41,7 @@ pub struct Faults {
     pub lost: u64,
     pub cores: u64,
     pub leader_kills: u64,
+    pub leader_freezes: u64,
     pub flaky_links: u64,
     pub firewalls: u64,
 }

@@ -1,4 +1,4 @@
-//! Scenarios and checks for early elections, which replace a leader that refuses connections.
+//! Scenarios and checks for the replacement of a leader that is frozen or refuses connections.
 
 use std::{
     sync::{
@@ -9,10 +9,14 @@ use std::{
 };
 
 use registry_catalog::InstanceId;
-use registry_core::consensus::LeaderState;
-use tokio::time::{Instant, sleep};
+use registry_core::{config::Limits, consensus::LeaderState};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
 
 use crate::{
+    clients::Resender,
     cluster::Process,
     world::{RECOVERY, TICK, World},
 };
@@ -22,6 +26,8 @@ use crate::{
 const FAILOVER: Duration = Duration::from_millis(450);
 /// The number of disk operations that are allowed in addition, for the votes, the entries and any snapshots.
 const FAILOVER_DISK_OPERATIONS: u32 = 30;
+/// The number of writes that are sent around the time at which the leader freezes.
+const FREEZE_WRITES: u32 = 16;
 /// How often a flaky link fails.
 const FLAPS: usize = 3;
 /// The longest failure of all the leader's links. With a heartbeat interval before it, it is shorter than the lease.
@@ -30,9 +36,9 @@ const OUTAGE_MS_MAX: u64 = 180;
 const ELECTION_DUE: Duration = Duration::from_millis(1_300);
 
 impl World {
-    /// Runs one of the scenarios in three of eight seeds. The cluster must not have had any faults yet.
+    /// Runs one of the scenarios in half of the seeds. The cluster must not have had any faults yet.
     pub(super) async fn check_failover(&mut self, seed: u64) {
-        if seed % 8 < 5 || self.params.voters == 1 {
+        if seed % 8 < 4 || self.params.voters == 1 {
             return;
         }
         let warm_up = Duration::from_millis(self.rng.u64(..300));
@@ -41,6 +47,7 @@ impl World {
         let Some((leader, term)) = self.undisputed_leader() else { return };
         self.net.set_refusing(true);
         match seed % 8 {
+            4 => self.check_frozen_leader(&leader).await,
             5 => self.check_killed_leader(&leader).await,
             6 => self.check_flaky_links(&leader, term).await,
             _ => self.check_firewalled_leader(&leader, term).await,
@@ -63,13 +70,54 @@ impl World {
             done.store(true, Ordering::Relaxed);
         });
         self.wait(RECOVERY, |_| served.load(Ordering::Relaxed)).await;
-        let limit = FAILOVER + FAILOVER_DISK_OPERATIONS * Duration::from_micros(self.params.disk_micros_max);
+        let limit = self.failover_limit();
         let took = killed.elapsed();
         self.trace.note(&[17, took.as_millis() as u64, self.params.disk_micros_max], "failover");
         if took > limit && !self.has_failed() {
             let what = format!("C5: failover took {took:?} after the leader was killed, more than {limit:?}");
             self.cluster.checker().violated(what);
         }
+    }
+
+    /// C7: writes that were forwarded to a frozen leader end soon after it is replaced, and numbered ones succeed. The
+    /// freeze finds them at different stages, so the successor has some of them already (S5, S8).
+    async fn check_frozen_leader(&mut self, leader: &Process) {
+        self.faults.leader_freezes += 1;
+        let mut survivors = self.cluster.processes();
+        survivors.retain(|process| process.id != leader.id);
+        let interval = Duration::from_micros(500 + self.params.disk_micros_max / 4);
+        let mut writes = Vec::new();
+        for nth in 0..FREEZE_WRITES {
+            let node = survivors[self.rng.usize(..survivors.len())].clone();
+            let resender = if nth % 2 == 0 { Resender::Node } else { Resender::Nobody };
+            let (client, checker) = (self.client(6_000 + u64::from(nth)), self.cluster.checker().clone());
+            writes.push(tokio::spawn(async move {
+                sleep(nth * interval).await;
+                let deadline = Instant::now() + Limits::default().call_timeout;
+                let acknowledged = client.register(&node, resender).await;
+                if !acknowledged && resender == Resender::Node && Instant::now() < deadline {
+                    checker.violated(format!("C7: node {} gave up a numbered write early", node.id));
+                }
+            }));
+        }
+        self.wait_until(Instant::now() + FREEZE_WRITES / 2 * interval).await;
+        self.cluster.pause(leader.id);
+
+        // An election can take several rounds, so the limit counts from the last moment without an agreed successor.
+        let (limit, mut disputed) = (self.failover_limit(), Instant::now());
+        while !writes.iter().all(JoinHandle::is_finished) && !self.has_failed() {
+            if !agree_on_leader(&survivors) {
+                disputed = Instant::now();
+            } else if disputed.elapsed() > limit {
+                let what = format!("C7: a write still waits {limit:?} after the frozen leader was replaced");
+                self.cluster.checker().violated(what);
+            }
+            self.tick().await;
+        }
+    }
+
+    fn failover_limit(&self) -> Duration {
+        FAILOVER + FAILOVER_DISK_OPERATIONS * Duration::from_micros(self.params.disk_micros_max)
     }
 
     /// C6: links that refuse connections cause no election, whether those of all followers fail briefly or those of a
@@ -125,11 +173,7 @@ impl World {
     /// Returns the leader and its term if all other nodes follow it.
     fn undisputed_leader(&self) -> Option<(Process, u64)> {
         let (leader, term) = self.leader()?;
-        let follows = |process: &Process| match process.consensus.leader_state() {
-            LeaderState::Elsewhere { id, .. } => id == leader.id && process.consensus.status().term == term,
-            _ => process.id == leader.id,
-        };
-        self.cluster.processes().iter().all(follows).then_some((leader, term))
+        self.cluster.processes().iter().all(|node| follows(node, &leader, term)).then_some((leader, term))
     }
 
     fn followers(&self, leader: &Process) -> Vec<u64> {
@@ -141,5 +185,21 @@ impl World {
             self.net.cut(leader.id, *id);
             self.net.cut(*id, leader.id);
         }
+    }
+}
+
+/// Returns whether one of `nodes` is a confirmed leader that the others follow.
+fn agree_on_leader(nodes: &[Process]) -> bool {
+    nodes.iter().any(|leader| {
+        let term = leader.consensus.confirmed_term();
+        term.is_some_and(|term| nodes.iter().all(|node| follows(node, leader, term)))
+    })
+}
+
+/// Returns whether `node` is `leader`, or follows it in `term`.
+fn follows(node: &Process, leader: &Process, term: u64) -> bool {
+    match node.consensus.leader_state() {
+        LeaderState::Elsewhere { id, .. } => id == leader.id && node.consensus.status().term == term,
+        _ => node.id == leader.id,
     }
 }
