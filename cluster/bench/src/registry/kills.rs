@@ -53,13 +53,17 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
         ("SIGTERM", Signal::SIGTERM, 250.0, 50.0),
     ];
     let mut gaps = cases.map(|_| Vec::new());
+    let mut forwarded = Vec::new();
     for round in 1..=run.kills() {
         for ((_, signal, ..), gaps) in cases.iter().zip(&mut gaps) {
-            gaps.push(gap(&nodes, *signal).await?.as_secs_f64() * 1e3);
+            let Failover { gap, forwarded_write } = failover(&nodes, *signal).await?;
+            gaps.push(gap.as_secs_f64() * 1e3);
+            forwarded.extend(forwarded_write.map(|took| took.as_secs_f64() * 1e3));
         }
         run.progress(&format!("kills, round {round}: done"));
     }
     let (killed, frozen) = (median(&gaps[0]), median(&gaps[1]));
+    let ratios: Vec<f64> = forwarded.iter().zip(&gaps[1]).map(|(write, gap)| write / gap).collect();
     for ((what, _, must, goal), gaps) in cases.into_iter().zip(gaps) {
         let of = |share| vec![quantile(&gaps, share)];
         let what = format!("{what} of the leader, {} times: write outage", gaps.len());
@@ -75,15 +79,28 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
             .with_bound(Bound::AtMost { must: 0.4, goal: 0.4 })
             .with_detail(format!("{killed:.0} ms vs {frozen:.0} ms")),
     );
+    run.line(
+        Line::info(NAME, "write to a follower just after SIGSTOP: time vs the outage", ratios, "x")
+            .with_bound(Bound::AtMost { must: 1.3, goal: 1.3 })
+            .with_detail(format!("{:.0} ms vs {frozen:.0} ms", median(&forwarded))),
+    );
     nodes.shutdown().await
 }
 
 /// When a write was sent, and when it was acknowledged.
 type Acknowledged = (Instant, Instant);
 
-/// Signals the leader while the other nodes receive writes, then restarts it. Returns the longest gap between
-/// acknowledged writes, from the signal until the first write that was sent after the leader exited or froze.
-async fn gap(nodes: &Nodes, signal: Signal) -> Result<Duration> {
+/// The times of one failover.
+struct Failover {
+    /// The longest gap between acknowledged writes, from the signal until the first write that was sent after the
+    /// leader exited or froze.
+    gap: Duration,
+    /// The time from SIGSTOP to the acknowledgement of a write that a follower forwarded to the frozen leader.
+    forwarded_write: Option<Duration>,
+}
+
+/// Signals the leader while the other nodes receive writes, then restarts it.
+async fn failover(nodes: &Nodes, signal: Signal) -> Result<Failover> {
     let leader = nodes.leader().await?;
     let others: Vec<Node> = nodes.running()?.into_iter().filter(|node| node.name != leader.name).collect();
     let (acknowledged, mut writes) = mpsc::unbounded_channel();
@@ -105,18 +122,37 @@ async fn gap(nodes: &Nodes, signal: Signal) -> Result<Duration> {
         true => Ok(Instant::now()),
         false => bail!("{} did not exit within {EXIT_TIMEOUT:?}", leader.name),
     };
-    let gap = if signal == Signal::SIGSTOP {
-        let gap = longest(&mut writes, signalled, async { Ok(signalled + FREEZE_TIME) }).await?;
+    let failover = if signal == Signal::SIGSTOP {
+        let frozen = signalled + FREEZE_TIME;
+        let follower = others.first().context("the cluster has no follower")?;
+        let (gap, written) = tokio::try_join!(
+            longest(&mut writes, signalled, async { Ok(frozen) }),
+            write_at(follower, frozen)
+        )?;
         // A resumed node could still report itself as the leader when the next measurement starts.
         nodes.signal(&leader, Signal::SIGKILL)?;
         exited().await?;
-        gap
+        Failover { gap, forwarded_write: Some(written - signalled) }
     } else {
-        longest(&mut writes, signalled, exited()).await?
+        Failover { gap: longest(&mut writes, signalled, exited()).await?, forwarded_write: None }
     };
     nodes.start(&leader.name).await?;
     nodes.ready(&leader.name).await?;
-    Ok(gap)
+    Ok(failover)
+}
+
+/// Sends a numbered write to `node` at `start`, and another after each failure. Returns when one was acknowledged.
+async fn write_at(node: &Node, start: Instant) -> Result<Instant> {
+    let mut writer = Unary::callers(&[client(&node.grpc).await?], 1).remove(0);
+    tokio::time::sleep_until(start).await;
+    let written = async {
+        while writer.call(0).await.is_err() {
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        Instant::now()
+    };
+    let written = timeout_at(start + RECOVERED_WITHIN, written).await;
+    written.with_context(|| format!("{} acknowledged no write for {RECOVERED_WITHIN:?}", node.name))
 }
 
 /// Returns the longest gap between acknowledged writes sent since `signalled`, up to the first one sent after `gone`
@@ -147,8 +183,8 @@ async fn longest(
     }
 }
 
-/// Starts a write every [`PACE`]. A write that was forwarded to a frozen leader waits for its timeout, so sequential
-/// writers alone would measure that timeout instead of the election.
+/// Starts a write every [`PACE`]. A write that was forwarded to a frozen leader outlasts the election, so sequential
+/// writers alone would overstate the outage.
 async fn write_paced(connection: RegistryClient<Channel>, acknowledged: mpsc::UnboundedSender<Acknowledged>) {
     let mut writes = JoinSet::new();
     loop {
