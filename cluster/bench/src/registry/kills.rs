@@ -38,6 +38,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(2);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for SIGSTOP to take effect. It is far below the election timeout.
 const FREEZE_TIME: Duration = Duration::from_millis(100);
+/// Time from SIGSTOP to the write that is timed. A much later write would never reach the frozen leader, because the
+/// other writes would occupy all of the follower's calls to it.
+const FORWARD_AFTER: Duration = Duration::from_millis(10);
 /// The estimated duration of one failover and restart.
 const CYCLE: Duration = Duration::from_millis(2_500);
 
@@ -127,7 +130,7 @@ async fn failover(nodes: &Nodes, signal: Signal) -> Result<Failover> {
         let follower = others.first().context("the cluster has no follower")?;
         let (gap, written) = tokio::try_join!(
             longest(&mut writes, signalled, async { Ok(frozen) }),
-            write_at(follower, frozen)
+            write_at(follower, signalled + FORWARD_AFTER)
         )?;
         // A resumed node could still report itself as the leader when the next measurement starts.
         nodes.signal(&leader, Signal::SIGKILL)?;
