@@ -39,9 +39,8 @@ use self::{
     baselines::{Proxy, Registry, Setup},
     churn::Services,
     figures::{Comparison, Figures},
-    load::{Backend, GET, HUGE, LARGE, Workload},
+    load::{Backend, GET, HUGE, LARGE, Tool, Workload},
     rounds::{Sample, Side},
-    tools::Tool,
 };
 use super::{
     machine,

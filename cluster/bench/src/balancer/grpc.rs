@@ -8,15 +8,7 @@ use hyper::{body::Bytes, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpStream;
 
-use super::load::SMALL;
-
-/// A gRPC message that has [`SMALL`] bytes with its prefix.
-pub(super) static MESSAGE: [u8; SMALL] = {
-    let (mut message, len) = ([0; SMALL], (SMALL as u16 - 5).to_be_bytes());
-    message[3] = len[0];
-    message[4] = len[1];
-    message
-};
+use super::load::MESSAGE;
 
 /// Makes `count` calls, one at a time, on a new connection.
 pub(super) async fn calls(address: SocketAddr, count: u32) -> Result<()> {

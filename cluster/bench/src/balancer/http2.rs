@@ -11,9 +11,8 @@ use super::{
     certificate::Certificate,
     figures::Comparison,
     grpc,
-    load::{self, Backend, GET, SMALL, Workload},
+    load::{self, Backend, GET, SMALL, Tool, Workload},
     shut_down,
-    tools::Tool,
 };
 use crate::{external::spawn, net::free_addresses, report::Baseline};
 

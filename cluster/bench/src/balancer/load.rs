@@ -23,8 +23,6 @@ use tokio::{
     time::Instant,
 };
 
-use super::{grpc::MESSAGE, tools::Tool};
-
 /// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -39,6 +37,22 @@ pub(super) const HUGE: usize = 1 << 20;
 
 /// The path of each body size. The last also serves all other paths, such as those of health checks.
 const PATHS: [(&str, usize); 4] = [("/huge", HUGE), ("/page", PAGE), ("/large", LARGE), ("/small", SMALL)];
+
+/// A gRPC message that has [`SMALL`] bytes with its prefix.
+pub(super) static MESSAGE: [u8; SMALL] = {
+    let (mut message, len) = ([0; SMALL], (SMALL as u16 - 5).to_be_bytes());
+    message[3] = len[0];
+    message[4] = len[1];
+    message
+};
+
+/// A third-party load generator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Tool {
+    /// Sends only HTTP/1 GETs.
+    Wrk,
+    H2load,
+}
 
 /// The requests to send and the connections to send them on.
 #[derive(Clone, Copy, Debug)]

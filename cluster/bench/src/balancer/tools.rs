@@ -7,8 +7,7 @@ use tokio::process::Command;
 
 use super::{
     baselines::{self, Proxy},
-    grpc,
-    load::{PAGE, Workload},
+    load::{MESSAGE, PAGE, Tool, Workload},
 };
 use crate::report::Baseline;
 
@@ -18,14 +17,6 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// The rate per second at which a slice is converted to a number of requests for h2load. Given a duration, it would
 /// abandon the open streams at the end, and a request that hangs would go unnoticed.
 const H2LOAD_RATE: f64 = 40_000.0;
-
-/// A third-party load generator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tool {
-    /// Sends only HTTP/1 GETs.
-    Wrk,
-    H2load,
-}
 
 impl Tool {
     /// Describes the program, with its version if it is installed.
@@ -63,7 +54,7 @@ pub(super) async fn h2load(proxy: &Proxy, work: &Workload, headers: &[&str], cou
     command.arg(work.http2_streams.map_or_else(|| "--h1".into(), |streams| format!("-m{streams}")));
     command.args(headers.iter().map(|header| format!("-H{header}")));
     if work.posts {
-        std::fs::write(&body, grpc::MESSAGE)?;
+        std::fs::write(&body, MESSAGE)?;
         command.arg("-d").arg(body.path());
         if work.http2_streams.is_some() {
             command.args(["-Hcontent-type: application/grpc", "-Hte: trailers"]);
