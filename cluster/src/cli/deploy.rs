@@ -9,8 +9,10 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use flux::{Barrier, Client, Code, DEADLINE_DEFAULT, Status};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use tokio::time::{MissedTickBehavior, interval};
 
-use super::load::{CALL_TIMEOUT, SharedStats, generate, outcome};
+use super::load::{CALL_TIMEOUT, SharedStats, outcome, record};
 use crate::{
     Cluster, Kind, http,
     output::{note, print_line},
@@ -18,6 +20,8 @@ use crate::{
 
 /// Requests per second, over all balancers.
 const RATE: u32 = 200;
+/// The rate falls while this many requests are open. On a busy machine, a backlog would starve the deploy's own calls.
+const IN_FLIGHT_MAX: usize = 16;
 /// Interval between checks whether a backend has registered.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long the load runs before the first step and after the last.
@@ -72,8 +76,14 @@ pub(super) async fn deploy(cluster: &Cluster, is_broken: bool) -> Result<()> {
             false => deploy.replace_all(&backends).await,
         }
     };
+    let mut ticks = interval(Duration::from_secs(1) / RATE);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let ticks = stream::poll_fn(|cx| ticks.poll_tick(cx).map(Some));
+    let load =
+        ticks.enumerate().map(|(nth, due)| request(nth as u64).map(move |outcome| (due.elapsed(), outcome)));
+    let load = load.buffer_unordered(IN_FLIGHT_MAX).map(|(took, outcome)| record(&stats, took, outcome));
     tokio::select! {
-        () = generate(RATE, &stats, request) => {}
+        () = load.collect::<()>() => {}
         done = Box::pin(steps) => done?,
     }
     deploy.count_failures();

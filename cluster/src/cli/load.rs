@@ -93,18 +93,22 @@ pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
 }
 
 /// Makes `per_second` calls per second until it is dropped, and adds their results to `shared`.
-pub(super) async fn generate<F>(per_second: u32, shared: &SharedStats, call: impl Fn(u64) -> F)
+async fn generate<F>(per_second: u32, shared: &SharedStats, call: impl Fn(u64) -> F)
 where
     F: Future<Output = Result<(), Failure>> + Send + 'static,
 {
     open_loop(per_second, IN_FLIGHT_MAX, pending(), call, |sample| {
-        let mut stats = shared.lock().unwrap_or_else(PoisonError::into_inner);
-        match sample.outcome {
-            Ok(()) => stats.millis.push(sample.took.as_secs_f64() * 1e3),
-            Err(failure) => (stats.failed, stats.error) = (stats.failed + 1, failure.to_string()),
-        }
+        record(shared, sample.took, sample.outcome);
     })
     .await;
+}
+
+pub(super) fn record(shared: &SharedStats, took: Duration, outcome: Result<(), Failure>) {
+    let mut stats = shared.lock().unwrap_or_else(PoisonError::into_inner);
+    match outcome {
+        Ok(()) => stats.millis.push(took.as_secs_f64() * 1e3),
+        Err(failure) => (stats.failed, stats.error) = (stats.failed + 1, failure.to_string()),
+    }
 }
 
 /// Counts anything but a 200 from `url` as a failure.
