@@ -114,6 +114,13 @@ fn damage(dir: &Path, kind: StoreKind, tree: Tree, key: &[u8]) {
     let middle = value.len() / 2;
     value[middle] ^= 1;
     disk.put(tree, key, &value).and_then(|()| disk.sync()).expect("writable");
+    close(disk, dir);
+}
+
+/// sled's threads can hold the lock for a moment after the database is dropped.
+fn close(disk: Database, dir: &Path) {
+    drop(disk);
+    storage::await_release(dir).expect("the lock is released");
 }
 
 #[test]
@@ -158,7 +165,7 @@ fn manifest_distinguishes_torn_write_from_corruption() {
         disk.put(Tree::Log, &5_u64.to_be_bytes(), b"half a frame")
             .and_then(|()| disk.sync())
             .expect("writable");
-        drop(disk);
+        close(disk, dir.path());
         let read = report(dir.path());
         assert_eq!(
             (read.corruptions.len(), read.notes.len(), read.promised),
@@ -189,7 +196,7 @@ fn lost_log_tail_and_vote_are_detected() {
             Database::open(&dir.path().join("sled"), kind, storage::Damage::Refused).expect("open");
         disk.remove(Tree::Log, &4_u64.to_be_bytes()).expect("writable");
         disk.remove(Tree::Meta, b"ballot").and_then(|()| disk.sync()).expect("writable");
-        drop(disk);
+        close(disk, dir.path());
         let corruptions = corruptions(dir.path());
         assert!(
             corruptions
