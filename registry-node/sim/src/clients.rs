@@ -37,7 +37,7 @@ pub struct Client {
     pub stop: Arc<AtomicBool>,
     seq: u64,
     call_timeout: Duration,
-    resender: Resender,
+    retry: RetryPolicy,
     /// The highest revision that this client has received.
     seen: u64,
 }
@@ -49,13 +49,13 @@ enum Write {
     SetStatus { id: InstanceId, status: Status },
 }
 
-/// Who sends a write again after an unknown outcome.
+/// The retry policy for a write with an unknown outcome.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Resender {
-    /// Nobody, because the write has no number.
-    Nobody,
+pub enum RetryPolicy {
+    /// The write has no sequence number, so it is not retried.
+    Never,
     Node,
-    /// The client, and for half of the writes the node too.
+    /// The client retries every write, and the node also retries half of them.
     Client,
 }
 
@@ -108,7 +108,7 @@ impl Client {
             stop,
             seq: 0,
             call_timeout: CALL_TIMEOUT,
-            resender: Resender::Client,
+            retry: RetryPolicy::Client,
             seen: 0,
         }
     }
@@ -155,8 +155,8 @@ impl Client {
     }
 
     /// Registers a shared instance and returns whether that was acknowledged.
-    pub async fn register(mut self, node: &Process, resender: Resender) -> bool {
-        self.resender = resender;
+    pub async fn register(mut self, node: &Process, retry: RetryPolicy) -> bool {
+        self.retry = retry;
         let id = id(format!("shared-{}", self.rng.u64(..SHARED)));
         self.write(node, Write::Register { id, expected: None }).await
     }
@@ -187,10 +187,10 @@ impl Client {
         let asked = WriteRequest {
             write,
             service,
-            repeats: match self.resender {
-                Resender::Nobody => false,
-                Resender::Node => true,
-                Resender::Client => self.rng.bool(),
+            repeats: match self.retry {
+                RetryPolicy::Never => false,
+                RetryPolicy::Node => true,
+                RetryPolicy::Client => self.rng.bool(),
             },
             seq,
             client: client.clone(),
@@ -202,7 +202,7 @@ impl Client {
         let unknown = outcome.as_ref().is_none_or(|o| o.as_ref().is_err_and(|error| !error.had_no_effect()));
         // A client with the short timeout sends a new request instead.
         if unknown
-            && self.resender == Resender::Client
+            && self.retry == RetryPolicy::Client
             && self.call_timeout == CALL_TIMEOUT
             && !self.stopped()
             && let Some(other) = self.some_node()
@@ -236,8 +236,8 @@ impl Client {
     async fn send(&self, node: &Process, asked: &WriteRequest) -> Option<Result<WriteAck, Error>> {
         let WriteRequest { client, seq, floor, repeats, .. } = asked;
         let (registry, seq, after) = (node.registry.clone(), *seq, *floor);
-        let (origin, why) = match self.resender {
-            Resender::Nobody => (None, seq.to_string()),
+        let (origin, why) = match self.retry {
+            RetryPolicy::Never => (None, seq.to_string()),
             _ => (Some(Origin { client: client.as_str().into(), seq }), String::new()),
         };
         let caller = Caller { by: client.clone(), why, origin, repeats: *repeats };

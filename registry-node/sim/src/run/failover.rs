@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    clients::Resender,
+    clients::RetryPolicy,
     cluster::Process,
     world::{RECOVERY, TICK, World},
 };
@@ -89,13 +89,13 @@ impl World {
         let mut writes = Vec::new();
         for nth in 0..FREEZE_WRITES {
             let node = survivors[self.rng.usize(..survivors.len())].clone();
-            let resender = if nth % 2 == 0 { Resender::Node } else { Resender::Nobody };
+            let retry = if nth % 2 == 0 { RetryPolicy::Node } else { RetryPolicy::Never };
             let (client, checker) = (self.client(6_000 + u64::from(nth)), self.cluster.checker().clone());
             writes.push(tokio::spawn(async move {
                 sleep(nth * interval).await;
                 let deadline = Instant::now() + Limits::default().call_timeout;
-                let acknowledged = client.register(&node, resender).await;
-                if !acknowledged && resender == Resender::Node && Instant::now() < deadline {
+                let acknowledged = client.register(&node, retry).await;
+                if !acknowledged && retry == RetryPolicy::Node && Instant::now() < deadline {
                     checker.violated(format!("C7: node {} gave up a numbered write early", node.id));
                 }
             }));
