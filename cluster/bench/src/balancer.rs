@@ -228,7 +228,7 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let window = |section: &Section| match section.tool() {
         Some(_) => run.window().max(rounds::TOOL_SLICE_MAX),
         // The balancer settles before each window.
-        None if *section == Section::Scrapes => run.window() + Duration::from_secs(1),
+        None if *section == Section::Scrapes => run.window() + catalogs::SETTLE,
         None => run.window(),
     };
     let round: Duration = run.sections.iter().map(|section| window(section) * section.windows(proxies)).sum();

@@ -33,7 +33,7 @@ const ROUTED: usize = 50_000;
 pub(super) const SETUP_TIME: Duration = Duration::from_secs(90);
 
 /// The time for the balancer to finish with the last changes before a quiet measurement.
-const SETTLE: Duration = Duration::from_secs(1);
+pub(super) const SETTLE: Duration = Duration::from_secs(1);
 
 impl Run<'_> {
     /// Measures a balancer that routes one service while all other instances refuse connections.
