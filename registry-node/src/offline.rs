@@ -88,5 +88,8 @@ fn found(dir: &Path) -> Result<DirectoryReport, ExitCode> {
 /// Suppresses panic messages. sled panics on some kinds of damage, and those panics are caught and reported as
 /// corruption.
 fn quiet() {
-    std::panic::set_hook(Box::new(|_| ()));
+    // The hook is global, and would hide the message of every test that fails.
+    if !cfg!(test) {
+        std::panic::set_hook(Box::new(|_| ()));
+    }
 }
