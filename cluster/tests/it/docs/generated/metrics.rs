@@ -35,7 +35,7 @@ fn metrics_are_current() {
     // Use a short lease: the heartbeat series appear with the first heartbeat, after a third of the TTL.
     let backend_args = ["--ttl-ms", "3000"].map(String::from).to_vec();
     let options = Options { nodes: 1, balancers: 1, backends: 1, backend_args, ..options("docs_metrics") };
-    let metrics = run(async {
+    let mut metrics = run(async {
         let cluster = Cluster::launch_secure(options).await.expect("the cluster starts");
         // Placements and routes have series only while there are some.
         let client = flux::Client::builder(rest_urls(&cluster).into_values())
@@ -57,6 +57,10 @@ fn metrics_are_current() {
             tokio::time::sleep(TIMEOUT / 300).await;
         }
     });
+    // These have a series for each host that has joined, and this cluster has none.
+    for (_, metric) in metrics.iter_mut().filter(|(name, _)| name.starts_with("registry_host_backup_")) {
+        metric.labels.insert("host".into());
+    }
     let blocks = TABLES.map(|(title, prefixes, _)| {
         let own = metrics.iter().filter(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
         let rows = own.map(|(name, metric)| {
