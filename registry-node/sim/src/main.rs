@@ -56,8 +56,9 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 const SEEDS: u64 = 20;
 /// Seeds that failed in the past. They always run first. In order, they found: a leader that receives no messages and
 /// is not replaced (C2), a lease that was renewed while it expired (E1), a repair that never finished, bugs in the
-/// simulation itself, and a snapshot that ended before the end of the log.
-const REGRESSION_SEEDS: [u64; 7] = [2_779, 3_737, 7_548, 5_417, 8_218, 10_530, 8_813];
+/// simulation itself, a snapshot that ended before the end of the log, and a change of voters by a leader that was being
+/// removed.
+const REGRESSION_SEEDS: [u64; 8] = [2_779, 3_737, 7_548, 5_417, 8_218, 10_530, 8_813, 249_807_064];
 /// Number of seeds that the determinism check repeats.
 const DETERMINISM_SEEDS: u64 = 10;
 /// Number of seeds within which every injected fault must be detected.

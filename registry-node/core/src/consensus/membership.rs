@@ -86,20 +86,19 @@ impl Members {
     /// voter counts toward the quorum size, and removing it again would need a quorum.
     pub async fn promote(&self, ids: &[u64]) -> Result<(), Error> {
         ids.iter().try_for_each(|id| has_caught_up(&self.node, *id))?;
-        let mut voters = self.node.voters();
+        let mut voters = self.node.target_voters();
         voters.extend(ids);
-        self.check_quorum_reachable(&voters).await?;
+        self.check_new_voters(&voters).await?;
         self.change(true, ChangeMembers::AddVoterIds(ids.iter().copied().collect())).await
     }
 
     /// Removes a member permanently. Leader only. Fails if the remaining voters would have no reachable quorum.
     pub async fn remove(&self, id: u64) -> Result<(), Error> {
-        let mut voters = self.node.voters();
-        let (votes, only) = (voters.remove(&id), BTreeSet::from([id]));
-        if !votes {
+        let only = BTreeSet::from([id]);
+        if !self.node.voters().contains(&id) {
             return self.change(false, ChangeMembers::RemoveNodes(only)).await;
         }
-        self.check_quorum_reachable(&voters).await?;
+        self.check_new_voters(&(&self.node.target_voters() - &only)).await?;
         self.change(true, ChangeMembers::RemoveVoters(only)).await
     }
 
@@ -146,6 +145,17 @@ impl Members {
             }
             before = joint_config_log_id;
         }
+    }
+
+    /// Checks that this leader can complete a change to `voters`.
+    async fn check_new_voters(&self, voters: &BTreeSet<u64>) -> Result<(), Error> {
+        self.check_quorum_reachable(voters).await?;
+        // If this node is being removed, the first step would end its membership before it could take the second.
+        let target = self.node.target_voters();
+        if *voters != target && !target.contains(&self.node.id()) {
+            return Err(Error::NoLeader);
+        }
+        Ok(())
     }
 
     /// Rejects a voter set without a reachable majority, because the change could never be completed or undone. A new

@@ -313,6 +313,13 @@ impl Node {
         self.raft.voter_ids().collect()
     }
 
+    /// Returns the voters that remain once a joint configuration ends. Raft applies the next change to these.
+    pub fn target_voters(&self) -> BTreeSet<u64> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.membership().get_joint_config().last().cloned().unwrap_or_default()
+    }
+
     /// Returns the log id of the joint configuration, if there is one and this node is the leader.
     pub fn joint_config_log_id(&self) -> Option<LogId> {
         let metrics = self.raft.server_metrics();

@@ -38,6 +38,25 @@ async fn interrupted_voter_change_is_completed() {
     assert_eq!(leader.consensus.members().iter().map(|member| member.id).collect::<BTreeSet<u64>>(), others);
 }
 
+#[tokio::test(start_paused = true)]
+async fn leader_that_is_being_removed_starts_no_other_change() {
+    let trio = Trio::start().await;
+    trio.delay(Duration::from_millis(20));
+    let leader = trio.leader().await;
+    let (node, other) = (&leader.consensus.0.node, trio.others(leader.id).next().expect("a follower").id);
+    let removal = ChangeMembers::RemoveVoters(BTreeSet::from([leader.id]));
+    tokio::select! {
+        outcome = node.raft().change_membership(removal, false) => panic!("not interrupted: {outcome:?}"),
+        () = until("the first step is taken", || node.joint_config_log_id().is_some()) => {}
+    }
+    let first_step = leader.consensus.status().last_log_index;
+    until("it is committed", || leader.consensus.status().committed_index >= first_step).await;
+    let refused = leader.consensus.0.members.remove(other).await;
+    assert!(matches!(refused, Err(Error::NoLeader)), "{refused:?}");
+    let others: BTreeSet<u64> = trio.others(leader.id).map(|node| node.id).collect();
+    until("only the leader is removed", || node.voters() == others).await;
+}
+
 /// Returns an address with all fields at their maximum length.
 fn longest() -> Address {
     let name = "x".repeat(NAME_BYTES_MAX);
