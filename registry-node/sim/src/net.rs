@@ -151,8 +151,13 @@ impl Net {
 
     /// Removes the partitions among `nodes` and restores normal conditions between them.
     pub fn heal_among(&self, nodes: &[u64]) {
+        self.state().cut.retain(|(from, to), ()| !(nodes.contains(from) && nodes.contains(to)));
+        self.set_fair(nodes);
+    }
+
+    /// Gives the links among `nodes` fair conditions. Those that are cut stay cut.
+    pub fn set_fair(&self, nodes: &[u64]) {
         let mut state = self.state();
-        state.cut.retain(|(from, to), ()| !(nodes.contains(from) && nodes.contains(to)));
         for &from in nodes {
             for &to in nodes {
                 state.local.insert((from, to), NetworkConditions::FAIR);

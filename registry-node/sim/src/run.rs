@@ -381,6 +381,8 @@ impl World {
                         self.net.cut(*other, *core);
                         self.net.cut(*core, *other);
                     }
+                    // These two form a quorum. If the other node leads, every call depends on their link.
+                    3 if self.params.voters == 3 => self.net.set_fair(&[*other, *core]),
                     _ => {}
                 }
             }
@@ -551,6 +553,13 @@ impl World {
     async fn check_deploys_end(&mut self, rollouts: &Rollouts) {
         self.end_all_faults();
         rollouts.end_faults();
+        // Unlike the SDK, actors choose a random node for every call, and would keep waiting for one that never joined.
+        let members = self.cluster.checker().members();
+        for node in self.cluster.processes() {
+            if !members.contains(&node.id) && node.consensus.status().last_log_index == 0 {
+                self.cluster.crash(node.id, false);
+            }
+        }
         let has_settled = |world: &mut Self| {
             // Restart nodes whose join got no response, as an operator would.
             world.cluster.checker().members().iter().for_each(|id| world.cluster.start(*id));
