@@ -325,6 +325,7 @@ fields:
   WatchKeysRequest.key: *prefix
   WatchKeysRequest.prefix: *prefix
   ListLocksRequest.prefix: *prefix
+  EndLockWaitRequest.key: *prefix
   PutKeyRequest.value: *base64
   KeyOperation.value: *base64
   AcquireLockRequest.value: *base64

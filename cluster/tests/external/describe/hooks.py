@@ -56,6 +56,8 @@ RULES_BEYOND_SCHEMA = (
     r"^routes\[\d+\]: ",
     "^rows: has an invalid route ",
     "^allow: .* is not an address or a range",
+    # The binary format of a backup's rows.
+    "^rows: has a row that is not a saved key",
 )
 
 # Parameters that make a node wait for this many milliseconds, or until this revision exists.
