@@ -29,7 +29,7 @@ TAIL_S = 5
 def registryctl(cluster: Cluster, *arguments: str) -> str:
     """Runs a command that must succeed, and returns its messages."""
     endpoints = ",".join(node.rest for node in cluster.nodes)
-    argv = [Path(os.environ["CLUSTER"]).with_name("registryctl"), "--endpoints", endpoints, *arguments]
+    argv = [os.environ["CLUSTER"], "registryctl", "--endpoints", endpoints, *arguments]
     result = subprocess.run(argv, capture_output=True, text=True, timeout=DRAIN_DEADLINE_S, check=False)
     assert result.returncode == 0, result.stderr
     return result.stderr
