@@ -166,7 +166,7 @@ def deploys() -> None:
         for host in hosts:
             host.logged("ready: confirmed")
         with load(url) as versions:
-            for version, evidence in [("absent", "cannot pull"), ("crash", "exited with 3"), ("errors", "failed")]:
+            for version, evidence in [("absent", "cannot pull"), ("crash", "exited with 3"), ("errors", "got 500")]:
                 output = run(REGISTRYCTL, "deploy", "web", version, code=7)
                 assert evidence in output, output
                 assert images() == ["localhost/web:good1"] * 2
