@@ -20,6 +20,12 @@ shell_scripts() {
         xargs shellcheck --external-sources
 }
 
+# The fuzzers are outside the workspace, and only the release suite builds them.
+fuzz_lock_files() {
+    local manifest
+    for manifest in */fuzz/Cargo.toml; do cargo tree --locked --depth 0 --manifest-path "$manifest"; done
+}
+
 short_fault_runs() {
     fault_runs "$bin/jepsen" 20 <<'END'
 partition 2 3
@@ -80,6 +86,7 @@ if selected lint; then
     step "shellcheck" shell_scripts
     step "ruff and mypy" .ci/lint-python
     step "dependency policy" dependency_policy
+    step "lock files of the fuzzers" fuzz_lock_files
     step "systemd units, alert rules and compose file" cluster/tests/install/validate.sh
     step "the manual" .ci/book
     step "selection of suites" .ci/test
