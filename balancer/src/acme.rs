@@ -55,8 +55,12 @@ use crate::net::listeners::Listeners;
 use crate::route::Routes;
 use crate::telemetry::metrics::Metrics;
 
-/// The longest time between two steps.
+/// The longest time between two steps while there is work, and between two checks for new sealing keys.
 const STEP_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A step examines every name. While all certificates are valid and nothing changes, the interval grows with their number.
+const IDLE_INTERVAL_PER_NAME: Duration = Duration::from_millis(2);
+const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// The pause after a step or a save, as a multiple of its duration. Both grow with the number of names.
 const PAUSE_FACTOR: u32 = 20;
@@ -179,16 +183,21 @@ impl Acme {
     pub async fn run(mut self) {
         loop {
             let began = Instant::now();
-            self.step();
+            let interval = self.step();
             let earliest = Instant::now() + (began.elapsed() * PAUSE_FACTOR).min(STEP_INTERVAL);
-            let mut next_step = Instant::now() + STEP_INTERVAL;
+            let mut next_step = Instant::now() + interval;
             while Instant::now() < next_step {
+                let wake_at = next_step.min(Instant::now() + STEP_INTERVAL);
                 tokio::select! {
                     update = self.feed.next() => self.apply(update),
                     Ok(()) = self.routes.changed() => self.next_names = began,
                     () = self.jobs.progress() => {}
                     Some(took) = self.saving.join_next() => self.saved(took.ok().flatten()),
-                    () = tokio::time::sleep_until(next_step.into()) => {}
+                    () = tokio::time::sleep_until(wake_at.into()) => {
+                        if Arc::ptr_eq(&self.key_file.get(), &self.keys) {
+                            continue;
+                        }
+                    }
                 }
                 next_step = earliest;
             }
@@ -204,8 +213,9 @@ impl Acme {
         self.save();
     }
 
-    /// Takes in new keys and routes, reports the state of each name, and starts the jobs that are due.
-    fn step(&mut self) {
+    /// Takes in new keys and routes, reports the state of each name, and starts the jobs that are due. Returns the longest
+    /// time until the next step.
+    fn step(&mut self) -> Duration {
         let (now, now_ms, keys) = (Instant::now(), now_ms(), self.key_file.get());
         if !Arc::ptr_eq(&keys, &self.keys) {
             self.context.automatic.tickets.share(keys.ticket_secrets());
@@ -234,6 +244,13 @@ impl Acme {
         metrics.expiry.set((state.earliest_expiry_ms.unwrap_or(0) / 1_000) as i64);
         participant.report(|report| report.set_problems(Table::Certificates, state.problems));
         self.save();
+        let is_leased = self.view.statuses.values().any(|entry| entry.status.holder.is_some());
+        match state.counts {
+            [valid, 0, 0] if !is_leased && !self.view.served.is_unsaved && self.keys.ids().len() == 1 => {
+                (IDLE_INTERVAL_PER_NAME * valid as u32).clamp(STEP_INTERVAL, IDLE_INTERVAL_MAX)
+            }
+            _ => STEP_INTERVAL,
+        }
     }
 
     fn collect_names(&mut self) {
