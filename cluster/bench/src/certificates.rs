@@ -15,6 +15,10 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use cluster::{Cluster, Kind, Options, Ports};
+use flux::{
+    certificates::{STATUS_PREFIX, Status},
+    tables::Table,
+};
 use flux_tls::{
     Client, ClientSettings,
     issue::{self, Authority, Request},
@@ -144,6 +148,7 @@ async fn balancer(dir: &Path, args: &Args) -> Result<Vec<Line>> {
     for number in 0..count {
         target.served(number).await?;
     }
+    Box::pin(await_renewal_windows(&many)).await?;
     let mut lines = Vec::new();
     for (source, is_cached) in [("its cache", true), ("the registry", false)] {
         let mut seconds = Vec::new();
@@ -169,6 +174,22 @@ async fn balancer(dir: &Path, args: &Args) -> Result<Vec<Line>> {
     Box::pin(one.shutdown()).await?;
     Box::pin(many.shutdown()).await?;
     Ok(lines)
+}
+
+/// Waits until the balancer has asked for the renewal window of every certificate. Those requests follow the orders, and
+/// their CPU time would count as that of the handshakes.
+async fn await_renewal_windows(cluster: &Cluster) -> Result<()> {
+    let (client, began) = (cluster.client_builder()?.build()?, Instant::now());
+    loop {
+        let rows = Box::pin(client.read_table(Table::Certificates, STATUS_PREFIX)).await?.rows;
+        let mut certificates =
+            rows.values().flatten().filter_map(|row| Status::decode(&row.value).certificate);
+        if certificates.all(|certificate| certificate.next_check_ms > 0) {
+            return Ok(());
+        }
+        ensure!(began.elapsed() < SERVED_WITHIN, "the balancer has not asked for all renewal windows");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Starts a node, and a balancer with `routes` hosts of which `count` get certificates from the Pebble at `host`.
