@@ -329,6 +329,12 @@ impl Node {
         changing.then(|| *membership.log_id()).flatten()
     }
 
+    /// Whether the latest membership entry in this node's log has been applied.
+    pub fn is_membership_applied(&self) -> bool {
+        let entry = *self.raft.server_metrics().borrow_watched().membership_config.log_id();
+        entry <= *self.applied.borrow()
+    }
+
     /// Returns the revision at which node `id` was removed, according to the applied state.
     pub fn retired_at(&self, id: u64) -> Option<u64> {
         let revision = self.watchable.read(|catalog| catalog.retired_node(id))?;

@@ -27,6 +27,10 @@ pub fn flag_mismatch(node: &Node, caught_up: bool, join_cluster: Option<&str>) -
 /// `--members` may omit members and list removed nodes, so that a replacement needs no restart of the other nodes.
 fn members_mismatch(node: &Node, members: &[Member]) -> Option<String> {
     let Origin::Bootstrap(listed) = &node.settings().origin else { return None };
+    // A removed node leaves the membership when the entry is appended, but is retired only when it is applied.
+    if !node.is_membership_applied() {
+        return None;
+    }
     let actual = ids(members);
     let is_unknown = |id: &u64| !actual.contains(id) && node.retired_at(*id).is_none();
     let unknown: Vec<u64> = listed.keys().copied().filter(is_unknown).collect();

@@ -57,6 +57,19 @@ async fn leader_that_is_being_removed_starts_no_other_change() {
     until("only the leader is removed", || node.voters() == others).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn removal_of_a_founding_node_raises_no_alarm() {
+    let trio = Trio::start().await;
+    trio.delay(Duration::from_millis(20));
+    let leader = trio.leader().await;
+    let (node, other) = (&leader.consensus.0.node, trio.others(leader.id).next().expect("a follower").id);
+    let removed = until("the node is retired", || {
+        assert_eq!(leader.consensus.alarm(), None);
+        node.retired_at(other).is_some()
+    });
+    tokio::join!(leader.consensus.0.members.remove(other), removed).0.expect("a removal");
+}
+
 /// Returns an address with all fields at their maximum length.
 fn longest() -> Address {
     let name = "x".repeat(NAME_BYTES_MAX);
