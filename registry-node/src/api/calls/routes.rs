@@ -125,8 +125,9 @@ pub async fn restore(
         };
         let (service, id) =
             row.key.split_once(KEY_SEPARATOR).ok_or_else(|| unreadable(&"its key has no id"))?;
-        let (service, (json, shares)) = (ServiceName::new(service)?, SavedRoute::split(&row.value));
-        check_label("key", id)?;
+        let service = ServiceName::new(service).map_err(|error| unreadable(&error))?;
+        check_label("id", id).map_err(|error| unreadable(&error))?;
+        let (json, shares) = SavedRoute::split(&row.value);
         if row.deleted {
             return Ok(SavedRoute::Absent(service, id.to_owned()));
         }
