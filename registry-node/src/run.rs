@@ -1,6 +1,7 @@
 //! Node startup and shutdown: opens the store, joins the cluster, serves clients and stops in order.
 
 mod listeners;
+mod members;
 mod mounts;
 mod reload;
 
@@ -237,6 +238,11 @@ async fn serve(
     let probes = registry.start_checks(&tracker, peers_stop.clone());
     if settings.run_checks {
         tracker.spawn(checks::run(probes, settings.check_policy.clone(), stop.clone()));
+    }
+    if hosts::is_host(&security) {
+        tracker.spawn(
+            stop.clone().run_until_cancelled_owned(members::mark_changes(consensus.clone(), config.id)),
+        );
     }
     let gate = Gate::start(registry, access);
     Box::pin(hosts::start(&gate, &security, &tracker, &stop)).await;

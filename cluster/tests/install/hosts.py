@@ -238,8 +238,22 @@ def killed_commands(site: Site, packages: str) -> None:
     assert nodes(second) == {"host-2": "voter"}
 
 
+def first_node_fails_after_the_joins(site: Site, packages: str) -> None:
+    first, *others = hosts = [Host(site, number, packages) for number in (1, 2, 3)]
+    for host in hosts:
+        host.run(script("every host", "apt-get"))
+    invitation = invitation_in(first.run("registryctl init"))
+    first.run("systemctl stop flux-refresh.timer")
+    for host in others:
+        host.run(f"registryctl join {invitation}")
+    eventually("the first host has all addresses", lambda: "10.0.0.3" in first.run("cat /etc/flux/balancer.yaml"), 20)
+    first.run("systemctl stop flux-registry; registryctl services")
+    for host in hosts:
+        assert host.output("systemctl list-units --failed --no-legend 'flux-*'") == ""
+
+
 def main(base: str, work: str, packages: str) -> None:
-    for test in (follow_guide, killed_commands):
+    for test in (follow_guide, killed_commands, first_node_fails_after_the_joins):
         # The machines need no ssh keys.
         (Path(work) / test.__name__ / "ssh").mkdir(parents=True)
         with Site(base, Path(work) / test.__name__) as site:
