@@ -252,8 +252,27 @@ def first_node_fails_after_the_joins(site: Site, packages: str) -> None:
         assert host.output("systemctl list-units --failed --no-legend 'flux-*'") == ""
 
 
+def upgrade_keeps_the_last_copy(site: Site, packages: str) -> None:
+    """The upgrade restarts the node first, so the leader has yet to learn that the other host's copy is missing."""
+    first, second = hosts = [Host(site, number, packages) for number in (1, 2)]
+    for host in hosts:
+        host.run(script("every host", "apt-get"))
+    # Like that of 0.1.2, this supervisor cannot hand over.
+    first.run("sed -i 's/ FLUX_RESTART.*//' /usr/lib/systemd/system/flux-run@.service")
+    second.run(f"registryctl join {invitation_in(first.run('registryctl init'))}")
+    for host in hosts:
+        (host.root / "srv/server").write_text(SERVER.replace("VERSION", "v1").replace("STATUS", "200"))
+        host.run("chmod 755 /srv/server; registryctl install web --version v1 -- /srv/server")
+    second.run("systemctl stop flux-run@web")
+    supervisor = first.unit("flux-run@web", "MainPID")
+    first.run("dpkg -i flux_*.deb")
+    output = failure(first, "registryctl upgrade --deadline 15s")
+    assert "only --force restarts its last working copy" in output, output
+    assert first.unit("flux-run@web", "MainPID") == supervisor
+
+
 def main(base: str, work: str, packages: str) -> None:
-    for test in (follow_guide, killed_commands, first_node_fails_after_the_joins):
+    for test in (follow_guide, killed_commands, first_node_fails_after_the_joins, upgrade_keeps_the_last_copy):
         # The machines need no ssh keys.
         (Path(work) / test.__name__ / "ssh").mkdir(parents=True)
         with Site(base, Path(work) / test.__name__) as site:

@@ -51,6 +51,9 @@ pub struct Placement {
     /// The number of its ready copies of that version.
     pub ready: u32,
     /// Why it lacks ready copies of the right version. It is empty if it has them, and while a deploy has stopped
-    /// them or a new leader has yet to hear from the host.
+    /// them or the host is `unreported`.
     pub problem: String,
+    /// Whether a new leader has yet to hear from the host, so that its copies are unknown. This ends within 8 s.
+    #[serde(default)]
+    pub unreported: bool,
 }

@@ -13338,9 +13338,12 @@ pub struct Placement {
     #[prost(uint32, tag = "7")]
     pub ready: u32,
     /// Why it lacks ready copies of the right version. It is empty if it has them, and while a deploy has stopped them or
-    /// a new leader has yet to hear from the host.
+    /// the host is `unreported`.
     #[prost(string, tag = "8")]
     pub problem: ::prost::alloc::string::String,
+    /// Whether a new leader has yet to hear from the host, so that its copies are unknown. This ends within 8 s.
+    #[prost(bool, tag = "9")]
+    pub unreported: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -23896,6 +23896,9 @@ impl serde::Serialize for Placement {
         if !self.problem.is_empty() {
             len += 1;
         }
+        if self.unreported {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.Placement", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -23921,6 +23924,9 @@ impl serde::Serialize for Placement {
         if !self.problem.is_empty() {
             struct_ser.serialize_field("problem", &self.problem)?;
         }
+        if self.unreported {
+            struct_ser.serialize_field("unreported", &self.unreported)?;
+        }
         struct_ser.end()
     }
 }
@@ -23939,6 +23945,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
             "copies",
             "ready",
             "problem",
+            "unreported",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -23951,6 +23958,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
             Copies,
             Ready,
             Problem,
+            Unreported,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -23981,6 +23989,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             "copies" => Ok(GeneratedField::Copies),
                             "ready" => Ok(GeneratedField::Ready),
                             "problem" => Ok(GeneratedField::Problem),
+                            "unreported" => Ok(GeneratedField::Unreported),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -24008,6 +24017,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                 let mut copies__ = None;
                 let mut ready__ = None;
                 let mut problem__ = None;
+                let mut unreported__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -24062,6 +24072,12 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             }
                             problem__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Unreported => {
+                            if unreported__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("unreported"));
+                            }
+                            unreported__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -24076,6 +24092,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                     copies: copies__.unwrap_or_default(),
                     ready: ready__.unwrap_or_default(),
                     problem: problem__.unwrap_or_default(),
+                    unreported: unreported__.unwrap_or_default(),
                 })
             }
         }

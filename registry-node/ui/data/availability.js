@@ -7,7 +7,7 @@ import { session } from "./session.js";
 /**
  * @typedef {{
  *   service: string, host?: string, installed?: boolean, worker?: boolean, version?: string, copies?: number,
- *   ready?: number, problem?: string,
+ *   ready?: number, problem?: string, unreported?: boolean,
  * }} Placement
  */
 /** @typedef {{ placements: Placement[], unserved?: string }} Availability */

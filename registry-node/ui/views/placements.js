@@ -10,6 +10,8 @@ const HOSTS_SHOWN = 50;
 
 /** @param {Placement[]} placements */
 export function copiesReady(placements) {
+  const silent = placements.filter(({ unreported }) => unreported).length;
+  if (silent > 0) return `waiting for ${plural(silent, "host")} to report`;
   const wanted = placements.reduce((sum, { copies = 0 }) => sum + copies, 0);
   const present = placements.reduce((sum, { copies = 0, ready = 0 }) => sum + Math.min(ready, copies), 0);
   return `${integer(present)} of ${areWorkers(placements) ? plural(wanted, "worker") : plural(wanted, "copy", "copies")} ready`;
@@ -23,13 +25,14 @@ export function placementsCard(placements) {
       { title: "Host", kind: "id", cell: ({ host, installed }) => [text(host), installed && note("installed")] },
       { title: "State", kind: "wide", cell: stateOf },
       { title: "Version", cell: ({ version }) => (version ? text(version) : "–") },
-      { title: "Ready", kind: "n", cell: ({ ready, copies }) => h("span", { class: "figure" }, `${integer(ready)} of ${integer(copies)}`) },
+      { title: "Ready", kind: "n", cell: ({ ready, copies, unreported }) => h("span", { class: "figure" }, `${unreported ? "?" : integer(ready)} of ${integer(copies)}`) },
     ]),
     rows.length > HOSTS_SHOWN && empty(`${plural(rows.length - HOSTS_SHOWN, "more host is", "more hosts are")} not shown.`));
 }
 
 /** @param {Placement} placement */
-function stateOf({ ready, problem }) {
+function stateOf({ ready, problem, unreported }) {
+  if (unreported) return [pill("busy", "unknown"), note("no report to the new leader yet")];
   if (!problem) return ready ? pill("good", "ready") : pill("busy", "waiting");
   return [ready ? pill("warn", "copies missing") : pill("bad", "no ready copy"), note(text(problem))];
 }

@@ -37,6 +37,30 @@ fn host_without_a_ready_copy_is_named_until_it_has_one() {
 }
 
 #[test]
+fn commands_wait_for_the_reports_to_a_new_leader() {
+    with_cluster(Options { nodes: 1, balancers: 0, backends: 0, ..options("unreported") }, async |cluster| {
+        let [mut lost, _alive] =
+            ["127.0.0.2", "127.0.0.3"].map(|host| worker(cluster, host, "exec sleep 600"));
+        shows(cluster, 0, "services", &["2/2 workers"]).await;
+        lost.kill().await.expect("it is our child");
+        cluster.kill("node-1").await.expect("it runs");
+        cluster.start("node-1").await.expect("it starts");
+        client(cluster).services().await.expect("the node leads");
+        let failing =
+            metric_with(&rest_urls(cluster)["node-1"], "registry_placement_failing", "127.0.0.2").await;
+        assert_ne!(failing, Some(0.0));
+
+        let (doctor, services) =
+            tokio::join!(expect(cluster, 1, &["doctor"]), expect(cluster, 0, &["services"]));
+        assert!(doctor.contains("no ready copy on 127.0.0.2: its supervisor is stopped"), "{doctor}");
+        assert!(
+            services.contains("1/2 workers") && services.contains("127.0.0.2: its supervisor"),
+            "{services}"
+        );
+    });
+}
+
+#[test]
 fn route_is_a_problem_while_no_instance_can_take_its_requests() {
     with_cluster(Options { nodes: 1, balancers: 1, backends: 0, ..options("unserved") }, async |cluster| {
         let ctl = async |line: &str| shows(cluster, 0, line, &[]).await;

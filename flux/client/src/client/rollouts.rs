@@ -231,5 +231,6 @@ fn placement(from: wire::Placement) -> Placement {
     let mut to = Placement::default();
     (to.service, to.host, to.installed, to.worker) = (from.service, from.host, from.installed, from.worker);
     (to.version, to.copies, to.ready, to.problem) = (from.version, from.copies, from.ready, from.problem);
+    to.unreported = from.unreported;
     to
 }

@@ -1,14 +1,20 @@
 //! What each service should run and serve, and what is missing of that. `services` and `doctor` show it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use flux_client::{Code, Error, Placement};
 use proto::registry::v1::{ListUnservedRoutesRequest, UnservedRoutes};
+use tokio::time::{Instant, sleep};
 
 use crate::Session;
 
 /// The number of hosts that a row of `services` names.
 const NAMED_MAX: usize = 3;
+
+/// How long to wait for the hosts' reports after an election. The leader gives up on a host after 8 s.
+const REPORTS_WAIT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The services that have a placement or an unserved route, by name.
 pub(crate) type Services = BTreeMap<String, Availability>;
@@ -21,16 +27,16 @@ pub(crate) struct Availability {
 
 /// An older registry has no such services.
 pub(crate) async fn read(session: &Session<'_>) -> Result<Services, Error> {
-    let both = tokio::try_join!(
-        Box::pin(session.client.placements(None)),
-        Box::pin(session.call(ListUnservedRoutesRequest::default())),
-    );
+    let both = async {
+        let placements = Box::pin(reported_placements(session)).await?;
+        Ok::<_, Error>((placements, Box::pin(session.call(ListUnservedRoutesRequest::default())).await?))
+    };
     let mut services = Services::new();
-    let (placements, unserved) = match both {
+    let (placements, unserved) = match both.await {
         Err(error) if error.code() == Code::Unimplemented => return Ok(services),
         both => both?,
     };
-    for placement in placements.value {
+    for placement in placements {
         services.entry(placement.service.clone()).or_default().placements.push(placement);
     }
     for routes in unserved.value.services {
@@ -38,6 +44,22 @@ pub(crate) async fn read(session: &Session<'_>) -> Result<Services, Error> {
         service.unserved = Some(routes);
     }
     Ok(services)
+}
+
+/// Lists the placements once the leader knows their state. One that stays unknown has that as its problem.
+async fn reported_placements(session: &Session<'_>) -> Result<Vec<Placement>, Error> {
+    let deadline = Instant::now() + REPORTS_WAIT;
+    loop {
+        let mut placements = session.client.placements(None).await?.value;
+        if Instant::now() >= deadline || !placements.iter().any(|it| it.unreported) {
+            for placement in placements.iter_mut().filter(|it| it.unreported) {
+                placement.problem = "its supervisor has not reported to the new leader".to_owned();
+            }
+            return Ok(placements);
+        }
+        session.console.progress("waiting for the hosts to report to the new leader");
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 impl Availability {

@@ -166,6 +166,8 @@ impl Host<'_> {
             let has_left = || fleet.followers.values().any(|it| it.report.host == name && it.report.leaving);
             if fleet.now >= VANISHED_AFTER || has_left() {
                 placement.problem = "its supervisor is stopped or unreachable".to_owned();
+            } else {
+                placement.unreported = true;
             }
             return placement;
         }

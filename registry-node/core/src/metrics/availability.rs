@@ -30,7 +30,7 @@ pub fn gather(placements: &[Placement], routed: &[UnservedRoutes]) -> Gauges {
         "Routes whose requests no instance can take; only on the leader",
         &["service"],
     );
-    for placement in placements {
+    for placement in placements.iter().filter(|placement| !placement.unreported) {
         let labels = [placement.service.as_str(), placement.host.as_str()];
         failing.with_label_values(&labels).set((!placement.problem.is_empty()).into());
         ready.with_label_values(&labels).set(placement.ready.into());

@@ -51,5 +51,6 @@ fn placement(from: Placement) -> pb::Placement {
     let mut to = pb::Placement::default();
     (to.service, to.host, to.installed, to.worker) = (from.service, from.host, from.installed, from.worker);
     (to.version, to.copies, to.ready, to.problem) = (from.version, from.copies, from.ready, from.problem);
+    to.unreported = from.unreported;
     to
 }

@@ -47,6 +47,12 @@ test("a worker is listed with its deploys, and its lost host is named", async ({
   await follow(row(page, "jobs").getByRole("link"));
   await expect(row(region(page, "Hosts"), "127.")).toHaveText([/0\.3no ready copy.*0 of 1/, /0\.2ready.*1 of 1/]);
   await checkAccessibility(page, "worker");
+
+  await cluster.run("kill", "node-1");
+  await cluster.run("start", "node-1");
+  await page.reload();
+  await expect(row(region(page, "Hosts"), "127.0.0.3")).toHaveText(/unknown.*\? of 1/);
+  await expect(row(region(page, "Hosts"), "127.0.0.3")).toHaveText(/no ready copy.*0 of 1/);
 });
 
 test("services without instances are listed with their problems, as text", async ({ page }) => {

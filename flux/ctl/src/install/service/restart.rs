@@ -153,9 +153,11 @@ impl Restarts<'_> {
         }
 
         // If the program did not start again on another host, it may not here either.
-        let broken =
-            placements.iter().flatten().find(|it| !hosts.contains(&it.host) && !it.problem.is_empty());
-        if let Some(other) = broken.filter(|_| !self.force) {
+        let elsewhere = || placements.iter().flatten().filter(|it| !self.force && !hosts.contains(&it.host));
+        if let Some(other) = elsewhere().find(|it| it.unreported) {
+            return Err(Obstacle::Wait(format!("{name} on {} to report to the new leader", other.host)));
+        }
+        if let Some(other) = elsewhere().find(|it| !it.problem.is_empty()) {
             return Err(Obstacle::Wait(format!(
                 "{name} on {} ({}), because only --force restarts its last working copy",
                 other.host, other.problem
