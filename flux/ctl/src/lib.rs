@@ -528,6 +528,7 @@ impl Session<'_> {
 
     /// Like [`Session::print`], for a command that only prints. It ends when the reader has gone away.
     fn print_while_read(&mut self, text: &str) -> Result<(), CliError> {
+        self.console.end_progress();
         self.write(text.as_bytes()).map_err(|error| match error.kind() {
             io::ErrorKind::BrokenPipe => CliError::OutputClosed,
             _ => CliError::Other(format!("cannot write to stdout: {error}")),

@@ -43,9 +43,10 @@ pub(crate) async fn run(
 ) -> Result<(), CliError> {
     let mut findings = match session.client.members().await {
         Ok(members) => {
-            let (cluster, services, counted, notes, certificates) = tokio::join!(
+            // This may wait after an election, which would outdate the other observations.
+            let services = Box::pin(availability::read(session)).await;
+            let (cluster, counted, notes, certificates) = tokio::join!(
                 Box::pin(observe(session, members.cluster_id, members.value)),
-                Box::pin(availability::read(session)),
                 Box::pin(session.client.traffic(TrafficQuery::default())),
                 Box::pin(crate::commands::traffic::notes(session, "")),
                 // Reading them needs the grant `certificates` and a current registry.
