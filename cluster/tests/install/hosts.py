@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from guide import GUIDE, Host, steps, under_load
@@ -244,10 +245,20 @@ def first_node_fails_after_the_joins(site: Site, packages: str) -> None:
         host.run(script("every host", "apt-get"))
     invitation = invitation_in(first.run("registryctl init"))
     first.run("systemctl stop flux-refresh.timer")
-    for host in others:
-        host.run(f"registryctl join {invitation}")
-    eventually("the first host has all addresses", lambda: "10.0.0.3" in first.run("cat /etc/flux/balancer.yaml"), 20)
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda host: host.run(f"registryctl join {invitation}; systemctl stop flux-refresh.timer"), others))
+
+    def have_all_addresses() -> bool:
+        return all(host.run("grep ^REGISTRY_ENDPOINTS /etc/flux/client.env").count("https") == 3 for host in hosts)
+
+    eventually("the hosts have all addresses", have_all_addresses, 20)
     first.run("systemctl stop flux-registry; registryctl services")
+    first.run("sed -i '/^REGISTRY_ENDPOINTS/s/,.*//' /etc/flux/client.env; systemctl start flux-registry")
+    eventually("a host whose node was stopped catches up", have_all_addresses, 20)
+
+    first.run("registryctl hosts remove host-3")
+    failure(others[1], "systemctl start flux-refresh.service")
+    others[1].run("registryctl reset --yes")
     for host in hosts:
         assert host.output("systemctl list-units --failed --no-legend 'flux-*'") == ""
 
@@ -269,6 +280,10 @@ def upgrade_keeps_the_last_copy(site: Site, packages: str) -> None:
     output = failure(first, "registryctl upgrade --deadline 15s")
     assert "only --force restarts its last working copy" in output, output
     assert first.unit("flux-run@web", "MainPID") == supervisor
+
+    # In a terminal, the result replaces the progress line.
+    output = first.run("systemctl restart flux-registry; TERM=xterm script -qec 'registryctl services' /dev/null")
+    assert "\x1b[KSERVICE" in output and "10.0.0.2: its supervisor is stopped" in output, repr(output)
 
 
 def main(base: str, work: str, packages: str) -> None:

@@ -2,7 +2,7 @@
 
 use std::{env, time::Duration};
 
-use registry_core::consensus::Consensus;
+use registry_core::consensus::{Consensus, LeaderState};
 use tokio::{fs, time::sleep};
 use tracing::warn;
 
@@ -10,21 +10,23 @@ use tracing::warn;
 const MARKER: &str = "members-changed";
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Creates the marker after each change, except when this node, `id`, joins or is removed.
+/// Creates the marker after each change while this node, `id`, is a member and knows a leader. The first list counts as a
+/// change, unless the node is alone.
 pub async fn mark_changes(consensus: Consensus, id: u64) {
     let directory = env::var_os("RUNTIME_DIRECTORY").and_then(|all| env::split_paths(&all).next());
     let Some(marker) = directory.map(|directory| directory.join(MARKER)) else { return };
     let mut known = Vec::new();
     loop {
+        sleep(INTERVAL).await;
         let members = Vec::from_iter(consensus.members().into_iter().map(|member| (member.id, member.rest)));
-        let stays = [&known, &members].iter().all(|list| list.iter().any(|(member, _)| *member == id));
-        if stays
-            && members != known
-            && let Err(error) = fs::write(&marker, "").await
+        if consensus.leader_state() == LeaderState::Nowhere || members.iter().all(|(member, _)| *member != id)
         {
+            continue;
+        }
+        let has_changed = if known.is_empty() { members.len() > 1 } else { members != known };
+        if has_changed && let Err(error) = fs::write(&marker, "").await {
             warn!(file = %marker.display(), %error, "cannot ask for a refresh of the host's files");
         }
         known = members;
-        sleep(INTERVAL).await;
     }
 }

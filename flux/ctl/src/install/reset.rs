@@ -121,6 +121,7 @@ async fn reset(
             ["flux-internal@*.socket", "flux-prepare.socket", "flux-refresh.service", "flux-backup.service"]
         {
             units::control(session, "stop", unit).await?;
+            let _ = units::systemctl(&["reset-failed", unit]).await; // fails if the unit is not loaded
         }
     }
     delete_files(session, layout, changes)?;
