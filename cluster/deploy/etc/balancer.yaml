@@ -1,5 +1,5 @@
 # The keys are described in /usr/share/doc/flux/docs/reference/balancer-configuration.md,
-# and the tokens in /usr/share/doc/flux/docs/reference/manual-installation.md.
+# and the tokens in /usr/share/doc/flux/docs/reference/manual-operation.md.
 serviceRegistryURL: https://127.0.0.1:8081
 registryCaFile: /etc/flux/ca.pem
 registryTokenFile: /etc/flux/balancer/registry.token

@@ -1,4 +1,4 @@
-"""Follows docs/reference/manual-installation.md on Debian machines that run systemd, then operates the installed services.
+"""Follows docs/reference/manual-operation.md on Debian machines that run systemd, then operates the installed services.
 
 Usage: guide.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
@@ -13,7 +13,7 @@ from pathlib import Path
 from machines import PATH, Site, enter, eventually, first_child, run
 
 GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "install.md"
-MANUAL = GUIDE.parents[1] / "reference" / "manual-installation.md"
+MANUAL = GUIDE.parents[1] / "reference" / "manual-operation.md"
 
 
 def steps(*places, page=MANUAL):

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the package on scratch Debian machines and follows docs/guides/install.md and
-# docs/reference/manual-installation.md, checks that services are isolated, and runs the services of compose.yaml.
+# docs/reference/manual-operation.md, checks that services are isolated, and runs the services of compose.yaml.
 #
 #   cluster/tests/install/run.sh PACKAGE_DIRECTORY
 #

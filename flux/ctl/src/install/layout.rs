@@ -115,7 +115,7 @@ impl Layout {
             what: format!("this host is not part of a cluster: {} does not exist", self.shown(RECORD)),
             hint:
                 "run `registryctl init` or `registryctl join` first. For a host that was set up by hand, see \
-                   /usr/share/doc/flux/docs/reference/manual-installation.md"
+                   /usr/share/doc/flux/docs/reference/manual-operation.md"
                     .to_owned(),
         }
     }

@@ -49,7 +49,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     if !layout.is_system {
         return Err(CliError::Usage {
             what: "`upgrade` restarts systemd units, and --root has none".to_owned(),
-            hint: "see \"Upgrading by hand\" in /usr/share/doc/flux/docs/reference/upgrades.md".to_owned(),
+            hint: "see \"Upgrading by hand\" in /usr/share/doc/flux/docs/guides/upgrade.md".to_owned(),
         });
     }
     checks::system(layout)?;
