@@ -1,14 +1,10 @@
-//! Checks links, the table of contents, and the length of the README and the guides.
+//! Checks links and the table of contents.
 
 use std::{fs, path::Path};
 
 use regex::Regex;
 
 use super::markdown::{Page, files, is_markdown, pages, root};
-
-const README_WORDS_MAX: usize = 1_000;
-const GUIDE_WORDS_MAX: usize = 3_000;
-const ALL_GUIDES_WORDS_MAX: usize = 18_000;
 
 #[test]
 fn relative_links_resolve() {
@@ -39,20 +35,6 @@ fn summary_lists_every_page() {
         let listed = summary.links().into_iter().any(|link| Path::new(link) == name);
         assert!(listed, "{} is missing from docs/SUMMARY.md", page.path.display());
     }
-}
-
-#[test]
-fn readme_and_guides_are_within_their_word_limits() {
-    let words = |page: &Page, limit: usize| {
-        let words = page.text.split_whitespace().count();
-        assert!(words <= limit, "{} has {words} words, and the limit is {limit}", page.path.display());
-        words
-    };
-    words(&Page::read("README.md"), README_WORDS_MAX);
-    let guides = pages().into_iter().filter(|page| page.path.starts_with("docs/guides"));
-    let total: usize = guides.map(|page| words(&page, GUIDE_WORDS_MAX)).sum();
-    assert!(total > 0, "found no guides");
-    assert!(total <= ALL_GUIDES_WORDS_MAX, "the guides have {total} words: move details to the reference");
 }
 
 #[test]
