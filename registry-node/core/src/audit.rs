@@ -1,4 +1,4 @@
-//! The audit log: one JSON line for each change and each denial. `docs/reference/access-control.md` lists the fields.
+//! The audit log: one JSON line for each change and each denial. `docs/internals/access-control.md` lists the fields.
 //!
 //! Callers append to a bounded buffer, and a thread writes it to the file, so a slow disk never delays a call. Lines
 //! that do not fit or cannot be written are counted, and the log reports their number once it can.

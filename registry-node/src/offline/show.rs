@@ -1,6 +1,6 @@
 //! The text and JSON output of `registry-node inspect`.
 //!
-//! Tools parse the output of `--log`, so its format is fixed. See `docs/reference/node.md`.
+//! Tools parse the output of `--log`, so its format is fixed. See `docs/internals/node-failures.md`.
 
 use std::{
     io::{self, Write as _},

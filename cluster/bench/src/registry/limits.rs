@@ -1,5 +1,5 @@
 //! Measures what many balancers and a large catalog cost one cluster, at a tenth of the size and at full size. See
-//! `docs/reference/guarantees.md`.
+//! `docs/internals/limits.md`.
 //!
 //! One real balancer runs first and alone. The simulated balancers follow. Every step has a time limit, and each result
 //! is recorded at once, so an overloaded cluster gives a partial report that names the step which failed.

@@ -1,7 +1,7 @@
 """Sends the same calls to real Consul and to the registry, and compares the fields that Consul's clients read.
 
 Names and ids of agent nodes, index values, the order of lists and the wording of errors are not compared. The last
-test pins the known differences, which docs/reference/consul-api.md lists.
+test pins the known differences, which docs/internals/adapters.md lists.
 """
 
 import json
