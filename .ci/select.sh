@@ -10,7 +10,7 @@ suites_of_path() {
     case $1 in
         Cargo.* | */Cargo.toml) echo "${slow[@]}" ;;
         # That suite takes configurations from these pages.
-        docs/reference/dns.md | docs/reference/tag-routes.md) echo clients ;;
+        docs/reference/dns.md | docs/reference/routes.md) echo clients ;;
         docs/* | README.md | */README.md | LICENSE) ;;
         # The linters, the quick tests and the release suite cover these.
         balancer/fuzz/* | registry-node/fuzz/* | flux/tests/* | proto/tests/* | cluster/bench/*) ;;

@@ -152,9 +152,9 @@ pub struct File {
     /// A list of [routes](routes.md). Without it, `registryRoutes` and `tagRoutes`, requests go to all instances of
     /// all services. Default: none.
     pub routes: Option<Vec<Spanned<RouteFile>>>,
-    /// Serves the [routes that services store](stored-routes.md) in the registry. Default: `false`.
+    /// Serves the [routes that services store](routes.md#stored-routes) in the registry. Default: `false`.
     pub registry_routes: Option<bool>,
-    /// Serves the routes in [Traefik's and Fabio's tags](tag-routes.md). Default: none.
+    /// Serves the routes in [Traefik's and Fabio's tags](routes.md#routes-from-tags). Default: none.
     pub tag_routes: Option<super::route_sources::TagRoutesFile>,
     /// `text` or `json`, for the process log on standard error. An error in the configuration at startup is always
     /// text. Default: `text`.

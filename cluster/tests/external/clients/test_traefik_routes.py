@@ -11,7 +11,7 @@ import pytest
 from harness import LOOPBACK, POLL_INTERVAL_S, Cluster, Process, wait_until
 from testkit import free_port, request
 
-DOCUMENTED = Path(__file__).resolve().parents[4] / "docs/reference/tag-routes.md"
+DOCUMENTED = Path(__file__).resolve().parents[4] / "docs/reference/routes.md"
 
 # The tags of each instance, after `traefik.http.`. Its service is its id up to the hyphen.
 INSTANCES = {
