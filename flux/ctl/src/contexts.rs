@@ -28,7 +28,8 @@ const DEFAULT_NAME: &str = "default";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Check and store the endpoints, the CA and the token as a named context, which later commands use.
+    /// Store the address, CA and token of a cluster as a named context, which later commands use. They are checked
+    /// first.
     #[command(after_help = HELP)]
     Login {
         /// The context's name [default: that of --context, else `default`].

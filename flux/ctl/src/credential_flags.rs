@@ -9,6 +9,7 @@ use flux_client::internal::{Secret, Sources, TokenFile, TokenSource};
 use flux_input::file::is_stream;
 
 use crate::CliError;
+use crate::help::GLOBAL_FLAGS;
 
 /// The variables that let a process act as this client.
 pub(crate) const IDENTITY_VARIABLES: [&str; 4] =
@@ -18,23 +19,21 @@ pub(crate) const IDENTITY_VARIABLES: [&str; 4] =
 #[derive(Debug, Args)]
 pub(crate) struct CredentialFlags {
     /// Token to authenticate with. Other users can see it in the process list [env: REGISTRY_TOKEN].
-    #[arg(long, global = true, help_heading = HEADING, allow_hyphen_values = true, value_parser = secret)]
+    #[arg(long, global = true, help_heading = GLOBAL_FLAGS, allow_hyphen_values = true, value_parser = secret)]
     token: Option<Secret>,
     /// File that holds the token, or - for standard input. A file is read again when it changes [env: REGISTRY_TOKEN_FILE].
-    #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = GLOBAL_FLAGS, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// CA certificates that verify the nodes [env: REGISTRY_CA_FILE] [default: the system's].
-    #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = GLOBAL_FLAGS, value_name = "FILE")]
     ca_file: Option<PathBuf>,
     /// Client certificate, for nodes that require one [env: REGISTRY_CERT_FILE].
-    #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = GLOBAL_FLAGS, value_name = "FILE")]
     cert_file: Option<PathBuf>,
     /// Private key of the client certificate [env: REGISTRY_KEY_FILE].
-    #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = GLOBAL_FLAGS, value_name = "FILE")]
     key_file: Option<PathBuf>,
 }
-
-const HEADING: &str = "Credentials";
 
 fn secret(text: &str) -> Result<Secret, Infallible> {
     Ok(Secret(text.to_owned()))

@@ -10,9 +10,10 @@ use crate::values::duration;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct HealthFlags {
-    /// The type of the health check [default: grpc with --meta protocol=grpc; otherwise the balancer's setting, and for
+    /// The type of the health check. `http` requests --health-path, `tcp` opens a connection, and `grpc` calls the
+    /// standard health service [default: grpc with --meta protocol=grpc; otherwise the balancer's setting, and for
     /// `run`, http].
-    #[arg(long, value_enum, ignore_case = true)]
+    #[arg(long, value_name = "TYPE", value_enum, ignore_case = true)]
     health_check: Option<KindName>,
     /// How long one health check may take, up to 30s [default: the balancer's setting].
     #[arg(long, value_name = "DURATION", value_parser = timeout)]
@@ -24,11 +25,8 @@ pub(crate) struct HealthFlags {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum KindName {
-    /// A GET of --health-path succeeds.
     Http,
-    /// The port accepts a connection.
     Tcp,
-    /// grpc.health.v1.Health/Check reports SERVING.
     Grpc,
 }
 

@@ -66,7 +66,8 @@ use crate::{CliError, Session};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Make this host a secured cluster of one node and a balancer, and print the command that adds more hosts.
+    /// Create a cluster on this host, with a registry node and a balancer, and print the command that adds more
+    /// hosts.
     #[command(after_help = init::HELP)]
     Init(Box<init::Init>),
     /// Create an invitation, and print the `join` command that uses it.
@@ -74,7 +75,8 @@ pub(crate) enum Command {
     Invite(Box<invite::Invite>),
     /// Add this host to a cluster, with an invitation from `init` or `invite`.
     Join(Box<join::Join>),
-    /// Make this host's node the cluster, after a majority of the nodes is permanently lost. Writes that it missed are lost.
+    /// Rebuild the registry from this host's node, after a majority of the nodes is permanently lost. Writes that
+    /// this node has missed are lost.
     Recover(recover::Recover),
     /// Undo `init` or `join`: uninstall the services, leave the cluster, and delete this host's keys and registry data.
     Reset(reset::Reset),
@@ -86,7 +88,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: Option<HostsCommand>,
     },
-    /// Run a program as a service of this host: create its token and its systemd unit, start it, and wait until it is ready.
+    /// Run a program as a systemd service of this host, and wait until it is ready.
     #[command(after_help = service::install::HELP)]
     Install(Box<service::install::Install>),
     /// Drain and stop a service of this host, revoke its token and remove its unit. Its variables and data stay.
@@ -94,7 +96,7 @@ pub(crate) enum Command {
     /// Run a command on this host with a service's user, directory, version and variables, or in its image.
     #[command(after_help = service::exec::HELP)]
     Exec(service::exec::Exec),
-    /// Move this host's node, balancer and services to the installed package, in turns with the other hosts.
+    /// Switch this host's node, balancer and services to the installed package. The hosts take turns.
     #[command(after_help = upgrade::HELP)]
     Upgrade(upgrade::Upgrade),
 }
@@ -110,7 +112,8 @@ pub(crate) enum HostsCommand {
     },
     /// Write the current addresses of the nodes to this host's files. A timer does this every minute.
     Refresh,
-    /// Move this host to another IP address, or follow nodes that have moved, and restart its node, balancer and services.
+    /// Move this host to another IP address, or tell it the new addresses of the nodes. This restarts its node,
+    /// balancer and services.
     Address(address::Address),
     /// Move this host's balancer to other ports, and restart it. It stops listening on the old ones.
     Ports(ports::Ports),

@@ -15,7 +15,7 @@ use crate::{CliError, Session};
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Reason {
     /// Reason for the change, recorded in the history. At most 256 bytes.
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub(crate) why: String,
 }
 
@@ -43,23 +43,25 @@ pub(crate) fn mark_supervised(instance: &mut Instance) {
 pub(crate) struct InstanceFlags {
     /// Service name.
     pub(crate) service: String,
-    /// Instance id, unique across all services. An existing record with this id is replaced [default:
-    /// SERVICE-HOST-PORT].
+    /// The instance's id, which is unique across all services. An existing instance with this id is replaced
+    /// [default: SERVICE-HOST-PORT].
     #[arg(long)]
     pub(crate) id: Option<String>,
-    /// Host name or IP address [default: from --url; for `run`, the address that reaches the registry].
+    /// The host name or IP address of the instance [default: from --url; for `run`, the address that reaches the
+    /// registry].
     #[arg(long, value_parser = host)]
     pub(crate) host: Option<String>,
     /// Base URL for requests [default: http://HOST:PORT].
     #[arg(long)]
     pub(crate) url: Option<String>,
-    /// Health check path [default: the balancer's setting; for `run`, /health].
-    #[arg(long, default_value = "", hide_default_value = true)]
+    /// The path of the health check [default: the balancer's setting; for `run`, /health].
+    #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
     health_path: String,
     #[command(flatten)]
     health: HealthFlags,
-    /// Lease TTL, from 3s to 1h [default: 10s with heartbeats, otherwise 30s].
-    #[arg(long, value_parser = duration)]
+    /// How long the instance stays registered without a heartbeat, from 3s to 1h [default: 10s with heartbeats,
+    /// otherwise 30s].
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
     /// Share of traffic relative to other instances, from 1 to 1000.
     #[arg(long, default_value_t = WEIGHT_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -85,11 +87,8 @@ pub(crate) struct InstanceFlags {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum StatusName {
-    /// Receives requests while its health check passes.
     Up,
-    /// Finishes requests in flight and receives no new ones.
     Draining,
-    /// Stays registered but receives no requests.
     Maintenance,
 }
 

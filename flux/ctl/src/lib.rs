@@ -16,6 +16,7 @@ mod credential_flags;
 mod dotenv;
 mod error;
 mod health_flags;
+mod help;
 #[cfg_attr(not(target_os = "linux"), path = "install/portable.rs")]
 mod install;
 mod instance_flags;
@@ -59,19 +60,24 @@ pub use self::process::main;
 const ENDPOINT_DEFAULT: &str = "http://127.0.0.1:8081";
 const ENDPOINT_DEFAULT_TLS: &str = "https://127.0.0.1:8081";
 
-/// Inspect and manage a service registry: its services, instances and nodes.
+/// The command line of flux. It sets up hosts, runs services behind load balancers, and deploys new versions without
+/// dropping a request.
 #[derive(Debug, Parser)]
-#[command(name = "registryctl", version = flux_runtime::VERSION, after_help = AFTER_HELP)]
+#[command(name = "registryctl", version = flux_runtime::VERSION, after_help = help::EXIT_CODES)]
 struct Args {
-    /// Registry node URLs, separated by commas. One is enough; more provide failover [default: those of `login`, else those
-    /// of `init` or `join`, else http://127.0.0.1:8081, or https:// with a CA file].
+    /// The URLs of the registry's nodes, separated by commas. One is enough, and more provide failover [default: the
+    /// nodes that `login`, `init` or `join` has stored, otherwise http://127.0.0.1:8081].
     #[arg(long, global = true, env = "REGISTRY_ENDPOINTS", value_delimiter = ',')]
+    #[arg(value_name = "URLS", help_heading = help::GLOBAL_FLAGS)]
     endpoints: Vec<String>,
-    /// Output format.
+    /// The output format. `json` prints one JSON value per line.
     #[arg(short, long, global = true, value_enum, ignore_case = true, default_value = "table")]
+    #[arg(value_name = "FORMAT", help_heading = help::GLOBAL_FLAGS)]
     output: Format,
-    /// Timeout for each call, in seconds. Membership changes are allowed at least 35 seconds.
-    #[arg(long, global = true, default_value = "5", value_parser = values::seconds::<3_600>)]
+    /// How long each call to the registry may take, from 1s to 1h. A change of the cluster's members is allowed at
+    /// least 35s.
+    #[arg(long = "timeout", alias = "timeout-s", global = true, default_value = "5s")]
+    #[arg(value_name = "DURATION", value_parser = values::seconds::<3_600>, help_heading = help::GLOBAL_FLAGS)]
     timeout_s: u64,
     #[command(flatten)]
     credentials: CredentialFlags,
@@ -89,15 +95,14 @@ struct Args {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Format {
-    /// Aligned columns.
     Table,
-    /// One JSON value per line.
     Json,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
     /// List services, with their instances, copies and problems.
+    #[command(after_help = read::SERVICES_HELP)]
     Services,
     /// List all instances, or the instances of one service.
     #[command(visible_alias = "list")]
@@ -115,6 +120,9 @@ enum Command {
         service: String,
     },
     /// Show the recent changes to an instance, with their time, identity, actor and reason.
+    ///
+    /// The changes reach back only as far as the history that the node has in memory. IDENTITY is the name of the
+    /// token, which the caller cannot choose. BY is the user and host name that the caller has given.
     History(read::History),
     /// Register an instance. With --keep, renew its lease until interrupted.
     #[command(after_help = write::REGISTER_HELP)]
@@ -123,7 +131,7 @@ enum Command {
     #[command(after_help = supervisor::HELP)]
     #[cfg(target_os = "linux")]
     Run(Box<supervisor::Run>),
-    /// Replace the program of a `registryctl run` on this machine, and wait for the result. Exits with 1 if it fails.
+    /// Replace the program of one `registryctl run` on this host, and wait for the result. Exits with 1 if it fails.
     #[cfg(target_os = "linux")]
     Reload(supervisor::Reload),
     /// Deploy a version of a service step by step, and roll it back if it fails.
@@ -131,9 +139,9 @@ enum Command {
     Deploy(deploys::Start),
     /// List the running and recent deploys, or follow one.
     Deploys(deploys::List),
-    /// Complete the running deploy of a service, without its remaining holds.
+    /// Send all requests to the new version of a running deploy now, without waiting for its remaining steps.
     Promote(deploys::Promote),
-    /// End the running deploy of a service, or else return to its previous version.
+    /// Undo the running deploy of a service. If none is running, return to the previous version.
     #[command(after_help = deploys::ROLLBACK_HELP)]
     Rollback(deploys::RollBack),
     /// Replace the copies of a service host by host, with their current variables and image.
@@ -142,12 +150,13 @@ enum Command {
     /// Print the recent output of a service's copies on all hosts.
     #[command(after_help = logs::HELP)]
     Logs(logs::Logs),
-    /// Wait until an instance is in rotation at every balancer. Exits with 4 at the deadline.
+    /// Wait until every balancer sends requests to an instance. Exits with 4 at the deadline.
     Wait(barriers::Wait),
     /// Deregister an instance. Exits with 3 if it is not registered.
     Deregister(write::Deregister),
     /// Set the status of an instance to up, draining or maintenance.
-    Status(write::SetStatus),
+    #[command(alias = "status")]
+    SetStatus(write::SetStatus),
     /// Set an instance to draining: it finishes requests in flight and receives no new ones.
     ///
     /// With --wait, exit with 0 once it is safe to stop the instance, or with 4 at the deadline.
@@ -158,12 +167,12 @@ enum Command {
     Maintenance(write::Target),
     /// Set an instance to up, so that it receives requests while its health check passes.
     Up(write::Target),
-    /// Show and change the settings of a service: its routes, minReady and traffic shares.
+    /// Show or change the routes and settings of a service, or pause its requests.
     #[command(subcommand)]
     Service(service::Command),
     /// List the routes, with their source, their service and their state at each balancer.
     Routes(routes::List),
-    /// List the balancers that barriers wait for, with their state, revision and lag.
+    /// List the balancers that deploys and drains wait for, and how far each is behind the registry.
     Balancers(balancers::Balancers),
     /// List the automatic certificates, with their expiry, next attempt and last error.
     Certs(certs::Certs),
@@ -174,16 +183,17 @@ enum Command {
     #[command(after_help = supervisor::LOCK_HELP)]
     #[cfg(target_os = "linux")]
     Lock(supervisor::Lock),
-    /// Manage leases.
+    /// Expire the leases that the registry is holding back after many instances fell silent at once.
     #[command(subcommand)]
     Leases(leases::Command),
     /// Inspect and change the cluster's membership.
     #[command(subcommand)]
     Cluster(cluster::Command),
-    /// Save, inspect and restore backups of the catalog.
+    /// Save, inspect and restore backups of the registry's data.
     #[command(subcommand)]
     Snapshot(snapshot::Command),
     /// Check a live cluster, and print each finding with its remedy. Exits with 1 on a problem.
+    #[command(after_help = doctor::HELP)]
     Doctor(doctor::Doctor),
     /// Write a Prometheus configuration for this cluster, with its tokens and alert rules.
     Prometheus(prometheus::Prometheus),
@@ -211,8 +221,6 @@ impl Command {
         false
     }
 }
-
-const AFTER_HELP: &str = "Exit codes: 0 success, 1 other error, 2 invalid usage, 3 not found, 4 unavailable or timed out, 5 access denied, 6 conflict or refused, 7 deploy rolled back, 8 deploy waiting for promotion, 130 interrupted.";
 
 /// The client, options and output streams shared by all commands.
 struct Session<'a> {
@@ -313,11 +321,11 @@ async fn parse_and_run(
 /// Returns the definition of the command line, for man pages and shell completions.
 #[doc(hidden)]
 pub fn command() -> clap::Command {
-    Args::command()
+    help::arrange(Args::command())
 }
 
 fn parse<A: Into<OsString> + Clone>(args: impl IntoIterator<Item = A>) -> Result<Args, clap::Error> {
-    let mut command = Args::command();
+    let mut command = command();
     if std::env::var("REGISTRY_ENDPOINTS").is_ok_and(|value| internal::is_unset(&value)) {
         command = command.mut_arg("endpoints", |arg| arg.env(None));
     }
@@ -439,7 +447,7 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::History(what) => read::history(session, what).await,
         Command::Register(register) => write::register(session, register).await,
         Command::Deregister(what) => write::deregister(session, what).await,
-        Command::Status(what) => write::set_status(session, &what.target, what.status.into()).await,
+        Command::SetStatus(what) => write::set_status(session, &what.target, what.status.into()).await,
         #[cfg(target_os = "linux")]
         Command::Run(flags) => Box::pin(supervisor::run(session, flags)).await,
         #[cfg(target_os = "linux")]

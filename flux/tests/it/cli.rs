@@ -117,7 +117,7 @@ async fn errors_give_the_cause_and_a_hint() {
         port,
         expect![[r#"
         exit 2
-        | error: invalid value 'yaml' for '--output <OUTPUT>'
+        | error: invalid value 'yaml' for '--output <FORMAT>'
         |   [possible values: table, json]
         | 
         | For more information, try '--help'.

@@ -15,7 +15,7 @@ pub(crate) struct Balancers {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Remove a balancer that is gone for good, so that barriers no longer wait for it or name it.
+    /// Remove a balancer that is gone for good, so that deploys and drains no longer wait for it.
     Remove {
         /// The balancer's id, or its name if only one has it.
         id: String,

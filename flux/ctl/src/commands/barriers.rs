@@ -26,14 +26,15 @@ pub(crate) struct Wait {
 pub(crate) struct Drain {
     #[command(flatten)]
     target: Target,
-    /// Respect the service's minReady, then wait until no balancer has a request for the instance and its minDrain has passed.
+    /// Wait until it is safe to stop the instance. The drain starts once the service's --min-ready allows it, and
+    /// ends once no balancer has a request for the instance and the service's --min-drain has passed.
     #[arg(long)]
     wait: bool,
-    /// With --wait, how long to wait for minReady, and again for the balancers, before exiting with 4. The wait for
-    /// minDrain continues beyond it.
+    /// With --wait, how long to wait before exiting with 4. The limit applies once to --min-ready and again to the
+    /// balancers. The wait for --min-drain continues beyond it.
     #[arg(long, default_value = "30s", value_parser = duration, requires = "wait")]
     deadline: Duration,
-    /// With --wait, ignore minReady.
+    /// With --wait, drain even if that leaves fewer ready instances than the service's --min-ready.
     #[arg(long, requires = "wait")]
     force: bool,
 }

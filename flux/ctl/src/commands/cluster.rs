@@ -70,8 +70,9 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 pub(crate) struct WaitArgs {
-    /// Maximum time to wait for the node to catch up, in seconds.
-    #[arg(long, default_value = "300", value_parser = crate::values::seconds::<86_400>)]
+    /// How long to wait for the node to catch up, from 1s to 24h.
+    #[arg(long = "wait-timeout", alias = "wait-s", value_name = "DURATION", default_value = "5m")]
+    #[arg(value_parser = crate::values::seconds::<86_400>)]
     wait_s: u64,
 }
 
@@ -210,7 +211,7 @@ pub(crate) async fn promote(
         RetryError::TimedOut(error) => CliError::TimedOut {
             what: format!("node {id} was not promoted within {}: {error}", humantime::format_duration(limit)),
             hint:
-                "the node remains a learner and keeps catching up; check its log, then run the command again with a larger --wait-s"
+                "the node remains a learner and keeps catching up; check its log, then run the command again with a larger --wait-timeout"
                     .to_owned(),
         },
     })

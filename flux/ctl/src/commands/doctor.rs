@@ -25,6 +25,12 @@ use crate::console::printable;
 use crate::output::{line, unix_ms};
 use crate::{CliError, Session};
 
+pub(crate) const HELP: &str = "Examples:
+  registryctl doctor
+  registryctl doctor --strict -o json
+
+The command changes nothing.";
+
 /// A node that does not respond within this time counts as unreachable.
 const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(3);
 

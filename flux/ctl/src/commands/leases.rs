@@ -6,10 +6,10 @@ use crate::{CliError, Session, repeat};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Immediately expire the leases that mass-expiry protection is delaying.
+    /// Expire the leases that the registry is holding back after many instances fell silent at once.
     ///
-    /// Use this after confirming that the instances are gone, and not just cut off by a network failure. The protection
-    /// still applies to later mass expiries.
+    /// Use this after confirming that the instances are gone, and not just cut off by a network failure. The registry
+    /// still delays later mass expiries.
     Release,
 }
 

@@ -28,7 +28,8 @@ pub(crate) struct Target {
     /// Service name.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     service: String,
-    /// Wait until every balancer has applied the change and, unless it is a resume, has no request in flight.
+    /// Wait until every balancer has applied the change. For `pause` and `stop`, also wait until no request is in
+    /// flight.
     #[arg(long)]
     wait: bool,
     /// With --wait, how long to wait before exiting with 4.

@@ -12,6 +12,12 @@ use crate::commands::{availability, traffic};
 use crate::instance_flags::StatusName;
 use crate::{CliError, Session};
 
+pub(crate) const SERVICES_HELP: &str = "Examples:
+  registryctl services
+  registryctl services -o json
+
+To list the instances of one service, use `registryctl instances SERVICE`.";
+
 /// How often a disconnected watch prints a warning.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -54,12 +54,12 @@ pub(crate) struct Set {
     /// The number of instances that `run` and `drain --wait` leave ready. 0 turns this off.
     #[arg(long, value_name = "COUNT", group = "settings")]
     min_ready: Option<u32>,
-    /// The least duration of every drain, at most 1h, for Consul, Eureka and DNS clients that cache the instances. 70s
-    /// covers the defaults of Spring. 0s turns this off.
+    /// The shortest duration of every drain, for Consul, Eureka and DNS clients that cache the instances. At most 1h.
+    /// 70s covers the defaults of Spring, and 0s turns this off.
     #[arg(long, value_name = "DURATION", group = "settings", value_parser = min_drain)]
     min_drain: Option<Duration>,
-    /// Percentages of traffic by version, such as v1=90,v2=10. `none` removes them. While no version with a share is
-    /// healthy, the previous shares decide.
+    /// The percentage of requests that each version gets, such as v1=90,v2=10. `none` removes the percentages. While
+    /// none of these versions is healthy, the previous percentages apply.
     #[arg(long, value_name = "SHARES", group = "settings", value_parser = shares)]
     traffic: Option<BTreeMap<String, u32>>,
     /// Serve the service on internal listeners, and to the public only by a route that names it. `--internal=false`

@@ -28,7 +28,9 @@ pub(crate) enum Command {
         #[arg(long, value_name = "DURATION", default_value = "3650d", value_parser = lifetime)]
         expires: Duration,
     },
-    /// Issue a certificate as NAME.pem and NAME-key.pem. Without --host and --node-id, it is for a client.
+    /// Issue a certificate as NAME.pem and NAME-key.pem. A node's certificate needs --node-id, and a --host for each
+    /// name or address that clients connect to. Without these flags, the certificate is for a client. Only its owner
+    /// can read the key file.
     Issue(Issue),
 }
 

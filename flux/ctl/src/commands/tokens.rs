@@ -56,7 +56,8 @@ pub(crate) struct Create {
     /// Write the secret to this file, with mode 0600, instead of printing it. It may be a pipe, or - for standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// With --out, replace an existing file. Clients that use the file switch to the new token.
+    /// With --out, replace an existing file. It is replaced atomically and keeps its owner, and clients that use the
+    /// file switch to the new token.
     #[arg(long, requires = "out")]
     force: bool,
     #[command(flatten)]

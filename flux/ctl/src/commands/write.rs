@@ -25,13 +25,13 @@ Without --keep the lease is not renewed: the instance expires after --ttl unless
 pub(crate) struct Register {
     #[command(flatten)]
     instance: InstanceFlags,
-    /// Port [default: from --url].
+    /// The instance's port [default: from --url].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// Register only if the id is not registered. Otherwise exit with 6.
     #[arg(long, conflicts_with = "keep")]
     if_absent: bool,
-    /// Renew the lease, and register again if it is lost, until interrupted. Then drain and deregister.
+    /// Keep the instance registered until the command is interrupted, and then drain and deregister it.
     #[arg(long)]
     keep: bool,
     /// With --keep, the time to drain before deregistering. At least 500ms.
@@ -49,7 +49,7 @@ pub(crate) struct Deregister {
 pub(crate) struct SetStatus {
     #[command(flatten)]
     pub(crate) target: Target,
-    /// New status.
+    /// The new status. Only an instance that is `up` receives new requests.
     #[arg(value_enum, ignore_case = true)]
     pub(crate) status: StatusName,
 }

@@ -20,11 +20,11 @@ const CA_FILE: &str = "REGISTRY_CA_FILE";
 /// The global flags that choose stored settings.
 #[derive(Debug, Args)]
 pub(crate) struct Place {
-    /// Use this context of `registryctl login` [default: the current one].
-    #[arg(long, global = true, env = CONTEXT, help_heading = "Credentials", value_name = "NAME")]
+    /// Use this context, which `registryctl login` has stored [default: the current one].
+    #[arg(long, global = true, env = CONTEXT, help_heading = crate::help::GLOBAL_FLAGS, value_name = "NAME")]
     context: Option<String>,
-    /// Use the host whose files are below this directory, instead of this system. Nothing is started or stopped there.
-    #[arg(long, global = true, help_heading = "Credentials", value_name = "DIR")]
+    /// Read and write the host's files below this directory instead of /. Nothing is started or stopped there.
+    #[arg(long, global = true, help_heading = crate::help::GLOBAL_FLAGS, value_name = "DIR")]
     pub(crate) root: Option<PathBuf>,
 }
 

@@ -20,18 +20,20 @@ use crate::{CliError, Session};
 
 pub(super) const HELP: &str = "Examples:
   registryctl invite
-  registryctl invite --roles services --uses 10 --service 'shop-*' --route '*.shop.example.com'
+  registryctl invite --roles services --max-uses 10 --service 'shop-*' --route '*.shop.example.com'
 
 A host with the role node gets the root token and the CA's key, so its invitation gives full control of the cluster.";
 
 #[derive(Debug, Args)]
 pub(crate) struct Invite {
-    /// The roles that each host takes, separated by commas. `internal` is a balancer with only the internal listener
-    /// [default: services with --service or --route; else balancer, services, and node until the cluster has three].
+    /// The roles that each host takes, separated by commas. `internal` is a balancer with only the internal listener.
+    /// With --service or --route, the default is `services`. Otherwise it is `balancer` and `services`, and also
+    /// `node` until the cluster has three nodes.
     #[arg(long, alias = "role", value_delimiter = ',', ignore_case = true, value_parser = [NODE, BALANCER, SERVICES, INTERNAL])]
     roles: Vec<String>,
     /// The number of hosts that may join.
-    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long = "max-uses", alias = "uses", value_name = "N", default_value = "1")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
     uses: u32,
     /// How long the invitation is valid, up to 24h.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration)]

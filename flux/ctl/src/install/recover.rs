@@ -37,7 +37,7 @@ pub(crate) struct Recover {
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
-    /// Do not remove the other nodes' hosts, because their balancers or services still run.
+    /// Keep the hosts of the lost nodes in the cluster. Use this if their balancers or services still run.
     #[arg(long)]
     keep_hosts: bool,
 }
@@ -67,7 +67,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Reco
         Outcome::Recovered { removed } => (
             "recovered",
             removed,
-            "This host now has the only node. To add two more, run `registryctl invite --uses 2`.\n",
+            "This host now has the only node. To add two more, run `registryctl invite --max-uses 2`.\n",
         ),
     };
     match session.output.json {

@@ -17,8 +17,8 @@ const FLAGS_OF_0_1_2: &str = "any-listener container-port deadline directory dra
     health-statuses health-timeout host id image meta pass-credentials policy port route start-timeout state-dir status \
     stop-signal strip-prefix tag ttl url version version-file weight why zone";
 
-const DIRECTORY_HELP: &str = "The program's working directory, such as `.` for the current one. Links in it are followed anew for \
-    each copy [default: /var/lib/flux-run/SERVICE]";
+const DIRECTORY_HELP: &str = "The program's working directory, such as `.` for the current one. Symbolic links in the path are \
+    resolved again for each new copy [default: /var/lib/flux-run/SERVICE]";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RunFlags {

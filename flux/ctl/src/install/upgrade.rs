@@ -33,11 +33,11 @@ requests if no other host serves it.";
 
 #[derive(Debug, Args)]
 pub(crate) struct Upgrade {
-    /// How long to wait at each step, as for another node or a deploy, before exiting with 4.
+    /// How long each step may wait, for example for another node or a deploy, before the command exits with 4.
     #[arg(long, default_value = "10m", value_parser = duration)]
     deadline: Duration,
-    /// To upgrade a host without a node before the nodes of 0.1.2: a token with `register:flux-upgrade`, and `operate`
-    /// for the services that only this host runs.
+    /// A token for upgrading a host without a node while the nodes still run 0.1.2. It needs `register:flux-upgrade`,
+    /// and `operate` for the services that only this host runs.
     #[arg(long, value_name = "FILE")]
     operator_token_file: Option<PathBuf>,
     /// Restart a service even if its requests cannot be held, it is drained here, or it fails on all other hosts.

@@ -27,7 +27,7 @@ pub(crate) const HELP: &str = "Examples:
   registryctl run web --port 8082 -- ./server
   registryctl run web --port auto --health-path / -- sh -c 'exec python3 -m http.server $PORT'
   registryctl run web --port auto --follow --version v1 -- '/srv/web/{version}/server'
-  registryctl run web --follow --version v1 --image 'shop:{version}' --container-port 3000 --env-file web.env
+  registryctl run web --follow --version v1 --image 'shop:{version}' --container-port 3000
   registryctl run jobs --port none --copies 2 --restart always -- ./worker
 
 The program gets its port in the variable PORT, and is registered once its health check passes. It must stay in the foreground.
@@ -52,29 +52,31 @@ pub(crate) struct Run {
     /// How long a worker must run to count as ready [default: 5s].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ready_after: Option<Duration>,
-    /// With `always`, start the program again after every exit that was not requested. With `no`, exit with it [default: no].
+    /// Whether to start the program again after an exit that was not requested: `always` or `no`. With `no`,
+    /// registryctl exits with the program [default: no].
     #[arg(long, value_name = "WHEN", env = "FLUX_RESTART", value_parser = restart)]
     restart: Option<bool>,
-    /// A shell command, such as a migration, that one host runs in the new version before each deploy and before the
-    /// service's first start. If it fails, so does the deploy.
+    /// A shell command, such as a migration, that one host runs in the new version before each deploy. It also runs
+    /// before the service's first start. If it fails, so does the deploy.
     #[arg(long, value_name = "COMMAND", value_parser = shell_line)]
     pub(super) before_deploy: Option<String>,
     /// Stop the old copy before a new one starts, for a program that cannot run twice. The balancers hold the requests
     /// meanwhile.
     #[arg(long)]
     pub(super) stop_first: bool,
-    /// A variable for the program. NAME alone takes its value from this command's environment. May be repeated.
+    /// Set an environment variable for the program. NAME alone takes its value from this command's environment. May
+    /// be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(super) env: Vec<String>,
     /// A file of variables for the program, in dotenv's syntax without `$` expansion. May be repeated.
     #[arg(long, value_name = "FILE")]
     pub(super) env_file: Vec<PathBuf>,
-    /// Make the service internal: other services can call it, and the public only by a route that names it. It stays
-    /// so until `service set --internal=false`.
+    /// Let other services call this service, and keep it from the public unless a route names it. It stays internal
+    /// until `service set --internal=false`.
     #[arg(long)]
     pub(crate) internal: bool,
-    /// An internal service that the program calls. For `pay`, it gets the variable PAY_URL, and for gRPC, PAY_ADDR and
-    /// PAY_AUTHORITY. May be repeated.
+    /// An internal service that the program calls. For the service `pay`, the program gets the variable PAY_URL, and
+    /// for gRPC, PAY_ADDR and PAY_AUTHORITY. May be repeated.
     #[arg(long, value_name = "SERVICE", value_delimiter = ',', value_parser = used_service)]
     pub(crate) uses: Vec<String>,
     #[command(flatten)]
@@ -84,8 +86,8 @@ pub(crate) struct Run {
     /// until one is recorded.
     #[arg(long, conflicts_with_all = ["version_file", "id", "url"])]
     pub(super) follow: bool,
-    /// Where the last version and ports are kept, for a start without a registry [default: systemd's StateDirectory, or
-    /// ~/.local/state/flux].
+    /// The directory that keeps the last version and ports, so that the program can start while the registry is down
+    /// [default: systemd's StateDirectory, or ~/.local/state/flux].
     #[arg(long, value_name = "DIRECTORY")]
     pub(super) state_dir: Option<PathBuf>,
     /// Run a container from this image. The words after `--` are then flags for `docker run`, and a second `--` starts the
@@ -98,23 +100,25 @@ pub(crate) struct Run {
     /// The container engine's command [default: docker if it is installed, otherwise podman].
     #[arg(long, value_name = "PROGRAM", requires = "image")]
     pub(super) engine: Option<OsString>,
-    /// When to pull the image [default: if it is missing, and for each deploy and restart unless it is only local].
+    /// When to pull the image. By default it is pulled if it is missing, and for each deploy and restart unless it
+    /// exists only on this host.
     #[arg(long, value_name = "WHEN", value_enum, ignore_case = true, requires = "image")]
     pub(super) pull: Option<Pull>,
     /// Read the version from this file each time that a copy starts. A relative path starts at --directory.
     #[arg(long, value_name = "FILE", conflicts_with = "version")]
     pub(super) version_file: Option<PathBuf>,
-    /// The program's working directory. Links in it are followed anew for each copy [default: the current one, by its
-    /// name in $PWD].
+    /// The program's working directory. Symbolic links in the path are resolved again for each new copy [default: the
+    /// current one].
     #[arg(long, value_name = "DIRECTORY")]
     pub(super) directory: Option<PathBuf>,
     /// How long the program may take to start [default: 5m, or --deadline for a reload].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     start_timeout: Option<Duration>,
-    /// How long a drain waits for minReady, and again for the balancers, before the program is stopped anyway.
+    /// How long a drain may wait before the program is stopped anyway. The limit applies once to the wait for the
+    /// service's --min-ready, and again to the wait for the balancers.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub(super) deadline: Duration,
-    /// The least time to drain, for proxies and clients that confirm nothing. At least 500ms.
+    /// The shortest duration of a drain, for proxies and clients that do not confirm drains. At least 500ms.
     #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = drain_time)]
     pub(super) drain: Duration,
     /// The signal that asks the program to stop, such as QUIT for nginx [default: TERM, or an image's STOPSIGNAL].
@@ -123,7 +127,7 @@ pub(crate) struct Run {
     /// The time between the stop signal and SIGKILL.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(super) grace: Duration,
-    /// Accept a listener on the port that belongs neither to the program's processes nor to a container engine.
+    /// Register the port even if a process outside the program listens on it. A container engine is always accepted.
     #[arg(long)]
     pub(super) any_listener: bool,
     /// Give the program registryctl's token and client certificate, in the REGISTRY_* variables. By default these

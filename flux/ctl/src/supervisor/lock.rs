@@ -30,7 +30,7 @@ pub(crate) const LOCK_HELP: &str = "Examples:
   registryctl lock locks/migrate -- ./manage.py migrate
   registryctl lock locks/report --no-wait --min-hold 5m -- ./send-report
 
-The command gets the lock's name in FLUX_LOCK and its fencing number in FLUX_LOCK_FENCE. It is ended if the lock is in doubt or registryctl dies. A frozen host cannot do that in time, and only the fencing number protects against it.
+The command gets the lock's name in FLUX_LOCK and its fencing number in FLUX_LOCK_FENCE. The command is stopped if the lock may have been lost, or if registryctl dies. A frozen host cannot stop it in time, and only the fencing number protects against that.
 
 The exit code is the command's, or 6 if the lock is unavailable, or 4 if it was lost.";
 

@@ -20,8 +20,8 @@ pub(crate) struct Reload {
     /// Replace `registryctl` itself with the file that it was started from, as after an upgrade. The program keeps running.
     #[arg(long, conflicts_with = "arguments")]
     supervisor: bool,
-    /// New arguments for `registryctl run`, from the service's name on. Later copies then also get the environment and
-    /// the working directory of this command. The registry's address and credentials do not change.
+    /// New arguments for `registryctl run`, beginning with the service's name. Later copies then also get the
+    /// environment and the working directory of this command. The registry's address and credentials do not change.
     #[arg(last = true, value_name = "ARGUMENTS")]
     arguments: Vec<OsString>,
 }

@@ -11,15 +11,25 @@ use crate::CliError;
 use crate::instance_flags::Reason;
 use crate::values::duration;
 
-pub(crate) const DEPLOY_HELP: &str = "Each `registryctl run --follow` of the service starts the new version beside the old one, one host before the others, and checks it. It first gets only GET and HEAD requests, which are repeated on the old version if they fail, and then each share of all requests. The registry completes the deploy even if this command ends.
+pub(crate) const DEPLOY_HELP: &str = "Examples:
+  registryctl deploy web v2
+  registryctl deploy web v2 --steps 5,25,100 --hold 1m
 
-Exit codes: 0 promoted, 7 rolled back, 8 waiting for `promote` or `rollback`, 6 refused.
+Each host of the service starts the new version beside the old one and checks it. One host goes before the others. At first the new version gets only GET and HEAD requests, which are repeated on the old version if they fail. It then gets a growing percentage of all requests. The registry completes the deploy even if this command ends.
 
-Example: registryctl deploy web v2 --steps 5,25,100 --hold 1m";
+Exit codes: 0 promoted, 7 rolled back, 8 waiting for `promote` or `rollback`, 6 refused.";
 
-pub(crate) const RESTART_HELP: &str = "On each host, the new copies start and are checked before the old ones stop. The restart ends at the first host that fails, which keeps its old copies, and the command then exits with 7. An installed service has a copy of its --env-file: to apply an edit of the original, repeat `install` instead.";
+pub(crate) const RESTART_HELP: &str = "Examples:
+  registryctl restart web
+  registryctl restart web --check /login --why 'new database password'
 
-pub(crate) const ROLLBACK_HELP: &str = "It exits with 0 once the rollback is complete, and with 7 if the earlier version starts on too few hosts. Repeating it, or running it after an automatic rollback, changes nothing.";
+On each host, the new copies start and are checked before the old ones stop. The restart ends at the first host that fails, which keeps its old copies, and the command then exits with 7. An installed service has a copy of its --env-file: to apply an edit of the original, repeat `install` instead.";
+
+pub(crate) const ROLLBACK_HELP: &str = "Examples:
+  registryctl rollback web
+  registryctl rollback web --to v1
+
+The command exits with 0 once the rollback is complete, and with 7 if the earlier version starts on too few hosts. Repeating it, or running it after an automatic rollback, changes nothing.";
 
 #[derive(Debug, Args)]
 pub(crate) struct Start {
@@ -29,16 +39,20 @@ pub(crate) struct Start {
     /// The new version: letters, digits, dots, hyphens and underscores.
     #[arg(id = "new_version", value_name = "VERSION", value_parser = version)]
     pub(super) version: String,
-    /// The new version's increasing percentages of the requests. 100 is added if it is missing.
+    /// The percentage of requests that the new version gets at each step. The numbers must increase, and 100 is added
+    /// if it is missing.
     #[arg(long, value_name = "PERCENTAGES", default_value = "10,50,100", value_parser = steps)]
     steps: Steps,
-    /// The duration of the trial and of each step.
+    /// How long each step lasts. This includes the first phase, in which the new version gets only GET and HEAD
+    /// requests.
     #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = duration)]
     hold: Duration,
-    /// Roll back once the new version's failure share is shown to exceed the old one's by this many points.
+    /// Roll back if the new version's error rate exceeds the old one's by this many percentage points. There must be
+    /// enough requests to rule out chance.
     #[arg(long, value_name = "PERCENTAGE", default_value = "1%", value_parser = margin)]
     max_errors: f64,
-    /// Roll back once the new version's p95 latency is shown to be above this.
+    /// Roll back if the new version's 95th percentile of latency is above this. There must be enough requests to rule
+    /// out chance.
     #[arg(long, value_name = "DURATION", value_parser = at_least::<1>)]
     max_latency: Option<Duration>,
     /// Wait before the step to 100% until the new version has had this many requests.
@@ -47,10 +61,11 @@ pub(crate) struct Start {
     /// Always wait for `promote` before the step to 100%.
     #[arg(long)]
     manual: bool,
-    /// Do not keep browsers on their version with a cookie.
+    /// Do not set the cookie that keeps each browser on one version during the deploy.
     #[arg(long)]
     no_pin: bool,
-    /// Keep the old version running this long after the promotion, for its assets and for an immediate rollback.
+    /// Keep the old version running for this long after the deploy. It still serves its static files, and a rollback
+    /// is immediate.
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "stop_first")]
     standby: Option<Duration>,
     /// Hold the requests and stop the old version before the new one starts, for a program that cannot run twice.
@@ -72,19 +87,20 @@ pub(crate) struct Restart {
 // The flags that `deploy` and `restart` share.
 #[derive(Debug, Args)]
 pub(super) struct Replace {
-    /// A path that must work on a new copy if it works on the old one, or `none`. Repeatable. The default is the route's path or /.
+    /// A path that must work on a new copy if it works on the old one, or `none`. May be repeated [default: the
+    /// route's path, or /].
     #[arg(long, value_name = "PATH")]
     check: Vec<String>,
     /// Accept that the new copies answer with other statuses, such as 404 for pages that were removed.
     #[arg(long)]
     allow_status_change: bool,
-    /// Fail if --before-deploy or a host's start takes longer. Each `run` also has its own limit.
+    /// Fail if --before-deploy or the start on one host takes longer than this. Each `run` also has its own limit.
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = at_least::<1_000>)]
     start_timeout: Duration,
-    /// Wait for a running deploy, and for those that were queued earlier.
+    /// If another deploy is running, wait for it instead of failing. Deploys that were queued earlier go first.
     #[arg(long)]
     pub(super) queue: bool,
-    /// Return once it has started.
+    /// Return once the deploy or restart has started.
     #[arg(long)]
     pub(super) detach: bool,
     #[command(flatten)]

@@ -39,7 +39,8 @@ pub(crate) struct ChangeFlags {
     /// Allow routes on a host that belongs to another service. It needs the grant operate for both services.
     #[arg(long, requires = "routes")]
     share_host: bool,
-    /// Allow routes without a policy to reach what a policy protects, or protected until its route was removed.
+    /// Allow a route without a policy to make a protected path public. This includes a path that was protected until
+    /// its route was removed.
     #[arg(long, requires = "routes")]
     allow_public: bool,
     /// Check the routes and print what would change.

@@ -8,14 +8,14 @@ use crate::{CliError, Session};
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub(crate) struct RouteFlags {
-    /// Send the requests for this host and path to the service, such as shop.example.com, example.com/shop or
-    /// '*.example.com'. Can be repeated.
+    /// Send the requests for this host name and path to the service. Examples are shop.example.com, example.com/shop
+    /// and '*.example.com'. May be repeated.
     #[arg(long, value_name = "HOST[/PATH]")]
     pub(super) route: Vec<String>,
     /// Remove the path of --route from each request.
     #[arg(long, requires = "route")]
     strip_prefix: bool,
-    /// Apply this access policy of the balancers' configuration to --route.
+    /// Protect --route with this access policy, which the balancers' configuration defines.
     #[arg(long, value_name = "NAME", requires = "route")]
     policy: Option<String>,
 }

@@ -20,10 +20,12 @@ use crate::{CliError, Session, dotenv};
 
 pub(in crate::install) const HELP: &str = "Examples:
   registryctl install web --route shop.example.com --version v1 -- '/srv/web/{version}/server'
-  registryctl install blog --env-file blog.env --directory /srv/blog --writable /srv/blog/uploads -- npm start
+  registryctl install blog --directory /srv/blog --writable /srv/blog/uploads -- npm start
+  registryctl install shop --version v1 --image 'shop:{version}' --env-file shop.env
   registryctl install docs --health-path / -- python3 -m http.server '$PORT'
 
-It takes the flags of `run`, and adds --port auto, and --follow if there is a --version.
+The command creates a token and a systemd unit for the service. The unit starts `registryctl run` with these flags.
+It adds --port auto unless you give a port, and --follow if you give --version.
 The program gets its port in the variable PORT, and $PORT in an argument is replaced by it.
 The variables of --env and --env-file are copied, and stay until --unset-env deletes them or their file no longer has them.
 Repeat the command to change the service. The old copy serves until the new one is ready.";
@@ -41,8 +43,8 @@ pub(crate) struct Install {
     /// Delete a variable that an earlier `install` has stored. May be repeated.
     #[arg(long, value_name = "NAME")]
     unset_env: Vec<String>,
-    /// A further grant of the service's token, for a program that finds other services with the SDK: read:SERVICE, or
-    /// balance:SERVICE. It implies --pass-credentials. May be repeated.
+    /// Add the grant read:SERVICE or balance:SERVICE to the service's token, for a program that finds other services
+    /// with the SDK. It implies --pass-credentials. May be repeated.
     #[arg(long, value_name = "GRANT", value_delimiter = ',', value_parser = grant, conflicts_with = "image")]
     grant: Vec<String>,
     #[command(flatten)]

@@ -43,7 +43,8 @@ pub(super) struct SandboxFlags {
     /// A directory in which the program may write. It is created if it is missing. May be repeated.
     #[arg(long, value_name = "PATH")]
     writable: Vec<PathBuf>,
-    /// The most memory for the service on this host, with both versions of a deploy. With --image, for each container.
+    /// The memory limit of the service on this host, which both versions share during a deploy. With --image, it is
+    /// the limit of each container.
     #[arg(long, value_name = "SIZE", value_parser = memory)]
     memory: Option<u64>,
 }

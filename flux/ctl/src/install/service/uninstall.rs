@@ -20,7 +20,8 @@ pub(crate) struct Uninstall {
     /// Also delete the service's variables, which a later `install` would use.
     #[arg(long, conflicts_with = "host")]
     delete_variables: bool,
-    /// Change nothing here, and only tell the registry that this lost or renumbered host no longer runs the service.
+    /// Only tell the registry that this other host no longer runs the service. Use it for a host that is lost or has
+    /// a new address.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     pub(in crate::install) host: Option<String>,
 }
