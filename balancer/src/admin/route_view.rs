@@ -15,7 +15,7 @@ use crate::telemetry::metrics::Traffic;
 pub struct Route {
     /// The route's name in metrics and logs.
     name: Arc<str>,
-    /// Where the route is defined: `file`, `registry`, `traefik` or `fabio`.
+    /// Where the route is defined: `file`, `registry`, `internal`, `traefik` or `fabio`.
     source: &'static str,
     /// The service that stores the route or has it in its tags. Absent for a route of the file.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,10 +1,27 @@
-// Promotes and rolls back deploys. Each call names its deploy, so it cannot affect a later one.
+// Restarts services, and promotes and rolls back deploys. The last two name their deploy, so they cannot affect a later one.
 
 /** @import { Deploy } from "../data/deploys.js" */
 import { call, path } from "../data/api.js";
+import { h } from "../dom.js";
 import { href } from "../router.js";
 import { text } from "../views/parts.js";
 import { confirmAction } from "./dialog.js";
+
+/** @param {string} service */
+export function restart(service) {
+  confirmAction({
+    title: ["Restart ", text(service), "?"],
+    effect: "One host after the other replaces its copies with new ones. The restart ends at the first host that fails.",
+    verb: "Restart",
+    async run(cause) {
+      /** @type {{ deploy?: Deploy }} */
+      const { deploy } = await call(path`services/${service}/restart`, { method: "POST", body: cause });
+      if (!deploy) return { tone: "warn", message: [text(service), " was not restarted."] };
+      const progress = h("a", { href: `${href("deploys", service)}?id=${deploy.id}` }, "See its progress");
+      return { tone: "good", message: ["The restart of ", text(service), " has begun. ", progress, "."] };
+    },
+  });
+}
 
 /** @param {Deploy} deploy */
 export function promote({ id, service, toVersion, fromVersion }) {

@@ -99,6 +99,11 @@ export async function call(target, options = {}) {
   }
 }
 
+/** Returns the node's metrics in Prometheus's text format. */
+export async function readMetrics() {
+  return (await send("../metrics", { signal: AbortSignal.timeout(TIMEOUT_MS), accept: "text/plain" })).text();
+}
+
 /** @param {number} ms */
 export function sleep(ms) {
   return new Promise((resolve) => setTimeout(resolve, ms));

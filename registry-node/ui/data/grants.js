@@ -3,7 +3,7 @@
 /** @import { Identity } from "./types.js" */
 
 /** The roles that allow each action, besides `admin`. */
-const ROLES = { status: ["operate", "register"], deregister: ["register"], traffic: ["operate"], deploy: ["deploy"] };
+const ROLES = { status: ["operate", "register"], deregister: ["register"], traffic: ["operate"], deploy: ["deploy"], logs: ["logs"] };
 
 /**
  * @param {Identity} identity

@@ -24,8 +24,8 @@ export class Polls {
   /**
    * Returns the last result for `target`, and requests a new one if it is due.
    * @param {string} target
-   * @param {{ everyMs?: number, version?: unknown, load?: () => Promise<any> }} options A new `version` makes the request
-   *   due at once. `load` replaces the request to `target`.
+   * @param {{ everyMs?: number, version?: unknown, load?: (previous: any) => Promise<any> }} options A new `version`
+   *   makes the request due at once. `load` replaces the request to `target`, and gets the last successful result.
    * @returns {Polled<any>}
    */
   get(target, { everyMs = 1000, version, load = () => call(target) } = {}) {
@@ -47,7 +47,7 @@ export class Polls {
   }
 
   /**
-   * @param {() => Promise<any>} load
+   * @param {(previous: any) => Promise<any>} load
    * @param {Entry} entry
    * @param {number} everyMs
    */
@@ -55,7 +55,7 @@ export class Polls {
     entry.running = true;
     let waitMs = everyMs;
     try {
-      Object.assign(entry, { data: await load(), at: Date.now(), error: undefined });
+      Object.assign(entry, { data: await load(entry.data), at: Date.now(), error: undefined });
     } catch (error) {
       entry.error = ApiError.from(error);
       // A denial will not change, and each one adds a line to the audit log.

@@ -1,4 +1,4 @@
-// The registry's nodes, the balancers and the changes of leader.
+// The registry's nodes, the balancers, the hosts' backups and the changes of leader.
 
 /** @import { Child } from "../dom.js" */
 /** @import { Polled } from "../data/polls.js" */
@@ -9,6 +9,7 @@ import { administersCluster, monitorsCluster } from "../data/grants.js";
 import { session } from "../data/session.js";
 import { h } from "../dom.js";
 import { bytes, compareNames, duration, integer, nodeName, toNumber } from "../format.js";
+import { backupsCard } from "./backups.js";
 import { paged } from "./list.js";
 import { card, clock, empty, heading, joined, messagePage, note, pill, statePill, table, text, tiles, whenLoaded } from "./parts.js";
 
@@ -34,6 +35,7 @@ export function clusterPage() {
       cluster.data && summary(header, nodes, silent, roster.data?.participants ?? (roster.data && [])),
       card("Nodes", null, whenLoaded(cluster, () => nodesTable(nodes, header, silent))),
       card("Balancers", null, whenLoaded(roster, ({ participants = [] }) => balancersTable(participants))),
+      backupsCard(),
       watch.leaders.length > 0 && card("Leaders since this page was opened", null, h("ol", { class: "log" }, watch.leaders.map(({ at, header: { leader, term } }) =>
         h("li", { key: at },
           clock(at),

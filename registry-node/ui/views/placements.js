@@ -4,7 +4,7 @@
 import { areWorkers } from "../data/availability.js";
 import { h } from "../dom.js";
 import { integer, plural } from "../format.js";
-import { card, code, empty, note, pill, table, text } from "./parts.js";
+import { card, empty, note, pill, table, text } from "./parts.js";
 
 const HOSTS_SHOWN = 50;
 
@@ -20,7 +20,7 @@ export function copiesReady(placements) {
 /** @param {Placement[]} placements */
 export function placementsCard(placements) {
   const rows = [...placements.filter(({ problem }) => problem), ...placements.filter(({ problem }) => !problem)];
-  return card("Hosts", h("span", { class: "dim hint push" }, code("registryctl logs"), " shows their output"),
+  return card("Hosts", null,
     table(rows.slice(0, HOSTS_SHOWN), ({ host = "" }) => host, [
       { title: "Host", kind: "id", cell: ({ host, installed }) => [text(host), installed && note("installed")] },
       { title: "State", kind: "wide", cell: stateOf },

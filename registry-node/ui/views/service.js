@@ -1,7 +1,8 @@
-// One service: its hosts, versions, traffic shares and instances.
+// One service: its hosts, output, versions, traffic shares and instances.
 
 /** @import { Catalog } from "../data/catalog.js" */
 /** @import { Page } from "./parts.js" */
+import { restart } from "../actions/deploy.js";
 import { changeShares } from "../actions/traffic.js";
 import { areWorkers, pollAvailability } from "../data/availability.js";
 import { Group } from "../data/catalog.js";
@@ -14,6 +15,7 @@ import { integer, plural } from "../format.js";
 import { href } from "../router.js";
 import { trafficCharts } from "./charts.js";
 import { instancesCard } from "./instances.js";
+import { outputCard } from "./output.js";
 import { button, card, empty, explain, heading, joined, messagePage, note, pill, table, text, whenLoaded } from "./parts.js";
 import { copiesReady, placementsCard } from "./placements.js";
 import { routesOf, serviceRoutesCard } from "./routes.js";
@@ -48,13 +50,14 @@ export function servicePage(catalog, name) {
     settings?.minReady ? `a drain keeps at least ${integer(settings.minReady)} ready` : "",
     settings?.minDrainMs ? `a drain lasts at least ${settings.minDrainMs / 1000} s` : "",
     runningDeploy(name) ?? h("a", { href: href("deploys", name) }, "deploys of this service"));
+  const actions = placements.length > 0 && allows(session.identity, "deploy", name) && button("Restart", () => restart(name));
   const versions = versionsCard(name, group);
   const instances = instancesCard(group, name, empty("No instance is registered. The service's settings stay until they are reset."));
   return {
     title: name,
     content: [
-      heading(name, { trail: [back], state: pill(state.tone, state.label), facts }),
-      placements.length > 0 && whenLoaded(expected, () => placementsCard(placements)),
+      heading(name, { trail: [back], state: pill(state.tone, state.label), facts, actions }),
+      placements.length > 0 && [whenLoaded(expected, () => placementsCard(placements)), outputCard(name, placements)],
       serviceRoutesCard(name, routes),
       !isWorker && card("Requests", h("span", { class: "dim hint push" }, "at all balancers, for up to 15 minutes"), trafficCharts(name)),
       !isWorker && (versionsOf(name, group).some(({ version }) => version) ? [versions, instances] : [instances, versions]),

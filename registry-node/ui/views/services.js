@@ -34,7 +34,8 @@ export function servicesPage(catalog) {
     const group = catalog.services.get(name) ?? new Group();
     const availability = expected.data?.get(name);
     const state = serviceState(name, group, balancers, counted.get(name), availability);
-    return { name, group, state, summary: counted.get(name)?.summary, placements: availability?.placements ?? [] };
+    const internal = Boolean(session.settings.byService.get(name)?.internal);
+    return { name, group, state, internal, summary: counted.get(name)?.summary, placements: availability?.placements ?? [] };
   });
   /** @type {(service: typeof services[0]) => boolean} */
   const needsAttention = ({ state }) => state.tone === "warn" || state.tone === "bad";
@@ -43,6 +44,7 @@ export function servicesPage(catalog) {
     terms.every((term) => name.toLowerCase().includes(term)) || group.instances.some((instance) => matches(instance, terms)));
   const { shown, chips } = filtered(found.sort((a, b) => compareNames(a.name, b.name)), {
     "needs attention": needsAttention,
+    internal: ({ internal }) => internal,
     draining: ({ group }) => group.counts.DRAINING > 0,
     maintenance: ({ group }) => group.counts.MAINTENANCE > 0,
   });
@@ -67,7 +69,7 @@ export function servicesPage(catalog) {
         ? card("All services", null, firstSteps())
         : card("All services", [chips, searchBox("Search services and instances")], paged(shown, "service", (page) =>
           table(page, ({ name }) => name, [
-            { title: "Service", kind: "id", cell: ({ name }) => link("services", name) },
+            { title: "Service", kind: "id", cell: ({ name, internal }) => [link("services", name), internal && [" ", h("span", { class: "tag" }, "internal")]] },
             { title: "State", kind: "wide", cell: ({ state }) => [pill(state.tone, state.label), state.reason && note(state.reason)] },
             { title: "Requests", kind: "wide", cell: ({ summary }) => (summary?.attempts ? h("span", { class: "num" }, figures(summary)) : h("span", { class: "dim" }, "no requests")) },
             { title: "Instances", kind: "wide", cell: ({ group, placements }) => (areWorkers(placements)

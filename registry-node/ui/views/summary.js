@@ -10,6 +10,7 @@
 /** @import { Tone } from "./parts.js" */
 import { areWorkers } from "../data/availability.js";
 import { noInstances } from "../data/catalog.js";
+import { waitingDeploy } from "../data/deploys.js";
 import { session } from "../data/session.js";
 import { loadRows } from "../data/tables.js";
 import { h } from "../dom.js";
@@ -48,7 +49,9 @@ export function serviceState(name, { counts, warnings }, rotation, traffic, { pl
     return { tone: unserved || traffic?.summary.failing ? "bad" : "warn", label: "copies missing", reason };
   }
   if (counts.total === 0 && unserved) return { tone: "bad", label: "no instances", reason: text(unserved) };
+  const waiting = waitingState(name);
   if (counts.total === 0 && areWorkers(placements)) {
+    if (waiting) return waiting;
     return placements.some(({ ready }) => ready) ? { tone: "good", label: "running" } : { tone: "busy", label: "waiting" };
   }
   if (counts.total === 0) return { tone: "warn", label: "no instances" };
@@ -66,11 +69,25 @@ export function serviceState(name, { counts, warnings }, rotation, traffic, { pl
     return { tone: "warn", label: `${integer(traffic.instances.length)} failing`, reason: [text(id), ": ", failures(summary)] };
   }
   if (warnings > 0) return { tone: "warn", label: `${integer(warnings)} with a warning` };
+  if (waiting) return waiting;
   if (versions.some(({ inRotation }) => inRotation) && !rotation?.incomplete) return { tone: "good", label: "in rotation" };
   if (versions.length > 0 && versions.every(({ exception }) => exception?.state === "NOT_ROUTED")) {
     return { tone: "calm", label: "not routed", reason: "no balancer has a route to it" };
   }
   return { tone: "good", label: "up" };
+}
+
+/**
+ * @param {string} service
+ * @returns {{ tone: Tone, label: string, reason: Child } | undefined}
+ */
+function waitingState(service) {
+  const deploy = waitingDeploy(service);
+  return deploy && {
+    tone: "warn",
+    label: "deploy waiting",
+    reason: h("a", { href: href("deploys", service) }, "promote ", text(deploy.toVersion), " or roll it back"),
+  };
 }
 
 /**

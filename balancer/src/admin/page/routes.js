@@ -21,6 +21,7 @@ export const hasNoEndpoint = (route) =>
  */
 export function sourceOf({ source, owner }) {
   if (source === "file") return "configuration file";
+  if (source === "internal") return "internal service";
   if (source === "registry") return owner ? `stored by ${owner}` : "stored";
   return `${source === "fabio" ? "Fabio" : "Traefik"} tags${owner ? ` of ${owner}` : ""}`;
 }
@@ -50,6 +51,7 @@ function optionLines(route) {
 
 /** @param {Route} route */
 function matchLines(route) {
+  if (route.source === "internal") return [span(`calls to ${route.owner}`), span("on internal listeners only", "dim")];
   if (route.conditions.length) return route.conditions.map((condition) => span(condition));
   return [span(route.name === NO_ROUTE ? "any other request" : "every request", "dim")];
 }

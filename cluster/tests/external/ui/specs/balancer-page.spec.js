@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { HOSTILE, button, checkAccessibility, escaped, expect, region, row, test as base } from "../fixtures.js";
+import { HOSTILE, button, checkAccessibility, escaped, expect, open, region, row, test as base } from "../fixtures.js";
 
 const TOKEN = "admin-0123456789abcdef";
 
@@ -23,7 +23,7 @@ const test = base.extend({
     const listening = { host: "127.0.0.1", port: 0, admin: "127.0.0.1:0" };
     await writeFile(adminTokenFile, TOKEN);
     await writeFile(config, JSON.stringify({ ...listening, name: "edge", logFormat: "json", adminTokenFile, routes: ROUTES }));
-    const child = spawn(process.env.CLUSTER, ["balancer", "--config", config, "--registry", cluster.nodes.map(({ url }) => url).join()]);
+    const child = spawn(process.env.CLUSTER, ["balancer", "--config", config, "--internal", "127.0.0.1:0", "--registry", cluster.nodes.map(({ url }) => url).join()]);
     const exited = once(child, "exit");
     const { http, admin } = await new Promise((resolve, reject) => {
       let last;
@@ -110,4 +110,20 @@ test("the balancer's page signs in, shows routes and endpoints, and explains a r
     await expect(page.getByText("No response from the balancer since")).toBeVisible();
     await expect(row(routes, "canary")).toBeVisible();
   });
+});
+
+test("an internal service is marked on the balancer's page and in the list of services", async ({ page, cluster, balancer, register }) => {
+  await register("pay-1", { service: "pay" });
+  await cluster.api("PATCH", "/v1/services/pay/settings", { internal: true });
+  await page.goto(balancer.admin);
+  await signIn(page, TOKEN);
+  await expect(row(region(page, "Routes"), "internal:pay")).toContainText("internal servicecalls to payon internal listeners only");
+  await checkAccessibility(page, "balancer-internal");
+
+  await open(page, cluster.nodes[0]);
+  await expect(page.locator("td.id").filter({ hasText: /^(hello|pay)/ })).toHaveText(["hello", "pay internal"]);
+  await checkAccessibility(page, "services-internal");
+  await page.getByRole("button", { name: "internal 1" }).click();
+  await expect(page.locator("td.id")).toHaveText(["pay internal"]);
+  await cluster.api("PATCH", "/v1/services/pay/settings", { internal: false });
 });

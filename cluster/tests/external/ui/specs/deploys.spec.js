@@ -13,6 +13,10 @@ test("a manual deploy is promoted, and then rolled back", async ({ page, cluster
   await expect(row(page, service)).toContainText(/waiting at 50%.*v2 failed 0 of 0 requests.*the deploy is manual/);
   await checkAccessibility(page, "deploy-list");
 
+  await open(page, cluster.nodes[0], "services?state=needs+attention");
+  await expect(row(page, "deploy waiting")).toContainText(/^releaseddeploy waitingpromote v2 or roll it back/);
+  await checkAccessibility(page, "deploy-waiting");
+
   await open(page, cluster.nodes[0], `services/${service}`);
   await expect(region(page, "Versions and traffic")).toContainText("the deploy sets the shares");
   await follow(page.getByRole("link", { name: "deploying v2" }));
@@ -27,6 +31,9 @@ test("a manual deploy is promoted, and then rolled back", async ({ page, cluster
   await expect(page.locator(".heading .pill")).toHaveText("promoted, not judged");
   await expect(region(page, "Result")).toContainText(new RegExp(`promoted by web interface: looks fine.*to stop: ${old.id}`));
 
+  await open(page, cluster.nodes[0], `services/${service}`);
+  await expect(page.locator(".heading .pill")).not.toHaveText("deploy waiting");
+  await open(page, cluster.nodes[0], `deploys/${service}`);
   await button(page, "Roll back").click();
   await confirm(page, "it is not");
   await expect(page.locator(".heading .pill")).toHaveText("returned");
