@@ -1,9 +1,11 @@
 //! Checks the documentation: links, page lengths, examples and generated tables.
 
+mod command_line;
 mod examples;
 mod generated;
 mod links;
 mod markdown;
+mod shell;
 mod walk;
 
 use std::{

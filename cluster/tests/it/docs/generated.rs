@@ -4,6 +4,7 @@ mod alerts;
 mod doc_comments;
 mod flags;
 mod metrics;
+mod registryctl;
 
 /// Returns `text` as a code span, or nothing if it is empty.
 fn code(text: &str) -> String {

@@ -1,4 +1,4 @@
-//! The tables of commands and flags, from the programs' parsers.
+//! The tables of the servers' commands and flags, from their parsers.
 
 use std::collections::BTreeMap;
 
@@ -35,16 +35,6 @@ fn node_flags_are_current() {
 #[test]
 fn balancer_flags_are_current() {
     assert_current("balancer flags", &[("all".into(), flags(&balancer::Args::command()))]);
-}
-
-#[test]
-fn registryctl_flags_are_current() {
-    let command = flux::cli::command();
-    let blocks = [
-        ("global".into(), flags(&command)),
-        ("commands".into(), subcommands(&command, "registryctl", &mut Described::new())),
-    ];
-    assert_current("registryctl flags", &blocks);
 }
 
 /// Returns a section for each command below `parent`, which is called `path`.
@@ -91,14 +81,14 @@ fn flags(command: &Command) -> String {
 }
 
 /// Returns the arguments that the help lists, with the positional ones first.
-fn visible_arguments(command: &Command) -> Vec<&Arg> {
+pub(super) fn visible_arguments(command: &Command) -> Vec<&Arg> {
     let mut args = Vec::from_iter(command.get_arguments().filter(|arg| !arg.is_hide_set()));
     args.sort_by_key(|arg| !arg.is_positional());
     args
 }
 
 /// Returns the syntax, the variable, the default and the description of `arg`.
-fn row(arg: &Arg) -> [String; 4] {
+pub(super) fn row(arg: &Arg) -> [String; 4] {
     let takes_value = arg.get_action().takes_values();
     let value = arg.get_value_names().and_then(<[_]>::first);
     let value = value.map_or_else(|| arg.get_id().as_str().to_uppercase(), ToString::to_string);
