@@ -68,6 +68,9 @@ const SAVE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The pause after a save, as a multiple of its duration. It keeps a large, busy catalog from saturating the disk.
 const SAVE_PAUSE_FACTOR: u32 = 100;
 
+/// How long the acknowledgement of a pause or an internal service waits for its save. A hung disk must not stall deploys.
+const URGENT_SAVE_WAIT: Duration = Duration::from_secs(2);
+
 /// The pause after building a table, as a multiple of the build time. Changes made meanwhile go into the next table.
 const BUILD_PAUSE_FACTOR: u32 = 10;
 
@@ -108,6 +111,10 @@ pub struct Control {
     /// The running save. It returns its duration, or `None` if it failed.
     saving: JoinSet<Option<Duration>>,
     unsaved: bool,
+    /// Whether an unsaved change closes a service, so that the next save does not wait for `next_save`.
+    is_save_urgent: bool,
+    /// Until when acknowledgements wait for such a change to reach the disk.
+    awaits_save_until: Option<Instant>,
     /// The earliest time for the next save.
     next_save: Instant,
     /// The earliest time for the next table.
@@ -207,6 +214,8 @@ impl Control {
             store: parts.store,
             saving: JoinSet::new(),
             unsaved: false,
+            is_save_urgent: false,
+            awaits_save_until: None,
             next_save: now,
             next_table: now,
             next_tls_check: now,
@@ -362,13 +371,20 @@ impl Control {
         use flux_client::tables::Table::{Certificates, Claims, Deploys, Hosts, Pauses, Placements, Routes};
         match update.position.table {
             Routes => self.apply_routes(update, now),
-            Pauses => self.unsaved |= self.pauses.apply(update, &mut self.state, &mut self.tables),
+            Pauses => {
+                if self.pauses.apply(update, &mut self.state, &mut self.tables) {
+                    self.save_before_acknowledging(now);
+                }
+            }
             Certificates | Claims | Deploys | Hosts | Placements => {}
         }
     }
 
     /// Reports the published table and its obstacles to the registry. Does nothing while a newer table is pending.
     fn acknowledge(&mut self, now: Instant) {
+        if self.awaits_save_until.is_some_and(|until| now < until) {
+            return;
+        }
         let Some(obstacles) = self.state.take_obstacles(now) else { return };
         self.pauses.count(&self.state, &mut self.tables);
         // A service in the cache may have become internal since.
@@ -469,14 +485,24 @@ impl Control {
         self.next_table = Instant::now() + (begun.elapsed() * BUILD_PAUSE_FACTOR).min(BUILD_PAUSE_MAX);
     }
 
+    /// Notes a change without which a balancer that restarts without the registry would serve a closed service.
+    fn save_before_acknowledging(&mut self, now: Instant) {
+        self.unsaved = true;
+        self.is_save_urgent = true;
+        if self.store.is_some() && self.discovery.received.initialized() {
+            self.awaits_save_until.get_or_insert(now + URGENT_SAVE_WAIT);
+        }
+    }
+
     fn save(&mut self) {
         // Only the registry's catalog is saved. Saving a restored one again would hide its age.
         let may = self.discovery.received.initialized()
             && self.unsaved
             && self.saving.is_empty()
-            && self.next_save <= Instant::now();
+            && (self.is_save_urgent || self.next_save <= Instant::now());
         let Some(store) = self.store.as_ref().filter(|_| may) else { return };
         self.unsaved = false;
+        self.is_save_urgent = false;
         let mut saved = Saved::new(self.state.revision(), self.state.records().cloned().collect());
         saved.traffic = self.state.traffic().clone();
         saved.previous_traffic = self.state.previous_traffic().clone();
@@ -499,6 +525,7 @@ impl Control {
     /// Schedules the next save after one has finished. `took` is `None` if it failed.
     fn saved(&mut self, took: Option<Duration>, now: Instant) {
         self.unsaved |= took.is_none();
+        self.awaits_save_until.take_if(|_| !self.is_save_urgent);
         self.next_save = now + took.map_or(SAVE_RETRY_DELAY, |took| took * SAVE_PAUSE_FACTOR);
     }
 

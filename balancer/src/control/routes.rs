@@ -204,11 +204,11 @@ impl Control {
 
     /// Brings the routes from tags and settings up to date, and passes all changes on to the next table and its acknowledgement.
     pub(super) fn merge_routes(&mut self, now: Instant) {
-        let RouteSources { stored, tagged, last_tagged, merged, .. } = &mut self.sources;
         if self.internal.take_changed() {
-            merged.set_internal(self.internal.marks());
-            (self.unsaved, self.next_save) = (true, now);
+            self.sources.merged.set_internal(self.internal.marks());
+            self.save_before_acknowledging(now);
         }
+        let RouteSources { stored, tagged, last_tagged, merged, .. } = &mut self.sources;
         let mut services = self.state.take_retagged();
         services.extend(tagged.take_affected(&stored.take_changed_hosts()));
         for service in services {

@@ -193,6 +193,26 @@ async fn balancer_is_stopped_from_its_first_request_and_without_the_registry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stop_is_on_disk_when_it_is_acknowledged() {
+    let (registry, backend, state) = (registry().await, Backend::start("b0"), tempfile::tempdir().unwrap());
+    registry.register("b0", &backend.url());
+    let config = format!(
+        "port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\nstateDir: {}",
+        registry.url(),
+        state.path().display()
+    );
+    let _lb = Balancer::spawn(&[], &config).await;
+    let saved = || std::fs::read_to_string(state.path().join("endpoints-balancer.json")).unwrap_or_default();
+    eventually("the catalog is saved", async || saved().contains("b0")).await;
+    // Each save starts a pause, during which the next change arrives.
+    for round in 0..5 {
+        let message = format!("round {round}");
+        set(&registry, "web", Some(json!({"state": "stopped", "message": message}))).await;
+        assert!(saved().contains(&message), "{}", saved());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn stream_drain_timeout_ends_the_streams_that_a_pause_waits_for() {
     let (registry, _backend, lb) = system("streamDrainTimeout: 100ms").await;
     let events = tokio::spawn(client::get(lb.http, "/sse"));
