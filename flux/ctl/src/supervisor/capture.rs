@@ -2,6 +2,7 @@
 //!
 //! `pump` reads a pipe into `store`. `source` serves that to the registry, after `secrets` has masked it.
 
+mod encodings;
 mod excerpt;
 mod pump;
 mod secrets;

@@ -7,6 +7,8 @@ use flux_input::escape::is_unsafe;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::Value;
 
+use super::encodings::decodings;
+
 const MASK: &str = "[masked]";
 
 /// A name is that of a secret if it contains one of these, or has a word that ends in one of the next.
@@ -31,6 +33,11 @@ const ABOUT: [&str; 12] = [
     "TIMEOUT",
     "VERSION",
 ];
+/// A value whose name has one of these may be a connection string without a scheme.
+const CONNECTIONS: [&str; 10] =
+    ["URL", "URI", "DSN", "DB", "DATABASE", "CONN", "SOURCE", "PROXY", "ORACLE", "SQL"];
+/// The words before the credentials in an `Authorization` header.
+const SCHEMES: [&str; 5] = ["Bearer", "Basic", "Token", "ApiKey", "Api-Key"];
 const SWITCHES: [&str; 4] = ["true", "false", "none", "null"];
 
 /// Masking a shorter value would garble the output, and so give the value away.
@@ -76,7 +83,7 @@ impl Secrets {
 
     fn examine_text(&mut self, name: &str, value: &str) {
         if is_secret(name, value) {
-            self.add(value);
+            self.add_credentials(value);
             // A list of keys, or a scheme and its token.
             value
                 .split([',', ' ', ':'])
@@ -95,15 +102,32 @@ impl Secrets {
                 None => {}
             }
         }
-        // A query, a connection string or a list of flags.
-        for (key, setting) in value.split(['?', '&', ';', ',', ' ']).filter_map(|part| part.split_once('=')) {
-            if is_secret(key, setting) {
-                self.add(setting.trim_matches(['"', '\'']));
+        if let Some(password) = bare_password(name, value) {
+            self.add(password);
+        }
+        // A query, a connection string, a list of flags or a list of headers.
+        for (key, rest) in settings(value) {
+            let first_word = rest.split(['?', '&', ';', ',', ' ']).next().unwrap_or_default();
+            if is_secret(key, first_word) {
+                self.add_credentials(setting(rest));
+                if !is_scheme(first_word) {
+                    self.add(first_word.trim_matches(['"', '\'']));
+                }
             }
         }
     }
 
-    /// Adds each line of `value`, also as it appears in a URL, in JSON and between single quotes.
+    /// Adds `value`, and what follows its scheme if it has the form of an `Authorization` header.
+    fn add_credentials(&mut self, value: &str) {
+        self.add(value);
+        let decoded = percent_decode_str(value).decode_utf8_lossy();
+        if let Some((_, credentials)) = decoded.split_once(' ').filter(|(first, _)| is_scheme(first)) {
+            self.add(credentials.split_whitespace().next().unwrap_or_default());
+        }
+    }
+
+    /// Adds each line of `value`. Its most common encodings are added too, which finds them in a line that is cut or
+    /// encoded twice.
     fn add(&mut self, value: &str) {
         for line in value
             .split(['\n', '\r'])
@@ -136,6 +160,12 @@ impl Secrets {
                 found.push((whole.len() - start.len(), text.len()));
             }
         }
+        for decoded in decodings(if self.0.is_empty() { "" } else { &text }) {
+            for secret in &self.0 {
+                let starts = memchr::memmem::find_iter(&decoded.bytes, secret);
+                found.extend(starts.map(|at| decoded.origin(at, at + secret.len())));
+            }
+        }
         found.sort_unstable();
         let (mut masked, mut done) = (String::with_capacity(text.len()), 0);
         for (from, to) in found {
@@ -146,6 +176,49 @@ impl Secrets {
         }
         masked + &text[done..]
     }
+}
+
+/// Returns the password of `user:password@host`, as Go's MySQL driver takes it, or of Oracle's `user/password@host`.
+fn bare_password<'a>(name: &str, value: &'a str) -> Option<&'a str> {
+    let name = name.to_ascii_uppercase();
+    let is_connection = CONNECTIONS.iter().any(|part| name.contains(part))
+        || ["@tcp(", "@unix(", "jdbc:oracle:"].iter().any(|part| value.contains(part));
+    let rest = match value.split_once("jdbc:oracle:") {
+        Some((_, driver)) => driver.split_once(':')?.1,
+        None => value,
+    };
+    let (user, password) = rest.rsplit_once('@')?.0.split_once([':', '/'])?;
+    let is_user = !user.is_empty() && !user.contains(char::is_whitespace) && user != "mailto";
+    (is_connection && is_user && !password.starts_with("//")).then(|| password.trim_matches('"'))
+}
+
+/// Returns each key of `key=value`, `key = value`, `Key: value` and `--key value`, with the text after it.
+fn settings(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.match_indices(['=', ':', ' ']).filter_map(|(at, separator)| {
+        let (before, after) = (&text[..at], &text[at + 1..]);
+        let is_in_key = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
+        let end = if separator == "=" { before.trim_end_matches(' ') } else { before };
+        let key = &end[end.trim_end_matches(is_in_key).len()..];
+        let is_setting = match separator {
+            "=" => true,
+            ":" => after.starts_with(' '),
+            _ => key.starts_with("--") && !after.starts_with('-'),
+        };
+        is_setting.then(|| (key, after.trim_start_matches(' ')))
+    })
+}
+
+/// Returns the value at the start of `text`, without its quotes or the braces of ODBC.
+fn setting(text: &str) -> &str {
+    let quotes = [('"', '"'), ('\'', '\''), ('{', '}')];
+    let quoted = quotes.iter().find_map(|(open, close)| text.strip_prefix(*open)?.split_once(*close));
+    // A connection string ends a value at `;`, and its password may have the other separators.
+    let ends: &[char] = if text.contains(';') { &[';'] } else { &['&', ','] };
+    quoted.map_or_else(|| text.split(ends).next().unwrap_or_default(), |(inside, _)| inside)
+}
+
+fn is_scheme(word: &str) -> bool {
+    SCHEMES.iter().any(|scheme| word.eq_ignore_ascii_case(scheme))
 }
 
 fn is_secret(name: &str, value: &str) -> bool {
