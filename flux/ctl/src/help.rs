@@ -113,7 +113,7 @@ const FLAG_GROUPS: [(&str, &[&str]); 8] = [
         "Versions and deploys",
         &["version", "version-file", "follow", "before-deploy", "stop-first", "state-dir"],
     ),
-    ("Containers", &["image", "container-port", "engine", "pull"]),
+    ("Containers", &["image", "container-port", "engine", "pull", "overlap", "discard-volumes"]),
     (
         "Start and health checks",
         &[
@@ -128,7 +128,10 @@ const FLAG_GROUPS: [(&str, &[&str]); 8] = [
     ),
     ("Stopping", &["drain", "deadline", "stop-signal", "grace"]),
     ("Permissions and limits", &["user", "writable", "memory", "grant", "pass-credentials"]),
-    ("Registration", &["host", "url", "id", "weight", "zone", "tag", "meta", "status", "ttl", "why"]),
+    (
+        "Registration",
+        &["host", "nat", "no-nat", "url", "id", "weight", "zone", "tag", "meta", "status", "ttl", "why"],
+    ),
 ];
 
 /// Orders the commands of `program` by group, and replaces clap's single list of them by the groups.

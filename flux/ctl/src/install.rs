@@ -59,7 +59,7 @@ mod upgrade;
 
 use clap::Subcommand;
 
-pub(crate) use self::differences::outdated;
+pub(crate) use self::differences::examine;
 pub(crate) use self::layout::Layout;
 pub(crate) use self::pin::{fetch_ca, parse_hash};
 use crate::{CliError, Session};

@@ -476,7 +476,7 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Doctor(what) => doctor::run(session, what, Vec::new()).await,
         #[cfg(target_os = "linux")]
         Command::Doctor(what) => {
-            let outdated = Box::pin(install::outdated(&install::Layout::new(session.root)?)).await;
+            let outdated = Box::pin(install::examine(&install::Layout::new(session.root)?)).await;
             doctor::run(session, what, outdated).await
         }
         Command::Token(command) => tokens::run(session, command).await,

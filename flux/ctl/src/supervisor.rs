@@ -12,6 +12,7 @@
 //! | `replica`, `work`, `context` | The life of one copy, the work before it, and what they share with the loop |
 //! | `entry`, `slot`, `memory` | A copy's record in the registry, what its successor inherits, and what outlasts `run` |
 //! | `checks`, `readiness` | How a new copy compares with an old one, and what systemd is told |
+//! | `host_address` | The machine's address for the service, and the wait for it |
 //! | `health`, `listener`, `address` | Whether a copy serves, and whether the listener on its port is its own |
 //! | `child`, `family`, `processes`, `stop`, `sys` | The processes of a copy, and which of them get a signal |
 //! | `capture` | The output of the copies |
@@ -33,6 +34,7 @@ mod flags;
 mod handover;
 mod health;
 mod host;
+mod host_address;
 mod inheritance;
 mod launch;
 mod listener;
@@ -56,7 +58,6 @@ mod variables;
 mod work;
 
 use std::convert::Infallible;
-use std::os::fd::AsRawFd;
 use std::rc::Rc;
 
 use flux_runtime::systemd;
@@ -64,18 +65,21 @@ use futures_util::future::OptionFuture;
 use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 
-pub(crate) use self::address::{ADDRESS_VARIABLE, host_name, own_address};
 pub(crate) use self::calls::make_internal;
 pub(crate) use self::capture::Secrets;
-pub(crate) use self::container::{Words, engine_of};
+pub(crate) use self::container::{Containers, Words, engine_of, shared_volumes};
 pub(crate) use self::control::ask_for_handover;
 pub(crate) use self::exec::exec;
 use self::family::Family;
 pub(crate) use self::family::take_over_process;
 pub(crate) use self::flags::{HELP, Run};
 pub(crate) use self::handover::{BUSY, check as check_handover};
-use self::inheritance::Process;
+pub(crate) use self::host_address::{
+    ADDRESS_VARIABLE, Named, host_name, is_own, is_private, local_host, missing, named,
+};
+use self::inheritance::{Inheritance, Process};
 pub(crate) use self::lock::{LOCK_HELP, Lock, lock};
+use self::readiness::Readiness;
 pub(crate) use self::readiness::{FAILED, NOT_READY};
 pub(crate) use self::reload::{Reload, reload};
 use self::signals::Signals;
@@ -100,34 +104,19 @@ pub(crate) async fn run(session: &Session<'_>, flags: &Run) -> Result<(), CliErr
     family.capture.keep_messages(session);
     let signals = Signals::install(family.owns_process(), process.is_under_nohup).map_err(cannot_handle)?;
     let (reloads, requests) = mpsc::channel(RELOADS_QUEUED_MAX);
-    let socket = family.owns_process().then(|| control::listen(process.socket)).and_then(|socket| {
+    let socket = family.owns_process().then(|| control::Listeners::open(process.socket)).and_then(|socket| {
         socket
             .inspect_err(|error| {
                 session.log(&format!("warning: `registryctl reload` is unavailable: {error}"))
             })
             .ok()
     });
-    process.socket = socket.as_ref().map(AsRawFd::as_raw_fd);
+    process.socket = socket.as_ref().and_then(control::Listeners::descriptor);
     let add_routes = match inheritance {
         Some(_) => None,
         None => Some(Box::pin(add_missing(session, &flags.instance.service, &flags.routes)).await?),
     };
-    let supervise = async {
-        let name = match &inheritance {
-            Some(inheritance) => Some(Ok(inheritance.host.clone())),
-            None => session.stop.run_until_cancelled(Box::pin(startup::host_name(session, flags))).await,
-        };
-        let Some(name) = name.transpose()? else { return Ok(()) };
-        let host =
-            Box::pin(host::run(session, family.clone(), flags, (process, inheritance), &name, requests));
-        let result = tokio::select! {
-            biased;
-            result = host => result,
-            never = Box::pin(family.capture.serve(session, &flags.instance.service, &name)) => match never {},
-        };
-        family.capture.flush(session, flags.grace).await;
-        result
-    };
+    let supervise = supervise(session, &family, flags, (process, inheritance), requests);
     // These share the supervisor's task, so the watchdog falls silent if that task blocks.
     let services = async {
         tokio::join!(
@@ -145,6 +134,54 @@ pub(crate) async fn run(session: &Session<'_>, flags: &Run) -> Result<(), CliErr
         biased;
         result = Box::pin(supervise) => result,
         never = Box::pin(services) => match never {},
+    }
+}
+
+/// Runs the copies at this machine's address, and anew if that turns out to be the wrong one.
+async fn supervise(
+    session: &Session<'_>,
+    family: &Rc<Family>,
+    flags: &Run,
+    (process, mut inheritance): (Process, Option<Box<Inheritance>>),
+    mut requests: mpsc::Receiver<control::Request>,
+) -> Result<(), CliError> {
+    let mut readiness = Readiness::default();
+    let first = match &inheritance {
+        Some(inheritance) => Some(Ok(inheritance.host.clone())),
+        None => {
+            let find = Box::pin(startup::host_name(session, flags, &mut readiness, &mut requests));
+            session.stop.run_until_cancelled(find).await
+        }
+    };
+    let Some(mut name) = first.transpose()? else { return Ok(()) };
+    loop {
+        let (stop, is_adopted, mut next) = (session.stop.child_token(), inheritance.is_some(), None);
+        let start = host::Start {
+            process,
+            inheritance: inheritance.take(),
+            readiness: readiness.clone(),
+            stop: stop.clone(),
+        };
+        let correct = async {
+            let new = host_address::correction(&flags.instance, session.endpoints, &name).await;
+            session.log(&format!("moving from {name} to {new}, from which this host reaches the registry"));
+            next = Some(new);
+            stop.cancel();
+            std::future::pending::<Infallible>().await
+        };
+        let result = tokio::select! {
+            biased;
+            result = Box::pin(host::run(session, family.clone(), flags, start, &name, &mut requests)) => result,
+            never = Box::pin(family.capture.serve(session, &flags.instance.service, &name)) => match never {},
+            never = Box::pin(correct), if !is_adopted => match never {},
+        };
+        match next.filter(|_| !session.stop.is_cancelled()) {
+            Some(new) => name = new,
+            None => {
+                family.capture.flush(session, flags.grace).await;
+                return result;
+            }
+        }
     }
 }
 
@@ -169,6 +206,11 @@ pub(crate) async fn preview(
 fn warn_about_flags(session: &Session<'_>, flags: &Run) {
     let of_image = flags.image.iter().flat_map(|_| container::unused_flags(flags));
     flags.unused().into_iter().chain(of_image).for_each(|text| session.log(&format!("warning: {text}")));
+    if let Some(volume) = shared_volumes(flags).first().filter(|_| flags.overlaps()) {
+        session.log(&format!(
+            "warning: during a deploy or restart, two copies write to {volume}; give --stop-first, or --overlap if that is safe"
+        ));
+    }
 }
 
 /// Keeps systemd waiting during the stop. Each of its steps has a limit, but only the registry knows that of the drain.

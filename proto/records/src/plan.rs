@@ -311,6 +311,11 @@ impl Plan {
         &self.settings.profile
     }
 
+    /// Changes [`Profile::stop_first`] for the replacements that have not begun.
+    pub fn set_stop_first(&mut self, stop_first: bool) {
+        self.settings.profile.stop_first = stop_first;
+    }
+
     /// Returns the wanted version, which is empty until one is known.
     pub fn version(&self) -> &str {
         self.wanted.map_or("", |id| &self.releases[&id].version)

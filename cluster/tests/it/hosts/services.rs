@@ -107,3 +107,33 @@ fn following_does_not_end_unnoticed() {
         assert!(machine.ctl("install web -- server").await.ok().err.contains("no longer follow"));
     });
 }
+
+#[test]
+fn writable_volume_implies_stop_first() {
+    run(async {
+        let machine = machine("volumes").await;
+        let install = async |flags: &str| machine.ctl(&format!("install web --image shop {flags}")).await;
+        for (flags, stops_first) in [
+            ("-- -v data:/data", true),
+            ("-- --mount type=bind,src=/srv/absent,dst=/data", true),
+            ("-- --volumes-from db", true),
+            ("--overlap -- -v data:/data", false),
+            ("-- -v data:/data:ro -v /etc/passwd:/etc/passwd", false),
+            ("--writable /srv/uploads", false),
+            // A fixed port is never replaced while it runs.
+            ("--port 8000 -- -v data:/data", false),
+        ] {
+            let err = install(flags).await.ok().err;
+            assert_eq!(machine.read(UNIT_FILE).contains("--stop-first"), stops_first, "{flags}");
+            assert_eq!(err.contains("added --stop-first"), stops_first, "{flags}: {err}");
+            assert!(!machine.ctl("doctor").await.out.contains("two copies"), "{flags}");
+        }
+        install("--copies 2 -- -v data:/data").await.fails(2, "--overlap");
+
+        install("-- -v data:/data").await.ok();
+        let released = machine.read(UNIT_FILE).replace(" --stop-first", "");
+        fs::write(machine.path(UNIT_FILE), released).expect("the directory is writable");
+        let report = machine.ctl("doctor").await.out;
+        assert!(report.contains("two copies write to data"), "{report}");
+    });
+}

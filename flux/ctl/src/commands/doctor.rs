@@ -41,11 +41,23 @@ pub(crate) struct Doctor {
     strict: bool,
 }
 
-/// `outdated` has the warnings about this host's files, each with its remedy.
+/// A finding about the files and services of the host on which the command runs.
+pub(crate) struct HostFinding(Finding);
+
+impl HostFinding {
+    pub fn warning(message: String, remedy: String) -> HostFinding {
+        HostFinding(Finding { check: "host", severity: Severity::Warning, message, remedy })
+    }
+
+    pub fn problem(message: String, remedy: String) -> HostFinding {
+        HostFinding(Finding { check: "host", severity: Severity::Problem, message, remedy })
+    }
+}
+
 pub(crate) async fn run(
     session: &mut Session<'_>,
     what: &Doctor,
-    outdated: Vec<(String, String)>,
+    of_host: Vec<HostFinding>,
 ) -> Result<(), CliError> {
     let mut findings = match session.client.members().await {
         Ok(members) => {
@@ -79,9 +91,7 @@ pub(crate) async fn run(
             vec![Finding { check: "reachability", severity: Severity::Problem, message, remedy }]
         }
     };
-    for (message, remedy) in outdated {
-        findings.push(Finding { check: "host", severity: Severity::Warning, message, remedy });
-    }
+    findings.extend(of_host.into_iter().map(|finding| finding.0));
     let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
     let (problems, warnings) = (count(Severity::Problem), count(Severity::Warning));
     if session.output.json {

@@ -10,9 +10,10 @@ use super::files::{ROUTES_SECTION, listeners_section};
 use super::layout::{BALANCER_CONFIG, CLIENT_ENV, Layout};
 use super::record::Record;
 use super::shared::to_json;
-use super::units;
+use super::{service, units};
+use crate::commands::doctor::HostFinding;
 use crate::internal_listener::{NOT_LISTENING_REMEDY, is_listening, parse_url, url_in};
-use crate::supervisor::own_address;
+use crate::supervisor::is_own;
 
 /// The keys of `balancer.yaml` whose values belong to one host.
 const OWN_KEYS: [&str; 8] = [
@@ -58,12 +59,19 @@ pub(super) fn left_behind(layout: &Layout) -> Vec<String> {
     keys
 }
 
+/// Returns what `doctor` reports about this host.
+pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
+    let of_host =
+        outdated(layout).await.into_iter().map(|(message, remedy)| HostFinding::warning(message, remedy));
+    of_host.chain(Box::pin(service::findings::examine(layout)).await).collect()
+}
+
 /// Describes what an earlier release has left on this host, and a missing internal listener, each with its remedy.
-pub(crate) async fn outdated(layout: &Layout) -> Vec<(String, String)> {
+async fn outdated(layout: &Layout) -> Vec<(String, String)> {
     let mut found = Vec::new();
     if layout.is_system
         && let Ok(Some(Record { address, .. })) = Record::read(layout)
-        && own_address(&address.to_string()).is_none()
+        && !is_own(address)
     {
         found.push((
             format!("{address} is no longer an address of this host"),

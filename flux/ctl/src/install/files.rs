@@ -15,6 +15,7 @@ use super::shared::{SEALING_KEY_FILE, replace_files};
 use crate::CliError;
 use crate::commands::prometheus::METRICS_PORT;
 use crate::internal_listener::URL_VARIABLE;
+use crate::supervisor::ADDRESS_VARIABLE;
 
 /// The starts of the lines that `hosts refresh` replaces.
 pub(super) const REGISTRY_KEY: &str = "serviceRegistryURL: ";
@@ -70,6 +71,7 @@ impl Files<'_> {
             cluster.endpoints.join(","),
             env_value(&layout.shown(layout::CA))
         );
+        client += &format!("{ADDRESS_VARIABLE}={}\n", record.address);
         client.extend(record.internal().map(|address| format!("{URL_VARIABLE}=http://{address}\n")));
         changes.write(layout::CLIENT_ENV, &client, 0o644, None)?;
         // A host that joins again may have fewer roles than before.

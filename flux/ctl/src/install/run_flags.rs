@@ -146,6 +146,11 @@ impl RunFlags {
         parse(&self.service, &self.options(), &self.command, "").is_ok_and(|run| run.is_replaceable())
     }
 
+    /// Returns whether a supervisor of 0.1.3 would refuse to reload with these flags.
+    pub(super) fn is_newer_than_0_1_3(&self) -> bool {
+        ["nat", "no-nat", "overlap", "discard-volumes"].iter().any(|flag| self.has(flag))
+    }
+
     /// Returns whether a supervisor of 0.1.2 would refuse to reload with these flags.
     pub(super) fn needs_current_supervisor(&self) -> bool {
         self.flags.iter().any(|(flag, _)| !FLAGS_OF_0_1_2.split(' ').any(|old| old == flag))

@@ -8,15 +8,18 @@
 //! | `prepare` | What its supervisor needs root for |
 //! | `restart`, `hold` | Its part of `upgrade` |
 //! | `unit`, `hints` | Applying its files, and explaining a failed start |
+//! | `nat`, `volumes`, `findings` | Its address, its containers' data, and what `doctor` says about both |
 //! | `tokens`, `variables` | Its secrets |
 //! | `sandbox`, `account`, `writable`, `acl` | Its user, and what that may use |
 
 mod account;
 mod acl;
 pub(super) mod exec;
+pub(super) mod findings;
 mod hints;
 mod hold;
 pub(super) mod install;
+mod nat;
 pub(super) mod prepare;
 pub(super) mod restart;
 pub(super) mod restore;
@@ -26,7 +29,10 @@ pub(super) mod uninstall;
 mod unit;
 pub(super) mod upkeep;
 mod variables;
+mod volumes;
 mod writable;
+
+use std::net::IpAddr;
 
 use serde_json::json;
 
@@ -102,20 +108,22 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// Returns the name under which the installed service reports.
-    async fn host(&self) -> Option<String> {
+    /// Returns the flags in the service's file.
+    fn flags(&self) -> Option<Box<supervisor::Run>> {
         let text = self.layout.read(&self.env).ok()??;
         let variables = assignments(&text).into_iter().map(|it| (it.name, it.value)).collect();
-        let run = Box::new(run_flags::of_unit(self.name, &variables).ok()?);
-        self.host_for(&run.instance).await
+        run_flags::of_unit(self.name, &variables).ok().map(Box::new)
+    }
+
+    /// Returns the name under which the installed service reports.
+    async fn host(&self) -> Option<String> {
+        self.host_for(&self.flags()?.instance).await
     }
 
     /// Returns the name under which the unit reports with these flags.
     async fn host_for(&self, flags: &InstanceFlags) -> Option<String> {
-        let variables = assignments(&self.layout.read(layout::CLIENT_ENV).ok()??);
-        let set = variables.iter().rfind(|it| it.name == supervisor::ADDRESS_VARIABLE);
-        match set.and_then(|it| supervisor::own_address(&it.value)) {
-            Some(address) if flags.host.is_none() && flags.url.is_none() => Some(address),
+        match recorded_address(self.layout) {
+            Some(address) if flags.host.is_none() && flags.url.is_none() => Some(address.to_string()),
             _ => supervisor::host_name(flags, &self.layout.endpoints().ok()?).await,
         }
     }
@@ -136,6 +144,12 @@ impl<'a> Service<'a> {
             vec![vec![self.name.to_owned(), self.unit.clone(), state.to_owned()]],
         ))
     }
+}
+
+/// Returns the address at which this host's services run unless they have `--host`.
+fn recorded_address(layout: &Layout) -> Option<IpAddr> {
+    let variables = assignments(&layout.read(layout::CLIENT_ENV).ok()??);
+    variables.iter().rfind(|it| it.name == supervisor::ADDRESS_VARIABLE)?.value.parse().ok()
 }
 
 /// Runs `step` until the user interrupts the command.

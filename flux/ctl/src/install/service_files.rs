@@ -4,6 +4,7 @@
 //! quotes and backslashes mean the same to all three.
 
 use super::secret;
+use super::unit_syntax::assignments;
 
 const BEGIN: &str = "# `registryctl install` replaces the lines up to the next comment.\n";
 const END: &str = "# Give variables with `install --env-file`. Any that follow here have systemd's syntax, and reach no container.\n";
@@ -45,6 +46,14 @@ pub(super) fn user_part(text: &str) -> Option<String> {
 pub(super) fn follows(text: &str) -> bool {
     let options = text.lines().find_map(|line| line.strip_prefix("OPTIONS="));
     options.is_some_and(|options| options.trim_matches('"').split(' ').any(|word| word == "--follow"))
+}
+
+/// Adds `flag` to the flags in an environment file. Returns `None` unless they are on one line.
+pub(super) fn with_option(text: &str, flag: &str) -> Option<String> {
+    let options =
+        assignments(text).into_iter().rfind(|it| it.name == "OPTIONS" && !it.value.contains('\n'))?;
+    let old = text.lines().nth(options.line - 1).filter(|line| !line.ends_with('\\'))?;
+    Some(text.replacen(old, &format!("OPTIONS={}", env_value(&format!("{} {flag}", options.value))), 1))
 }
 
 /// Returns the environment file. With `expands_port`, the shell replaces `$PORT` in the command. It has a checksum of the user's

@@ -18,6 +18,7 @@ use super::layout::{self, Layout};
 use super::record::{NODE, Record, is_name};
 use super::running::State;
 use super::service::restart::Restarts;
+use super::service::upkeep;
 use super::turn::{self, Obstacle, Turns, wait};
 use super::{backup, checks, metrics, secret, start};
 use crate::output::{line, table};
@@ -68,6 +69,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     // A closed terminal must not leave a service paused.
     let _hangups = signal(SignalKind::hangup());
     start::reload_units().await?;
+    Box::pin(upkeep::convert(session, layout, &mut changes, &record)).await?;
 
     let services = services(layout)?;
     let needs_token = operator.is_none() && !services.is_empty();

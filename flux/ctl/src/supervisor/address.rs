@@ -1,74 +1,24 @@
-//! Chooses the host and port that a child is registered with.
+//! Chooses the port that a child is registered with, and claims names against the other supervisors of the machine.
 
 #[cfg(test)]
 mod tests;
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, TcpListener};
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{self, UnixDatagram};
 use std::time::Duration;
 
-use tokio::net::lookup_host;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::sys;
-use crate::instance_flags::InstanceFlags;
-
-/// Names the address to register. `hosts address` sets it, because the old address may still be the route's source.
-pub(crate) const ADDRESS_VARIABLE: &str = "FLUX_HOST_ADDRESS";
-
-/// The timeout for resolving the name of one registry endpoint.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a port may stay in use by a previous child that is still exiting.
 const PORT_RELEASE_WAIT: Duration = Duration::from_secs(2);
 
 /// How many ports are tried for `--port auto`.
 const PORT_ATTEMPTS_MAX: usize = 100;
-
-/// Returns the name under which a supervisor reports, which is the key of its placement.
-pub(crate) async fn host_name(flags: &InstanceFlags, endpoints: &[String]) -> Option<String> {
-    let of_url = || Some(flags.url.as_ref()?.parse::<http::Uri>().ok()?.host()?.to_owned());
-    match flags.host.clone().filter(|host| !host.is_empty()).or_else(of_url) {
-        Some(host) => Some(host),
-        None => local_host(endpoints).await,
-    }
-}
-
-/// Returns a value of [`ADDRESS_VARIABLE`], if this machine still has that address.
-pub(crate) fn own_address(value: &str) -> Option<String> {
-    let address: IpAddr = value.parse().ok()?;
-    UdpSocket::bind((address, 0)).is_ok().then(|| address.to_string())
-}
-
-/// Returns the address in [`ADDRESS_VARIABLE`], or else the one from which this machine reaches the registry.
-pub(super) async fn local_host(endpoints: &[String]) -> Option<String> {
-    if let Some(address) = std::env::var(ADDRESS_VARIABLE).ok().as_deref().and_then(own_address) {
-        return Some(address);
-    }
-    for endpoint in endpoints {
-        let address = endpoint.trim().rsplit("://").next().and_then(|rest| rest.split('/').next());
-        let Some(Ok(address)) = address.map(str::parse::<http::uri::Authority>) else { continue };
-        let target = (address.host().trim_matches(['[', ']']), address.port_u16().unwrap_or(80));
-        let Ok(Ok(targets)) = timeout(LOOKUP_TIMEOUT, lookup_host(target)).await else { continue };
-        // Prefer IPv4, because many programs listen only on that.
-        let Some(target) = targets.min_by_key(SocketAddr::is_ipv6) else { continue };
-        let any: SocketAddr = if target.is_ipv4() {
-            (Ipv4Addr::UNSPECIFIED, 0).into()
-        } else {
-            (Ipv6Addr::UNSPECIFIED, 0).into()
-        };
-        // Connecting a UDP socket selects a route and sends nothing.
-        if let Ok(local) =
-            UdpSocket::bind(any).and_then(|socket| socket.connect(target).and(socket.local_addr()))
-        {
-            return Some(local.ip().to_string());
-        }
-    }
-    None
-}
 
 /// A name that no other `run` of this machine can take until it is dropped, or this process ends.
 pub(super) struct Claim(UnixDatagram);

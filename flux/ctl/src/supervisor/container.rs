@@ -1,11 +1,15 @@
 //! A copy that is a container. The engine's `run` stays in the foreground as the copy's process, and passes on the output
 //! and the exit code.
 
+mod containers;
 mod engine;
 mod environment;
 mod image;
+mod inspect;
 mod ledger;
+mod mounts;
 mod publish;
+mod volumes;
 mod words;
 
 use std::cell::OnceCell;
@@ -18,14 +22,18 @@ use std::time::Duration;
 use flux_client::{Instance, TTL_DEFAULT};
 use tokio::time::sleep;
 
+pub(crate) use self::containers::Containers;
 use self::engine::CALL_TIMEOUT;
 use self::environment::Environment;
 pub(super) use self::environment::engine_variables;
 pub(super) use self::image::Image;
+pub(crate) use self::mounts::shared_volumes;
 use self::publish::Published;
+use self::volumes::USER_LABEL;
 pub(crate) use self::words::Words;
-use super::address::{Claim, local_host};
+use super::address::Claim;
 use super::flags::{Port, Pull, Run};
+use super::host_address::local_host;
 use super::inheritance;
 use super::launch::{Launch, VERSION_VARIABLE};
 use super::processes::{self, Process};
@@ -45,9 +53,9 @@ const ID_PAUSE: Duration = Duration::from_millis(100);
 /// What a container is started for.
 #[derive(Clone, Copy)]
 pub(super) enum Job<'a> {
-    /// The service's own command. A worker has no instance.
-    Service(Option<&'a Instance>),
-    /// A program and its arguments.
+    /// The service's own command, for the copy in a slot. A worker has no instance.
+    Service(u32, Option<&'a Instance>),
+    /// A program and its arguments. It gets the volumes of the first copy.
     Command(&'a [OsString]),
     /// The same, with this process's standard input and terminal.
     Interactive(&'a [OsString]),
@@ -70,8 +78,11 @@ impl Container {
         variables: &Variables,
     ) -> Result<Container, CliError> {
         let engine = &image.engine;
-        for name in engine.containers().await?.split_whitespace().filter(|name| claim(name).is_ok()) {
-            session.log(&match engine.call(["rm", "--force", "--volumes", name], CALL_TIMEOUT).await {
+        let all = engine.containers().await?;
+        let leftovers: Vec<&str> = all.split_whitespace().filter(|name| claim(name).is_ok()).collect();
+        Box::pin(volumes::adopt(engine, &leftovers)).await?;
+        for name in leftovers {
+            session.log(&match engine.call(image.removal(name), CALL_TIMEOUT).await {
                 Ok(_) => format!("removed the container {name}, which an earlier run left behind"),
                 Err(error) => format!("warning: cannot remove the leftover container {name}: {error}"),
             });
@@ -113,11 +124,21 @@ impl Container {
     pub async fn command(&self, session: &Session<'_>, job: Job<'_>) -> Result<Vec<OsString>, CliError> {
         let Image { engine, words, entry, .. } = &*self.image;
         let (flags, mut own) = (&engine.launch.flags, Vec::new());
-        if let Job::Service(Some(instance)) = job {
+        let (slot, user) =
+            if let Job::Service(slot, _) = job { (slot, "copy") } else { (0, volumes::COMMAND) };
+        let named = volumes::names(&engine.launch, &self.image.volume_targets, slot)?;
+        if let Some((_, name)) = named.first() {
+            if matches!(job, Job::Service(..)) && !flags.overlap {
+                Box::pin(volumes::require_unused(engine, name)).await?;
+            }
+            own.extend(["--label".to_owned(), format!("{USER_LABEL}={user}")]);
+        }
+        let words = words.with_volumes(&named);
+        if let Job::Service(_, Some(instance)) = job {
             let mut port = instance.port;
             if !words.has_host_network() {
                 port = flags.container_port.unwrap_or(port);
-                let published = Published::find(instance, session.endpoints).await?;
+                let published = Published::find(flags, instance, session.endpoints).await?;
                 if !self.image.has_warned.replace(true) {
                     published.warning().iter().for_each(|text| session.log(text));
                 }
@@ -145,7 +166,7 @@ impl Container {
         command.extend(matches!(job, Job::Interactive(_)).then(|| "--rm".into()));
         command.extend(self.environment.flags().chain(own.into_iter().map(OsString::from)));
         let arguments = match job {
-            Job::Service(_) => {
+            Job::Service(..) => {
                 command.extend(words.flags.iter().cloned());
                 &words.command[..]
             }
@@ -167,7 +188,7 @@ impl Container {
 
     /// Returns the command that kills and removes the container.
     pub fn removal(&self) -> Vec<OsString> {
-        self.line(&["rm", "--force", "--volumes", &self.name])
+        self.line(&self.image.removal(&self.name))
     }
 
     /// Returns the command that passes on the output and the exit code of the running container.
@@ -221,7 +242,7 @@ impl Container {
         self.image.engine.call(["stop", "-t", &seconds, &self.name], grace + CALL_TIMEOUT).await.map(drop)
     }
 
-    /// Removes the container and its anonymous volumes. If that fails, the next start does it.
+    /// Removes the container. If that fails, the next start does it.
     pub async fn remove(&self) {
         let _ = self.image.engine.call(&self.removal()[1..], CALL_TIMEOUT).await;
     }
@@ -230,6 +251,11 @@ impl Container {
 /// Returns the engine's command.
 pub(crate) fn engine_of(flags: &Run) -> OsString {
     engine::program(&Launch::first(flags.clone()))
+}
+
+/// Adopts the anonymous volumes of the `containers` that a handover is about to pass on.
+pub(super) async fn adopt_volumes(image: &Image, containers: &[&str]) -> Result<(), CliError> {
+    Box::pin(volumes::adopt(&image.engine, containers)).await.map(drop)
 }
 
 fn claim(name: &str) -> io::Result<Claim> {
@@ -252,7 +278,7 @@ pub(super) async fn preview(
         let instance = flags.instance.build(local_host(endpoints).await.as_deref(), Some(1), TTL_DEFAULT);
         // The files of --root may be meant for another machine, where the address can be found.
         if let Ok(instance) = instance
-            && let Ok(published) = Published::find(&instance, endpoints).await
+            && let Ok(published) = Published::find(flags, &instance, endpoints).await
         {
             published.warning().iter().for_each(|text| session.log(text));
         }

@@ -1,24 +1,25 @@
-//! The socket on which `run` takes requests from `registryctl reload`.
+//! The requests that `run` takes from `registryctl reload`.
 //!
 //! The client sends an optional [`Order`] or [`HANDOVER`] as JSON and shuts down its side. When the replacement has ended, the server
-//! sends an [`Outcome`]. The socket has an abstract name, so each side checks the other's credentials.
+//! sends an [`Outcome`].
+
+mod sockets;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::os::fd::{AsRawFd, RawFd};
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::fs::MetadataExt;
-use std::os::unix::net::{self, SocketAddr};
+use std::os::unix::net;
 use std::time::Duration;
 
-use nix::unistd::{Pid, geteuid};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
+pub(super) use self::sockets::Listeners;
+use self::sockets::Peer;
 use super::flags::Run;
 use super::launch::{Caller, Launch, parse_flags};
 use super::sys;
@@ -113,44 +114,28 @@ impl Reply {
     }
 }
 
-/// Containers on the host's network share the abstract names, but not the process ids.
-fn address(pid: u32) -> io::Result<SocketAddr> {
-    let namespace = std::fs::metadata("/proc/self/ns/pid").map_or(0, |found| found.ino());
-    SocketAddr::from_abstract_name(format!("registryctl-run/{namespace}/{pid}"))
-}
-
-pub(super) fn listen(inherited: Option<RawFd>) -> io::Result<UnixListener> {
-    let listener = match inherited {
-        Some(fd) => net::UnixListener::from(sys::inherit(fd)?),
-        None => net::UnixListener::bind_addr(&address(std::process::id())?)?,
-    };
-    listener.set_nonblocking(true)?;
-    UnixListener::from_std(listener)
-}
-
 /// Passes the requests of this user and of root to `requests`. `first` has the flags of the start.
 pub(super) async fn serve(
     session: &Session<'_>,
     first: &Run,
-    listener: Option<UnixListener>,
+    listeners: Option<Listeners>,
     requests: &mpsc::Sender<Request>,
 ) {
-    let Some(listener) = listener else { return };
+    let Some(listeners) = listeners else { return };
     loop {
-        let Ok((mut client, _)) = listener.accept().await else {
+        let Ok(Peer { stream: mut client, pid, refusal }) = listeners.accept().await else {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let peer = client.peer_cred();
-        let caller = peer.as_ref().ok().and_then(|peer| Caller::read(Pid::from_raw(peer.pid()?)));
-        let message = match peer {
-            Ok(peer) if [0, geteuid().as_raw()].contains(&peer.uid()) => {
+        let caller = pid.and_then(Caller::read);
+        let message = match refusal {
+            None => {
                 let message = timeout(READ_TIMEOUT, receive::<Value>(&mut client)).await;
                 message
                     .unwrap_or_else(|late| Err(late.into()))
                     .map_err(|error| format!("invalid request: {error}"))
             }
-            _ => Err("only root and the user of that process may reload it".to_owned()),
+            Some(why) => Err(why.to_owned()),
         };
         let reply = Reply(client.into_std().ok());
         let is_handover = message.as_ref().is_ok_and(|it| *it == HANDOVER);
@@ -198,12 +183,7 @@ pub(crate) async fn ask_for_handover(pid: u32) -> io::Result<Outcome> {
 
 /// Asks the process `pid` for a replacement, and waits for its end. Each step of a replacement has a time limit.
 pub(super) async fn call(pid: u32, message: impl Serialize) -> io::Result<Outcome> {
-    let server = net::UnixStream::connect_addr(&address(pid)?)?;
-    server.set_nonblocking(true)?;
-    let mut server = UnixStream::from_std(server)?;
-    if server.peer_cred()?.pid() != Some(pid.cast_signed()) {
-        return Err(io::Error::other("another process has taken its socket"));
-    }
+    let mut server = sockets::connect(pid)?;
     // A server that refuses this user closes the connection, and its reply says so.
     let _ = server.write_all(&serde_json::to_vec(&message)?).await;
     let _ = server.shutdown().await;

@@ -1,6 +1,7 @@
 //! The command line of `run`.
 
 use std::ffi::OsString;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use flux_records::follow::Profile;
 use flux_records::plan::Settings;
 use nix::sys::signal::Signal;
 
+use super::host_address::is_private;
 use crate::CliError;
 use crate::instance_flags::InstanceFlags;
 use crate::values::duration;
@@ -45,10 +47,17 @@ pub(crate) struct Run {
     /// from --url, or auto with --follow or --image].
     #[arg(long, value_parser = port)]
     port: Option<Port>,
+    /// The address of --host belongs to a NAT gateway. Do not wait for it, and publish a container's port on all addresses.
+    /// This is the default for a public address that this host lacks.
+    #[arg(long)]
+    pub(crate) nat: bool,
+    /// Wait for the address of --host if this host lacks it, even if it is public.
+    #[arg(long, conflicts_with = "nat")]
+    pub(crate) no_nat: bool,
     /// How many copies run on this host, up to 32.
     #[arg(long, value_name = "N", default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(COPIES_MAX)))]
-    pub(super) copies: u32,
+    pub(crate) copies: u32,
     /// How long a worker must run to count as ready [default: 5s].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ready_after: Option<Duration>,
@@ -63,7 +72,13 @@ pub(crate) struct Run {
     /// Stop the old copy before a new one starts, for a program that cannot run twice. The balancers hold the requests
     /// meanwhile.
     #[arg(long)]
-    pub(super) stop_first: bool,
+    pub(crate) stop_first: bool,
+    /// Let several copies use a container's writable volumes at once. Without it, such volumes imply --stop-first.
+    #[arg(long, requires = "image")]
+    pub(crate) overlap: bool,
+    /// Give each container new volumes for the image's VOLUME paths, and delete them with it. By default they are kept.
+    #[arg(long, requires = "image", conflicts_with = "overlap")]
+    pub(crate) discard_volumes: bool,
     /// Set an environment variable for the program. NAME alone takes its value from this command's environment. May
     /// be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
@@ -93,7 +108,7 @@ pub(crate) struct Run {
     /// Run a container from this image. The words after `--` are then flags for `docker run`, and a second `--` starts the
     /// container's command.
     #[arg(long, value_parser = image, conflicts_with = "pass_credentials")]
-    pub(super) image: Option<String>,
+    pub(crate) image: Option<String>,
     /// The port that the program listens on inside the container [default: the same as on the host, given in PORT].
     #[arg(long, value_name = "PORT", requires = "image", value_parser = clap::value_parser!(u16).range(1..))]
     pub(super) container_port: Option<u16>,
@@ -159,6 +174,11 @@ impl Run {
         self.port.or(is_auto.then_some(Port::Auto))
     }
 
+    /// Returns whether an `address` of the instance that this machine lacks belongs to a NAT gateway, or else is late.
+    pub(crate) fn is_behind_nat(&self, address: IpAddr) -> bool {
+        self.nat || !self.no_nat && !is_private(address)
+    }
+
     pub(crate) fn is_worker(&self) -> bool {
         self.port == Some(Port::None)
     }
@@ -166,6 +186,11 @@ impl Run {
     /// Returns whether a new copy can take the place of a running one.
     pub(crate) fn is_replaceable(&self) -> bool {
         self.stop_first || matches!(self.port(), Some(Port::Auto | Port::None))
+    }
+
+    /// Returns whether a new copy starts while the one that it replaces still runs.
+    pub(crate) fn overlaps(&self) -> bool {
+        self.is_replaceable() && !self.stop_first
     }
 
     pub(super) fn restarts(&self) -> bool {
@@ -210,6 +235,10 @@ impl Run {
             (
                 self.internal && !self.routes.is_empty(),
                 "--internal has no effect on --route, which is public whatever its name; callers with --uses need no route",
+            ),
+            (
+                self.nat && self.instance.host.is_none() && self.instance.url.is_none(),
+                "--nat has no effect without --host or --url, which names the gateway's address",
             ),
             (
                 self.any_listener && self.image.is_some(),

@@ -19,6 +19,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::capture::Frozen;
+use super::container;
 use super::context::describe;
 use super::family::Family;
 use super::flags::Run;
@@ -75,8 +76,15 @@ pub(crate) async fn check(session: &mut Session<'_>, flags: &Run) -> Result<(), 
     let family = Rc::new(Family::new(None).map_err(failed)?);
     flags.check()?;
     Launch::restore(&inheritance.launch, flags)?;
-    for release in &inheritance.releases {
-        Release::restore(&family, release, flags, &inheritance.follower)?;
+    for saved in &inheritance.releases {
+        let release = Release::restore(&family, saved, flags, &inheritance.follower)?;
+        let is_anonymous =
+            saved.is_wanted && saved.image.as_ref().is_some_and(|it| it.volume_targets.is_none());
+        if let Some(image) = release.image.as_ref().filter(|_| is_anonymous) {
+            let containers =
+                saved.copies.iter().filter_map(|copy| Some(copy.container.as_ref()?.name.as_str()));
+            container::adopt_volumes(image, &containers.collect::<Vec<_>>()).await?;
+        }
     }
     // The old program may know nodes that have replaced all those of the command line.
     let end = Instant::now() + REGISTRY_WAIT;

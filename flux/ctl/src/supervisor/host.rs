@@ -63,6 +63,8 @@ struct Host<'a, 's> {
     process: Process,
     readiness: Readiness,
     remembered: watch::Sender<Remembered>,
+    /// Asks for the copies to be drained and stopped.
+    stop: CancellationToken,
     exiting: CancellationToken,
     /// The exit code of the latest failure. The plan decides on an exit before the next event.
     failure_code: u8,
@@ -70,23 +72,30 @@ struct Host<'a, 's> {
     has_warned: bool,
 }
 
-/// Supervises the service until the session is stopped or the plan gives up. `name` is that of this host.
+/// What the loop takes over from the start of the process.
+pub(super) struct Start {
+    pub process: Process,
+    pub inheritance: Option<Box<Inheritance>>,
+    pub readiness: Readiness,
+    pub stop: CancellationToken,
+}
+
+/// Supervises the service until it is asked to stop or the plan gives up. `name` is that of this host.
 ///
 /// It adopts the copies of an `inheritance` before it first yields, or they would be reaped as orphans.
 pub(super) async fn run(
     session: &Session<'_>,
     family: Rc<Family>,
     own: &Run,
-    (process, inheritance): (Process, Option<Box<Inheritance>>),
+    Start { process, inheritance, mut readiness, stop }: Start,
     name: &str,
-    mut requests: mpsc::Receiver<Request>,
+    requests: &mut mpsc::Receiver<Request>,
 ) -> Result<(), CliError> {
     let launch = match &inheritance {
         Some(inheritance) => Launch::restore(&inheritance.launch, own)?,
         None => Launch::first(own.clone()),
     };
-    let (memory, flags, mut readiness) =
-        (Memory::open(session, &launch), &launch.flags, Readiness::default());
+    let (memory, flags) = (Memory::open(session, &launch), &launch.flags);
     let is_installed = launch.variable("FLUX_INSTALLED").is_some_and(|value| value == "1");
     let settings = flags.settings(&memory.stored.version, is_installed);
     let (service, profile) = (&flags.instance.service, settings.profile.clone());
@@ -96,7 +105,7 @@ pub(super) async fn run(
     } else {
         let mut follower = session.client.supervise(service, name, profile);
         let first = Box::pin(first_version(session, flags, &memory.stored, &mut follower, &mut readiness));
-        let first = session.stop.run_until_cancelled(first).await.transpose()?.unwrap_or_default();
+        let first = stop.run_until_cancelled(first).await.transpose()?.unwrap_or_default();
         (follower, first)
     };
     let ((sender, mut events), (remembered, changes)) =
@@ -118,6 +127,7 @@ pub(super) async fn run(
         process,
         readiness,
         remembered,
+        stop,
         exiting: CancellationToken::new(),
         failure_code: 0,
         has_warned: false,
@@ -129,7 +139,7 @@ pub(super) async fn run(
         host.adopt(&inheritance, own)?;
     }
     let supervise = async move {
-        let failure = host.supervise(&mut events, &mut requests).await;
+        let failure = host.supervise(&mut events, requests).await;
         host.stop_all(&mut events, failure).await
     };
     match tokio::join!(Box::pin(supervise), memory.keep(session, changes)).0 {
@@ -141,7 +151,7 @@ pub(super) async fn run(
 impl Host<'_, '_> {
     /// Returns when `run` must exit: with an exit code, unless it was asked to.
     async fn supervise(&mut self, events: &mut Events, requests: &mut mpsc::Receiver<Request>) -> Option<u8> {
-        let (stop, mut extension) = (&self.context.session.stop, pin!(systemd::keep_waiting()));
+        let (stop, mut extension) = (self.stop.clone(), pin!(systemd::keep_waiting()));
         while !stop.is_cancelled() {
             let now = Instant::now();
             if self.act(now).is_break() {

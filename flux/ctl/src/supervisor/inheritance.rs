@@ -30,7 +30,7 @@ pub(super) struct Inheritance {
 pub(super) struct Process {
     /// The number of handovers so far.
     pub generation: u32,
-    /// The listener for `registryctl reload`.
+    /// The abstract socket for `registryctl reload`.
     pub socket: Option<RawFd>,
     pub is_under_nohup: bool,
 }
@@ -69,6 +69,9 @@ pub(super) struct Release {
 pub(super) struct Image {
     pub id: String,
     pub has_unlimited_log: bool,
+    /// `None` from a supervisor that leaves its containers' volumes anonymous.
+    #[serde(default)]
+    pub volume_targets: Option<Vec<String>>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 use super::address::{self, Claim};
 use super::flags::{Port, Run};
 use super::processes::Process;
-use super::{health, inheritance};
+use super::{health, host_address, inheritance};
 use crate::{CliError, Command, Session, parse};
 
 pub(super) type Environment = BTreeMap<String, String>;
@@ -193,8 +193,8 @@ impl Launch {
         }
     }
 
-    /// Describes the next copy. With `--port auto`, it gets `last_port` if that is free. It gets `last_host` if this
-    /// machine's address cannot be found now.
+    /// Describes the next copy. With `--port auto`, it gets `last_port` if that is free. It gets `last_host` unless
+    /// this machine's address has changed.
     pub async fn next_instance(
         &self,
         session: &Session<'_>,
@@ -205,8 +205,11 @@ impl Launch {
         let flags = &self.flags.instance;
         let (port, claim) = self.next_port(last_port)?;
         let is_named = flags.host.is_some() || flags.url.is_some();
-        let host = if is_named { None } else { address::local_host(session.endpoints).await };
-        let mut instance = flags.build(host.as_deref().or(Some(last_host)), port, TTL_DEFAULT)?;
+        let host = match is_named {
+            true => last_host.to_owned(),
+            false => Box::pin(host_address::next_host(session.endpoints, last_host)).await,
+        };
+        let mut instance = flags.build(Some(&host), port, TTL_DEFAULT)?;
         instance.version = version;
         instance.metadata.extend(self.follower.clone().map(|id| (FOLLOWER_KEY.to_owned(), id)));
         crate::instance_flags::mark_supervised(&mut instance);

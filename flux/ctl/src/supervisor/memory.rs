@@ -86,6 +86,12 @@ pub(super) fn last_version(launch: &Launch) -> io::Result<String> {
     check_version(&version).map(|()| version).map_err(io::Error::other)
 }
 
+/// Returns the port that each slot last had.
+pub(super) fn last_ports(launch: &Launch) -> Vec<Option<u16>> {
+    let slots = read(launch, "slots").ok().and_then(|text| serde_json::from_str::<Vec<Saved>>(&text).ok());
+    slots.into_iter().flatten().map(|slot| slot.port).collect()
+}
+
 /// Returns the path of one of the service's files in the state directory.
 pub(super) fn path(launch: &Launch, ending: &str) -> Option<PathBuf> {
     let name = format!("{}.{ending}", utf8_percent_encode(&launch.flags.instance.service, ESCAPED));

@@ -107,7 +107,8 @@ impl Process {
     }
 }
 
-fn status_field(pid: Pid, name: &str) -> Option<String> {
+/// Returns a value of `/proc/PID/status`. `name` ends with the colon.
+pub(super) fn status_field(pid: Pid, name: &str) -> Option<String> {
     let status = fs::read(format!("/proc/{pid}/status")).ok()?;
     String::from_utf8_lossy(&status).lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
 }

@@ -11,7 +11,7 @@ pub(crate) const FAILED: &str = "failed: ";
 /// Begins the status while the start waits for the registry or a balancer.
 pub(crate) const NOT_READY: &str = "not ready: ";
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Readiness {
     has_started: bool,
     /// Empty while the service is ready.

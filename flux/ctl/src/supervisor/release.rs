@@ -91,7 +91,7 @@ impl Release {
         let (mut variables, pairs) = (Variables::default(), saved.variables.clone().into_iter());
         variables.extend(pairs.map(|(name, value)| Variable { name, value, ..Variable::default() }));
         let image = match &saved.image {
-            Some(image) => Some(Rc::new(Image::new(family, &launch, &version)?.restore(image))),
+            Some(image) => Some(Rc::new(Image::new(family, &launch, &version)?.restore(image)?)),
             None => None,
         };
         Ok(Release {

@@ -104,14 +104,12 @@ impl<'a, 's> Replica<'a, 's> {
             true => None,
             false => Some(Box::new(Server::new(self, version).await?)),
         };
-        let (name, purpose, what) = match server.as_ref().map(|server| &server.entry.instance) {
-            Some(instance) => (instance.id.clone(), Purpose::Server(instance), instance.url.as_str()),
-            None => (
-                format!("{}-{}", launch.flags.instance.service, self.start.slot + 1),
-                Purpose::Worker,
-                "a worker",
-            ),
+        let instance = server.as_ref().map(|server| &server.entry.instance);
+        let (name, what) = match instance {
+            Some(instance) => (instance.id.clone(), instance.url.as_str()),
+            None => (format!("{}-{}", launch.flags.instance.service, self.start.slot + 1), "a worker"),
         };
+        let purpose = Purpose::Copy(self.start.slot, instance);
         let running =
             Box::pin(Running::start(session, &self.context.family, &self.release, purpose, &name)).await?;
         session.log(&format!("{name}: started process {} for {what}", running.pid()));

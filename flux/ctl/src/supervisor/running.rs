@@ -35,8 +35,8 @@ const ENGINE_FAILED: i32 = 125;
 /// What to start from a release.
 #[derive(Clone, Copy)]
 pub(super) enum Purpose<'a> {
-    Server(&'a Instance),
-    Worker,
+    /// The copy in a slot. A worker has no instance.
+    Copy(u32, Option<&'a Instance>),
     /// A line for `sh -c`.
     Command(&'a str),
 }
@@ -66,17 +66,16 @@ impl Running {
         name: &str,
     ) -> Result<Running, CliError> {
         let flags = &release.launch.flags;
-        let (instance, line) = match purpose {
-            Purpose::Server(instance) => (Some(instance), None),
-            Purpose::Worker => (None, None),
-            Purpose::Command(line) => (None, Some(["/bin/sh", "-c", line].map(OsString::from).to_vec())),
+        let (slot, instance, line) = match purpose {
+            Purpose::Copy(slot, instance) => (slot, instance, None),
+            Purpose::Command(line) => (0, None, Some(["/bin/sh", "-c", line].map(OsString::from).to_vec())),
         };
         let container = match &release.image {
             Some(image) => Some(Box::pin(Container::prepare(session, image, &release.variables)).await?),
             None => None,
         };
         let (command, mut variables) = if let Some(container) = &container {
-            let job = line.as_deref().map_or(Job::Service(instance), Job::Command);
+            let job = line.as_deref().map_or(Job::Service(slot, instance), Job::Command);
             (Box::pin(container.command(session, job)).await?, container.variables())
         } else {
             let mut variables = release.program_variables();

@@ -1,31 +1,49 @@
 //! What the supervisor must know before its first copy: the host's name and the version.
 
-use std::time::Duration;
-
 use flux_client::{Assignment, Code, Error, ErrorKind, Follower};
-use tokio::time::{sleep, timeout};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::address;
+use super::control::Request;
 use super::flags::Run;
+use super::host_address::{self, NETWORK_PAUSE};
 use super::memory::Remembered;
 use super::readiness::{NOT_READY, Readiness};
 use crate::{CliError, Session};
 
-/// The pause between two looks for a route to the registry.
-const NETWORK_PAUSE: Duration = Duration::from_secs(1);
-
-/// Returns the name under which the supervisor reports. With `--restart always`, it waits for the network.
-pub(super) async fn host_name(session: &Session<'_>, flags: &Run) -> Result<String, CliError> {
+/// Returns the name under which the supervisor reports, once this machine has the service's address. Without
+/// `--restart always`, the wait ends after `--start-timeout`. It refuses the `requests` that arrive meanwhile.
+pub(super) async fn host_name(
+    session: &Session<'_>,
+    flags: &Run,
+    readiness: &mut Readiness,
+    requests: &mut mpsc::Receiver<Request>,
+) -> Result<String, CliError> {
+    let end = Instant::now() + flags.first_start_timeout();
     loop {
-        if let Some(name) = address::host_name(&flags.instance, session.endpoints).await {
-            return Ok(name);
+        let awaited = Box::pin(host_address::awaited(flags, session.endpoints)).await;
+        let text = match (awaited, host_address::host_name(&flags.instance, session.endpoints).await) {
+            (None, Some(name)) => return Ok(name),
+            (Some(what), _) if !flags.restarts() && Instant::now() >= end => {
+                let hint = "see --start-timeout".to_owned();
+                return Err(CliError::TimedOut { what: format!("gave up waiting for {what}"), hint });
+            }
+            (Some(what), _) => format!("waiting for {what}"),
+            (None, None) => {
+                let what =
+                    "the instance has no address, because the registry's has no route or does not resolve";
+                if !flags.restarts() {
+                    return Err(CliError::Usage { what: what.to_owned(), hint: "give --host".to_owned() });
+                }
+                format!("{what}; waiting for the network, or give --host")
+            }
+        };
+        session.console.progress(&text);
+        readiness.announce(format!("{NOT_READY}{text}"));
+        tokio::select! {
+            () = sleep(NETWORK_PAUSE) => {}
+            Some(request) = requests.recv() => request.reply.send(Err(format!("the service is still {text}"))),
         }
-        let what = "the instance has no address, because the registry's has no route or does not resolve";
-        if !flags.restarts() {
-            return Err(CliError::Usage { what: what.to_owned(), hint: "give --host".to_owned() });
-        }
-        session.console.progress(&format!("{what}; waiting for the network, or give --host"));
-        sleep(NETWORK_PAUSE).await;
     }
 }
 

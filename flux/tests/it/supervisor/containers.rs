@@ -47,11 +47,11 @@ image inspect shop:v2
 pull shop:v2
 image inspect shop:v2
 ps --all --filter label=LABEL --format {{{{.Names}}}}
-rm --force --volumes flux-web-left
+rm --force flux-web-left
 run --name NAME --label LABEL --publish 127.0.0.1:{port}:3000 --env PORT=3000 --env FLUX_VERSION=v2 \
 --env A=b shop:v2 server --fast
 stop -t 10 NAME
-rm --force --volumes NAME
+rm --force NAME
 "
     );
     assert_eq!(calls, expected);
@@ -64,7 +64,7 @@ async fn container_is_removed_when_run_is_killed() {
     rig.ready().await;
     let started = rig.noted("run --name").await;
     rig.signal(Signal::SIGKILL);
-    rig.noted(&format!("rm --force --volumes {}", started.split(' ').next().expect("a name"))).await;
+    rig.noted(&format!("rm --force {}", started.split(' ').next().expect("a name"))).await;
 }
 
 #[tokio::test]
@@ -119,5 +119,70 @@ async fn open_port_and_unused_flags_are_named() {
         let (_, _, err) =
             run(rig.shell(&format!("$CTL run web --engine ./engine --image shop {flags}"))).await;
         assert!(err.contains(warning), "{flags}: {err}");
+    }
+}
+
+/// Stands in for an engine whose image has `VOLUME /data`. It notes when a container starts, with its volume, and stops.
+const ENGINE_WITH_VOLUME: &str = r#"#!/bin/sh
+case "$1 $2" in
+"image inspect") echo '[{"Id": "sha256:1", "Config": {"Volumes": {"/data/": {}}}}]' ;;
+"run "*)
+    echo $$ >"$3.pid"
+    PORT=$(echo "$*" | sed -E 's/.*PORT=([0-9]+).*/\1/')
+    echo "start $(echo "$*" | grep -o -- '--volume=[^ ]*')" >>events
+    export PORT && exec python3 app.py ;;
+"stop "*) echo stop >>events; kill "$(cat "$4.pid")" ;;
+"rm "*) [ "$3" != --volumes ] || echo delete >>events ;;
+esac"#;
+
+#[tokio::test]
+async fn volume_of_the_image_outlasts_its_container_and_has_one_user() {
+    let [first, second] = [1, 2].map(|slot| format!("start --volume=flux.web.{slot}.data:/data\n"));
+    for (flags, expected) in [
+        ("", format!("{first}stop\n{first}")),
+        ("--copies 2", format!("{first}{second}stop\nstop\n{first}{second}")),
+        ("--overlap", format!("{first}{first}stop\n")),
+        ("--discard-volumes", "start \nstart \nstop\ndelete\n".to_owned()),
+        ("-- --tmpfs /data", "start \nstart \nstop\n".to_owned()),
+    ] {
+        let mut rig = rig().await;
+        rig.write("source", ENGINE_WITH_VOLUME);
+        assert_eq!(run(rig.shell("install source engine")).await.0, 0);
+        rig.start(&format!("exec $RUN --engine ./engine --state-dir . --image localhost/shop {flags}"));
+        rig.ready().await;
+        let (code, _, err) = run(rig.shell(&format!("$CTL reload {}", rig.pid()))).await;
+        assert_eq!((code, rig.read("events")), (0, expected), "{flags}: {err}{}", rig.read("log"));
+        rig.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn port_is_published_on_all_addresses_only_behind_nat() {
+    if !nix::unistd::geteuid().is_root() {
+        assert!(std::env::var_os("CI").is_none(), "namespaces need root");
+        return;
+    }
+    // Each supervisor has a network of its own, in which the address arrives once it waits.
+    for (variable, flags, late, expected) in [
+        ("", "--host 10.0.0.2", "10.0.0.2", "10.0.0.2:"),
+        ("", "--url http://100.64.0.2:8000", "100.64.0.2", "100.64.0.2:8000"),
+        ("FLUX_HOST_ADDRESS=10.0.0.2", "", "10.0.0.2", "10.0.0.2:"),
+        ("", "--host 203.0.113.5 --no-nat", "203.0.113.5", "203.0.113.5:"),
+        ("", "--host 203.0.113.5 --port 8000", "", "8000:8000"),
+        ("", "--host 10.0.0.2 --nat --port 8000", "", "8000:8000"),
+    ] {
+        let mut rig = rig().await;
+        rig.write("app.py", "import time; time.sleep(60)");
+        let line = format!("$CTL run web --engine ./engine --image shop {flags}");
+        rig.start(&format!("{variable} exec unshare --net sh -c 'ip link set lo up; exec {line}'"));
+        if !late.is_empty() {
+            rig.logged(&format!("waiting for {late}")).await;
+            assert_eq!(rig.read("events"), "");
+            let add = format!("nsenter --net --target {} ip address add {late}/32 dev lo", rig.pid());
+            assert_eq!(run(rig.shell(&add)).await.0, 0);
+        }
+        let started = rig.noted("run --name").await;
+        let sides: Vec<_> = started.split("--publish ").skip(1).collect();
+        assert!(sides.len() == 1 && sides[0].starts_with(expected), "{flags}: {started}");
     }
 }

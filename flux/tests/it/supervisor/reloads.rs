@@ -1,6 +1,6 @@
 //! Replacements, and what each copy is started from.
 
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 
 use nix::sys::signal::Signal;
 
@@ -99,4 +99,45 @@ async fn listener_of_a_container_engine_counts() {
         let _proxy = tokio::net::TcpListener::bind(("127.0.0.1", port)).await.expect("the port is free");
         rig.ready().await;
     }
+}
+
+/// What a client up to 0.1.3 does: it sends its request to the abstract socket.
+const OLD_CLIENT: &str = r#"
+link = __import__("socket").socket(1)
+link.connect("\0" + sys.argv[1])
+try:
+    link.sendall(b"null")
+    link.shutdown(1)
+except BrokenPipeError:
+    pass
+print(link.recv(4096).decode())
+"#;
+
+#[tokio::test]
+async fn process_that_shares_only_the_network_cannot_reload() {
+    if !nix::unistd::geteuid().is_root() {
+        assert!(std::env::var_os("CI").is_none(), "namespaces need root");
+        return;
+    }
+    let mut rig = Rig::new().await;
+    rig.python("app.py", "note('started'); serve()");
+    rig.python("old.py", OLD_CLIENT);
+    rig.start("RUNTIME_DIRECTORY=$PWD exec $RUN -- python3 app.py");
+    rig.ready().await;
+    let (pid, namespace) = (rig.pid(), std::fs::metadata("/proc/self/ns/pid").expect("procfs").ino());
+    let old_client = format!("python3 old.py registryctl-run/{namespace}/{pid}");
+    for container in ["unshare --mount --pid --fork", "unshare --pid --fork", "unshare --mount"] {
+        let (_, out, err) = run(rig.shell(&format!("{container} {old_client}"))).await;
+        assert!(out.contains("another container"), "{container}: {out}{err}");
+    }
+    assert_eq!(rig.read("events"), "started\n");
+    let (_, out, err) = run(rig.shell(&old_client)).await;
+    assert!(out.contains("is serving"), "{out}{err}");
+    // ExecReload= of a sandboxed unit has its own mounts, and uses the file.
+    let (code, _, err) = run(rig.shell(&format!("unshare --mount $CTL reload {pid}"))).await;
+    assert_eq!(code, 0, "{err}");
+    let directory = rig.path("registryctl-run-0");
+    assert_eq!(directory.metadata().expect("it exists").mode() & 0o777, 0o700);
+    rig.stop().await;
+    assert_eq!(directory.read_dir().expect("it exists").count(), 0);
 }

@@ -177,3 +177,26 @@ async fn maintenance_of_an_installed_service_outlasts_a_restart_of_its_unit() {
     rig.start(&unit("--port auto"));
     rig.ready().await;
 }
+
+#[tokio::test]
+async fn program_moves_to_the_address_that_reaches_the_registry() {
+    if !nix::unistd::geteuid().is_root() {
+        assert!(std::env::var_os("CI").is_none(), "namespaces need root");
+        return;
+    }
+    let mut rig = Rig::new().await;
+    rig.python("app.py", "time.sleep(60)");
+    // In a network of its own, the default route leads nowhere, and the registry's address does not exist yet.
+    let network = "ip link set lo up; ip link add a type veth peer b; ip address add 203.0.113.5/24 dev a; ip link set a up; \
+                   ip link set b up; ip route add default via 203.0.113.254";
+    let line = "$CTL --endpoints 10.0.0.1:8081 run web --port 8000 -- python3 app.py";
+    rig.start(&format!("exec unshare --net sh -ec '{network}; exec {line}'"));
+    rig.logged("for http://203.0.113.5:8000").await;
+    let listen =
+        "python3 -c 'import socket, time; s = socket.create_server((\"10.0.0.1\", 8081)); time.sleep(60)'";
+    let enter = format!("nsenter --net --target {}", rig.pid());
+    let _registry =
+        rig.shell(&format!("{enter} ip address add 10.0.0.1/32 dev lo; exec {enter} {listen}")).spawn();
+    rig.logged("for http://10.0.0.1:8000").await;
+    assert!(rig.read("log").contains("web-203.0.113.5-8000: stopped"), "{}", rig.read("log"));
+}

@@ -6,7 +6,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::sandbox::{Sandbox, SandboxFlags};
 use super::unit::Files;
-use super::{Service, interruptible};
+use super::{Service, interruptible, volumes};
 use crate::commands::{pause, service::warn_if_public};
 use crate::install::changes::Changes;
 use crate::install::layout::{Layout, failed};
@@ -74,6 +74,9 @@ pub(in crate::install) async fn run(
     if !given.grant.is_empty() {
         flags.set("pass-credentials");
     }
+    let old = service.flags();
+    volumes::decide_overlap(session, &mut flags, old.as_deref())?;
+    Box::pin(service.decide_nat(session, &mut flags, old.as_deref())).await?;
     if has_followed && !flags.has("follow") {
         session.log("warning: the service will no longer follow deploys or get FLUX_VERSION; to keep that, add --follow");
     }
@@ -212,6 +215,7 @@ impl Service<'_> {
             routes.add(session).await?;
             self.compare_version(session, flags).await;
             self.mention_pause(session).await;
+            Box::pin(self.mention_volumes(session)).await;
         }
         if !self.revoke_unused(session, changes, &secret::hash(&token)).await? {
             session.log(&format!(

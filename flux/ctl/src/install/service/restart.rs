@@ -70,8 +70,11 @@ impl Restarts<'_> {
             }
             return Ok(state);
         }
+        Box::pin(service.keep_volumes()).await?;
         let may_stay = async || service.hand_over(session).await;
-        if wait(session, self.turns.limit, may_stay).await? {
+        if !Box::pin(service.needs_new_containers(session)).await
+            && wait(session, self.turns.limit, may_stay).await?
+        {
             return Ok(State::Upgraded);
         }
         let check = async || self.cover(session, &service).await;
@@ -87,6 +90,8 @@ impl Restarts<'_> {
     ) -> Result<(), CliError> {
         let (name, token) = (service.name, self.layout.read(&service.token)?.unwrap_or_default());
         let client = self.layout.client(session, token.trim())?;
+        // A deploy may have replaced the containers while the command waited for its turn.
+        Box::pin(service.keep_volumes()).await?;
         let operator = self.operator.as_ref().filter(|_| cover.needs_pause);
         if !cover.only_copies.is_empty() && (cover.notice.is_some() || operator.is_some()) {
             session.log(&format!("holding the requests of {name}, which no other host can take"));
@@ -177,6 +182,19 @@ impl Restarts<'_> {
 }
 
 impl Service<'_> {
+    /// Returns whether the unit must restart, because a handover would keep the way that its ports are published.
+    async fn needs_new_containers(&self, session: &Session<'_>) -> bool {
+        let Some(run) = self.flags() else { return false };
+        if let Some(port) = self.exposed_port(&run).await {
+            session.log(&format!(
+                "port {port} of {} is published on all addresses; a restart closes it",
+                self.name
+            ));
+            return true;
+        }
+        self.lacks_nat(&run).await
+    }
+
     /// Has the supervisor replace itself. Returns false if the unit needs a restart instead.
     async fn hand_over(&self, session: &Session<'_>) -> Result<bool, Obstacle> {
         let unit = &self.unit;
@@ -219,7 +237,7 @@ impl Service<'_> {
         }
     }
 
-    async fn problem(&self) -> Option<String> {
+    pub(super) async fn problem(&self) -> Option<String> {
         Some(self.property("StatusText").await)
             .filter(|it| it.starts_with(FAILED) || it.starts_with(NOT_READY))
     }

@@ -20,6 +20,9 @@ pub(crate) struct Uninstall {
     /// Also delete the service's variables, which a later `install` would use.
     #[arg(long, conflicts_with = "host")]
     delete_variables: bool,
+    /// Also delete the volumes that hold the data of the image's VOLUME paths. Volumes that you have named stay.
+    #[arg(long, conflicts_with = "host")]
+    delete_volumes: bool,
     /// Only tell the registry that this other host no longer runs the service. Use it for a host that is lost or has
     /// a new address.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
@@ -36,7 +39,7 @@ pub(in crate::install) async fn run(
     }
     let (service, mut changes) = (Service::new(layout, &flags.service)?, Changes::new(layout));
     service.connect(session)?;
-    let result = Box::pin(service.uninstall(session, &mut changes, flags.delete_variables)).await;
+    let result = Box::pin(service.uninstall(session, &mut changes, flags)).await;
     let state = changes.end(session, result).await?;
     service.print(session, state)
 }
@@ -59,7 +62,7 @@ impl Service<'_> {
         &self,
         session: &Session<'_>,
         changes: &mut Changes<'_>,
-        deletes_variables: bool,
+        flags: &Uninstall,
     ) -> Result<&'static str, CliError> {
         changes.lock(session).await?;
         let own_lines = self.own_lines()?;
@@ -72,7 +75,10 @@ impl Service<'_> {
             self.end_placement(session, &host).await?;
         }
         let revoked = self.revoke_tokens(session, changes, "").await?;
-        self.remove_files(session, changes, &own_lines, deletes_variables)?;
+        if self.layout.is_system || flags.delete_volumes {
+            Box::pin(self.leave_volumes(session, flags.delete_volumes)).await?;
+        }
+        self.remove_files(session, changes, &own_lines, flags.delete_variables)?;
         if !is_installed && revoked == 0 {
             return Ok("not installed");
         }
@@ -91,6 +97,7 @@ impl Service<'_> {
 
     /// Drains and stops the unit, also for later boots.
     pub(super) async fn disable(&self, session: &Session<'_>) -> Result<(), CliError> {
+        Box::pin(self.keep_volumes()).await?;
         units::control(session, "stop", &self.unit).await?;
         units::control(session, "disable", &self.unit).await?;
         let _ = units::systemctl(&["reset-failed", &self.unit]).await; // fails if the unit had not failed

@@ -7,6 +7,7 @@ use super::sandbox::{DROP_INS, MEMORY_DROP_IN, SANDBOX_DROP_IN, Sandbox};
 use super::{Service, hints, interruptible};
 use crate::install::changes::Changes;
 use crate::install::run_flags::RunFlags;
+use crate::install::running::{self, State};
 use crate::install::service_files::{follows, normalised};
 use crate::install::{journal, layout, start, units};
 use crate::supervisor::FAILED;
@@ -59,7 +60,11 @@ impl Service<'_> {
             None if has_new_token || self.property("StatusText").await.starts_with(FAILED) => Some("reload"),
             verb => verb,
         };
-        let verb = verb.map(|verb| if files.flags.is_replaceable() { verb } else { "restart" });
+        let can_reload = match verb {
+            Some(_) => Box::pin(self.can_reload(&files.flags)).await?,
+            None => true,
+        };
+        let verb = verb.map(|verb| if can_reload { verb } else { "restart" });
         let (was_installed, restarts) = (self.layout.has(&self.token), verb == Some("restart"));
         if let Some(verb) = verb {
             if is_running && restarts {
@@ -105,6 +110,19 @@ impl Service<'_> {
             session.log(&format!("hint: {hint}"));
         }
         Err(CliError::Exit(code))
+    }
+
+    /// Returns whether the running supervisor can change to `flags`. It first adopts the volumes that it would delete.
+    async fn can_reload(&self, flags: &RunFlags) -> Result<bool, CliError> {
+        let has_adopted = !self.keep_volumes().await?.is_empty();
+        let is_outdated = self.layout.is_system
+            && matches!(running::look(&self.unit, "registryctl").await, Ok(State::Outdated));
+        // A supervisor that waits for its address takes no requests.
+        let changes_nat = self.flags().is_some_and(|old| old.nat != flags.has("nat"));
+        Ok(flags.is_replaceable()
+            && !has_adopted
+            && !changes_nat
+            && !(is_outdated && flags.is_newer_than_0_1_3()))
     }
 
     /// Returns what applies `files` to the running unit, or `None` if it has them.

@@ -1,13 +1,15 @@
-//! What `reset` and `hosts address` do to each installed service.
+//! What `upgrade`, `reset` and `hosts address` do to each installed service.
 
 use flux_client::{Code, Status};
 
-use super::Service;
 use super::hold::Notice;
+use super::{Service, recorded_address};
 use crate::install::changes::Changes;
 use crate::install::layout::{self, Layout, failed};
+use crate::install::record::Record;
 use crate::install::service_files::user_part;
-use crate::install::units;
+use crate::install::{refresh, units};
+use crate::supervisor::{ADDRESS_VARIABLE, is_own, local_host};
 use crate::{CliError, Session};
 
 /// Returns the names of the services that `install` has set up.
@@ -23,6 +25,53 @@ pub(in crate::install) fn installed(layout: &Layout) -> Result<Vec<String>, CliE
         }
     }
     Ok(names)
+}
+
+/// Gives a host of an earlier release what keeps its services' addresses and volumes through a restart.
+pub(in crate::install) async fn convert(
+    session: &Session<'_>,
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    record: &Record,
+) -> Result<(), CliError> {
+    record_address(session, layout, changes, record).await?;
+    for name in installed(layout)? {
+        let service = Service::new(layout, &name)?;
+        Box::pin(service.record_nat(session, changes)).await?;
+        // A failure is reported when it is the service's turn.
+        if let Some(paths) = Box::pin(service.keep_volumes()).await.ok().filter(|paths| !paths.is_empty()) {
+            session.log(&format!(
+                "{name} now keeps the data in {} when its containers are replaced; that implies --stop-first",
+                paths.join(" and ")
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Records the address that the services use, which is that of the `record` unless the host has several.
+async fn record_address(
+    session: &Session<'_>,
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    record: &Record,
+) -> Result<(), CliError> {
+    if recorded_address(layout).is_some() {
+        return Ok(());
+    }
+    if !is_own(record.address) {
+        session.log(&format!(
+            "warning: this host lacks its address {}; bring it back and repeat the command, or run `registryctl hosts address`",
+            record.address
+        ));
+        return Ok(());
+    }
+    let address = local_host(&layout.endpoints()?).await.unwrap_or_else(|| record.address.to_string());
+    let text = layout.read(layout::CLIENT_ENV)?.unwrap_or_default();
+    match refresh::with_line(&text, &format!("{ADDRESS_VARIABLE}="), &address, true) {
+        Some(text) => changes.edit(layout::CLIENT_ENV, &text).map(drop),
+        None => Ok(()),
+    }
 }
 
 /// Drains a service and removes its unit, without a call to the registry. Its variables and data stay.
@@ -56,6 +105,7 @@ pub(in crate::install) async fn renumber(
     let (own, others): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| it.host == host || old.contains(&&it.host));
     if layout.is_system {
+        Box::pin(service.keep_volumes()).await?;
         let as_service = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
         let mut notice = None;
         if let Some(copy) = own.iter().filter(|it| it.status == Status::Up).max_by_key(|it| it.reg_rev) {

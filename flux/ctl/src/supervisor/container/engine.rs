@@ -53,6 +53,17 @@ impl Engine {
         })
     }
 
+    /// Makes a call whose failure ends the command.
+    pub async fn require(
+        &self,
+        arguments: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<String, CliError> {
+        let arguments: Vec<String> = arguments.into_iter().map(|word| word.as_ref().to_owned()).collect();
+        self.call(&arguments, CALL_TIMEOUT).await.map_err(|error| {
+            CliError::Other(format!("`{} {}` failed: {error}", self.program.display(), arguments.join(" ")))
+        })
+    }
+
     /// Returns the standard output of the engine's command, or the last line of its errors.
     pub async fn call(
         &self,

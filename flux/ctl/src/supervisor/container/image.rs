@@ -1,6 +1,7 @@
 //! The image of a release: when it is pulled, which id its name stands for, and when it is removed.
 
 use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::engine::{CALL_TIMEOUT, Engine};
 use super::ledger::{Entry, Ledger};
+use super::volumes;
 use super::words::Words;
 use crate::internal_listener::Bridge;
 use crate::supervisor::family::Family;
@@ -40,7 +42,7 @@ const FINAL_ERRORS: [&str; 9] = [
     "no space left",
 ];
 
-/// Starts the names of images that are built on this host, by Podman's convention.
+/// The prefix of the names of images that are built on this host, by Podman's convention.
 const LOCAL_PREFIX: &str = "localhost/";
 
 pub(in crate::supervisor) struct Image {
@@ -50,6 +52,8 @@ pub(in crate::supervisor) struct Image {
     pub(super) entry: Entry,
     /// Whether the engine would let a container's log grow without a limit.
     pub(super) has_unlimited_log: bool,
+    /// The paths in the container at which the service keeps [volumes] of its own.
+    pub(super) volume_targets: Vec<String>,
     /// Whether the warning about the published port has been logged.
     pub(super) has_warned: Cell<bool>,
     /// What was pulled before. A later pull belongs to a release that may be about to start.
@@ -65,6 +69,38 @@ struct Present {
     id: String,
     repo_tags: Option<Vec<String>>,
     repo_digests: Option<Vec<String>>,
+    config: Option<Config>,
+    /// Where the image came from. Only Docker's containerd store has it, from API version 1.53.
+    identity: Option<Identity>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Config {
+    volumes: Option<BTreeMap<String, serde::de::IgnoredAny>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Identity {
+    pull: Option<Vec<Pulled>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Pulled {
+    repository: String,
+}
+
+/// What is known of the origin of a present image.
+#[derive(Debug, PartialEq, Eq)]
+enum Origin {
+    /// Its name is a tag in a registry, which may have moved.
+    Registry,
+    /// It was built or loaded on this host, or is named by its digest.
+    Local,
+    /// The engine does not say, and on Docker Hub its name may be a stranger's.
+    Unknown,
 }
 
 impl Image {
@@ -85,6 +121,7 @@ impl Image {
                 id: String::new(),
             },
             has_unlimited_log: false,
+            volume_targets: Vec::new(),
             has_warned: Cell::new(false),
             earlier: Vec::new(),
             refresh: None,
@@ -92,13 +129,35 @@ impl Image {
     }
 
     pub fn save(&self) -> inheritance::Image {
-        inheritance::Image { id: self.entry.id.clone(), has_unlimited_log: self.has_unlimited_log }
+        inheritance::Image {
+            id: self.entry.id.clone(),
+            has_unlimited_log: self.has_unlimited_log,
+            volume_targets: Some(self.volume_targets.clone()),
+        }
     }
 
     /// Takes the place of [`Image::obtain`] after a handover.
-    pub fn restore(mut self, saved: &inheritance::Image) -> Image {
-        (self.entry.id, self.has_unlimited_log) = (saved.id.clone(), saved.has_unlimited_log);
-        self
+    pub fn restore(mut self, saved: &inheritance::Image) -> Result<Image, CliError> {
+        self.entry.id.clone_from(&saved.id);
+        self.has_unlimited_log = saved.has_unlimited_log;
+        self.volume_targets = match &saved.volume_targets {
+            Some(targets) => targets.clone(),
+            None => {
+                let adopted = volumes::read(&self.engine.launch)?.into_iter().map(|it| it.target);
+                adopted.collect::<BTreeSet<_>>().into_iter().collect()
+            }
+        };
+        Ok(self)
+    }
+
+    pub fn has_volumes(&self) -> bool {
+        !self.volume_targets.is_empty()
+    }
+
+    /// Returns the engine's arguments that kill and remove a container.
+    pub(super) fn removal<'a>(&self, name: &'a str) -> Vec<&'a str> {
+        let volumes = self.engine.launch.flags.discard_volumes.then_some("--volumes");
+        ["rm", "--force"].into_iter().chain(volumes).chain([name]).collect()
     }
 
     /// Returns the bridge of the containers' network.
@@ -124,10 +183,23 @@ impl Image {
         let (ledger, note) = (Ledger::read(&self.engine.launch).await, &mut None);
         self.entry.id = Box::pin(self.choose(session, cause, &ledger, note)).await?;
         self.earlier = ledger.pulled;
+        self.volume_targets =
+            Box::pin(volumes::targets(&self.engine, &self.words, self.declared().await?)).await?;
         if let Cause::Refresh(deploy) = cause {
             self.refresh = Some(deploy);
         }
         Ok(note.take())
+    }
+
+    /// Returns the paths of the image's `VOLUME` lines. A failed call must not look like an image without any.
+    async fn declared(&self) -> Result<Vec<String>, CliError> {
+        let Entry { name, id, .. } = &self.entry;
+        if id.is_empty() {
+            return Ok(Vec::new());
+        }
+        let found = self.inspect(id).await;
+        let found = found.ok_or_else(|| CliError::Other(format!("cannot inspect the image {name}")))?;
+        Ok(found.config.and_then(|it| it.volumes).unwrap_or_default().into_keys().collect())
     }
 
     async fn choose(
@@ -171,9 +243,20 @@ impl Image {
             }
             (Some(Pull::Always), _) | (_, None) => true,
             (Some(Pull::Never | Pull::Missing), _) => false,
-            (None, Some(found)) => {
-                matches!(cause, Cause::Deploy | Cause::Restart | Cause::Refresh(_)) && found.can_change(name)
-            }
+            (None, _) if !matches!(cause, Cause::Deploy | Cause::Restart | Cause::Refresh(_)) => false,
+            (None, Some(found)) => match found.origin(name) {
+                Origin::Registry => true,
+                Origin::Local => false,
+                Origin::Unknown if ledger.pulled.iter().any(|it| (&it.name, &it.id) == (name, &found.id)) => {
+                    true
+                }
+                Origin::Unknown => {
+                    *note = Some(format!(
+                        "did not pull {name}, which may have been built on this host; to pull it, give --pull always"
+                    ));
+                    false
+                }
+            },
         };
         let mut id = present.as_ref().map(|it| it.id.clone()).unwrap_or_default();
         if is_due {
@@ -280,11 +363,23 @@ impl Image {
 }
 
 impl Present {
-    /// Returns whether `name` is a tag in a registry. An image has a digest for each repository that is known to hold it.
-    fn can_change(&self, name: &str) -> bool {
-        !name.contains('@')
-            && !name.starts_with(LOCAL_PREFIX)
-            && self.repo_digests.iter().flatten().any(|digest| repository(digest) == repository(name))
+    /// An image has a digest for each repository that is known to hold it. Docker's containerd store, in which the digest
+    /// is the id, also gives one to each name of a local image.
+    fn origin(&self, name: &str) -> Origin {
+        let is_same = |other: &str| repository(other) == repository(name);
+        let digest = self.repo_digests.iter().flatten().find(|digest| is_same(digest));
+        let Some(digest) = digest.filter(|_| !name.contains('@') && !name.starts_with(LOCAL_PREFIX)) else {
+            return Origin::Local;
+        };
+        let names_registry = name.split_once('/').is_some_and(|(first, _)| first.contains(['.', ':']));
+        if names_registry || !digest.ends_with(&format!("@{}", self.id)) {
+            return Origin::Registry;
+        }
+        match &self.identity {
+            Some(it) if it.pull.iter().flatten().any(|pull| is_same(&pull.repository)) => Origin::Registry,
+            Some(_) => Origin::Local,
+            None => Origin::Unknown,
+        }
     }
 }
 
@@ -295,4 +390,29 @@ fn repository(name: &str) -> &str {
     ["index.docker.io/", "docker.io/", "library/"]
         .into_iter()
         .fold(name, |name, it| name.strip_prefix(it).unwrap_or(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_name_that_came_from_a_registry_is_pulled_again() {
+        let (built, pulled) =
+            (json!({"Build": [{}]}), json!({"Pull": [{"Repository": "docker.io/acme/shop"}]}));
+        for (name, digests, identity, expected) in [
+            ("acme/shop:v2", json!([]), json!(null), Origin::Local),
+            ("acme/shop:v2", json!(["acme/shop@sha256:other"]), json!(null), Origin::Registry),
+            ("acme/shop:v2", json!(["acme/shop@sha256:id"]), built.clone(), Origin::Local),
+            ("acme/shop:v2", json!(["acme/shop@sha256:id"]), pulled, Origin::Registry),
+            ("acme/shop:v2", json!(["acme/shop@sha256:id"]), json!(null), Origin::Unknown),
+            ("images.test/shop:v2", json!(["images.test/shop@sha256:id"]), built, Origin::Registry),
+            ("localhost/shop:v2", json!(["localhost/shop@sha256:other"]), json!(null), Origin::Local),
+        ] {
+            let text = json!({"Id": "sha256:id", "RepoDigests": digests, "Identity": identity});
+            assert_eq!(Present::deserialize(&text).unwrap().origin(name), expected, "{name} {text}");
+        }
+    }
 }

@@ -2,7 +2,7 @@
 //! firewall rules for incoming connections, so it gets only the addresses that the balancers use.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use flux_client::Instance;
@@ -11,7 +11,8 @@ use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use crate::CliError;
-use crate::supervisor::address::local_host;
+use crate::supervisor::flags::Run;
+use crate::supervisor::host_address::{is_own, local_host};
 
 /// The timeout for resolving one name. It lets the resolver try a second server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -21,7 +22,7 @@ pub(super) struct Published(BTreeSet<IpAddr>);
 
 impl Published {
     /// Finds this machine's addresses among those of the instance's host and URL. `endpoints` are the registry's.
-    pub async fn find(instance: &Instance, endpoints: &[String]) -> Result<Published, CliError> {
+    pub async fn find(flags: &Run, instance: &Instance, endpoints: &[String]) -> Result<Published, CliError> {
         let url = instance.url.parse::<Uri>().unwrap_or_default();
         let url_host = url.host().unwrap_or(&instance.host).trim_matches(['[', ']']);
         let mut addresses = BTreeSet::new();
@@ -42,8 +43,15 @@ impl Published {
                 instance.host
             )));
         }
-        addresses.retain(|ip| UdpSocket::bind((*ip, 0)).is_ok());
-        Ok(Published(addresses))
+        let (own, foreign): (BTreeSet<_>, BTreeSet<_>) = addresses.into_iter().partition(|ip| is_own(*ip));
+        let is_named = flags.instance.host.is_some() || flags.instance.url.is_some();
+        match foreign.into_iter().find(|ip| !is_named || !flags.is_behind_nat(*ip)) {
+            Some(late) if own.is_empty() => Err(CliError::Other(format!(
+                "this host does not have {late}, on which the container's port is to be published; bring that address \
+                 up, or if it belongs to a NAT gateway, give it as --host with --nat"
+            ))),
+            _ => Ok(Published(own)),
+        }
     }
 
     /// Returns the engine's flags that forward `port` to `container_port`.

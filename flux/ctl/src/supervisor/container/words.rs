@@ -75,9 +75,19 @@ impl Words {
 
     /// Returns the flags without those that have one of `names`, and without their values.
     pub(super) fn without<'a>(&'a self, names: &'a [&str]) -> impl Iterator<Item = OsString> {
+        self.without_matching(names, |_| true)
+    }
+
+    /// The same for those of the flags whose value `matches`.
+    pub(super) fn without_matching<'a>(
+        &'a self,
+        names: &'a [&str],
+        matches: impl Fn(&str) -> bool,
+    ) -> impl Iterator<Item = OsString> {
+        let is_removed = move |at: usize| self.value_at(at, names).is_some_and(&matches);
         let is_value = move |at: usize| at > 0 && names.iter().any(|name| self.flags[at - 1] == *name);
         let kept =
-            (0..self.flags.len()).filter(move |at| self.value_at(*at, names).is_none() && !is_value(*at));
+            (0..self.flags.len()).filter(move |at| !is_removed(if is_value(*at) { at - 1 } else { *at }));
         kept.map(|at| self.flags[at].clone())
     }
 

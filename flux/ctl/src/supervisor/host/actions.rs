@@ -30,6 +30,12 @@ pub(super) struct Loaded {
     work: Option<DropGuard>,
 }
 
+impl Loaded {
+    pub fn has_volumes(&self) -> bool {
+        self.release.as_ref().and_then(|it| it.image.as_ref()).is_some_and(|image| image.has_volumes())
+    }
+}
+
 /// A copy that has not ended.
 pub(super) struct Handle {
     pub release: u64,
@@ -52,8 +58,10 @@ impl Handle {
 impl<'a, 's> Host<'a, 's> {
     /// Carries out the plan's actions. Breaks if `run` must exit.
     pub(super) fn act(&mut self, now: Instant) -> ControlFlow<()> {
+        self.protect_volumes();
         let actions = self.plan.actions(now);
         self.adopt_reloaded_flags();
+        self.protect_volumes();
         for action in actions {
             match action {
                 Action::Work { release, version, work } => self.begin_work(release, &version, work),
@@ -69,6 +77,29 @@ impl<'a, 's> Host<'a, 's> {
         }
         self.releases.retain(|id, _| self.plan.uses(*id));
         ControlFlow::Continue(())
+    }
+
+    /// Applies `--stop-first` while the service has volumes of its own, which only its image reveals.
+    fn protect_volumes(&mut self) {
+        let was_set = self.plan.profile().stop_first;
+        // A release on trial is the first with these volumes, so it may run beside the wanted one.
+        let is_needed = !self.launch.flags.overlap
+            && match was_set {
+                true => self.releases.values().any(Loaded::has_volumes),
+                false => {
+                    self.plan.wanted().and_then(|id| self.releases.get(&id)).is_some_and(Loaded::has_volumes)
+                }
+            };
+        let stop_first = is_needed || self.launch.flags.stop_first;
+        if stop_first != was_set {
+            if is_needed {
+                self.context
+                    .session
+                    .log("the image has volumes, so each copy stops before its successor starts");
+            }
+            self.plan.set_stop_first(stop_first);
+            self.follower.set_profile(self.plan.profile().clone());
+        }
     }
 
     fn begin_work(&mut self, id: u64, version: &str, what: Work) {

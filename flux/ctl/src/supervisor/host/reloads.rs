@@ -3,6 +3,7 @@
 use flux_runtime::systemd;
 
 use super::Host;
+use super::actions::Loaded;
 use crate::supervisor::control::{Outcome, Reply, Request, next_launch};
 use crate::supervisor::launch::Launch;
 
@@ -55,7 +56,9 @@ impl Host<'_, '_> {
     }
 
     fn begin_reload(&mut self, reply: Reply, next: Launch) -> Reload {
-        let settings = next.flags.settings(&self.remembered.borrow().version, self.plan.profile().installed);
+        let mut settings =
+            next.flags.settings(&self.remembered.borrow().version, self.plan.profile().installed);
+        settings.profile.stop_first |= !next.flags.overlap && self.releases.values().any(Loaded::has_volumes);
         let given = &next.flags.instance.version;
         let is_unrecorded = self.assignment.as_ref().is_some_and(|it| it.version.is_empty());
         let is_new = is_unrecorded && !given.is_empty() && *given != self.launch.flags.instance.version;

@@ -1,7 +1,7 @@
 """A Docker daemon for a machine.
 
 systemd-nspawn denies the daemon its firewall rules and control groups. It therefore runs beside the machine, in the same
-network namespace, and the machine has its socket. It does not see the machine's files, so scenarios must not use volumes.
+network namespace, and the machine has its socket. It does not see the machine's files, so scenarios must not mount paths.
 """
 
 import contextlib
@@ -10,14 +10,14 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from guide import Host
 from machines import Site, enter, eventually, first_child, run, stop
-from world import IMAGES, Machine
 
 
 class Engine(contextlib.ExitStack):
     """Leaving the context ends the daemon and its containers."""
 
-    def __init__(self, site: Site, host: Machine) -> None:
+    def __init__(self, site: Site, host: Host) -> None:
         super().__init__()
         self.host, self.work = host, Path(tempfile.mkdtemp(prefix="docker-", dir=site.work))
         # The shell is process 1. It keeps the namespaces while the daemon restarts, and reaps orphans.
@@ -34,7 +34,7 @@ class Engine(contextlib.ExitStack):
         settings = {
             "hosts": [f"unix://{self.host.root}/var/lib/docker.sock"],
             "data-root": str(self.work / "data"),
-            "insecure-registries": [IMAGES],
+            "insecure-registries": ["10.0.0.0/24"],
             "live-restore": live_restore,
         }
         config, log = self.work / "daemon.json", self.work / "log"

@@ -1,0 +1,202 @@
+"""Follows docs/guides/state.md with Redis and Docker, and starts a host whose private address arrives late.
+
+Usage: state.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY [PACKAGE_DIRECTORY_OF_0.1.3]
+
+With the last argument, it instead upgrades a host whose supervisors delete volumes and have published a port too widely.
+"""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+import textwrap
+from collections.abc import Callable
+from pathlib import Path
+
+from engine import Engine
+from guide import GUIDE, Host
+from hosts import failure
+from machines import Site, eventually, run
+
+STATE_GUIDE = GUIDE.with_name("state.md").read_text()
+PRIVATE, PUBLIC = "10.0.0.1", "203.0.113.5"
+UNITS = "flux-run@cache flux-run@plain flux-balancer flux-registry"
+
+# Increments a counter through the balancer until the file `stop` exists, and prints each acknowledged value.
+COUNTER = r"""
+import os, socket, sys, time
+end = time.monotonic() + 300
+while not os.path.exists("/root/stop") and time.monotonic() < end:
+    try:
+        with socket.create_connection(("127.0.0.1", int(sys.argv[1])), 20) as link:
+            link.sendall(b"INCR count\r\n")
+            if (reply := link.recv(64)).startswith(b":"):
+                print(int(reply[1:]), flush=True)
+    except OSError:
+        pass
+    time.sleep(0.02)
+"""
+
+
+def import_redis(host: Host) -> None:
+    """Makes images of this system's Redis which, like the official one, have `VOLUME /data` and save at a stop."""
+    program = shutil.which("redis-server")
+    libraries = re.findall(r"(/\S+) \(0x", run("ldd", program, capture_output=True, text=True).stdout)
+    run("tar", "-chPf", host.root / "root/redis.tar", "--transform=s,^/,,", program, *libraries)
+    command = json.dumps([program, "--save", "3600 1", "--protected-mode", "no", "--dir", "/data"])
+    for tag in ("7.2", "7.4"):
+        host.run(f"docker import -c 'VOLUME /data' -c 'ENV TAG={tag}' -c 'CMD {command}' redis.tar localhost/redis:{tag}")
+
+
+def block(language: str, text: str) -> str:
+    found = next(it for it in re.findall(rf"```{language}\n(.*?)```", STATE_GUIDE, re.DOTALL) if text in it)
+    return textwrap.dedent(found).replace("'redis:", "'localhost/redis:").strip()
+
+
+def listen(host: Host, service: str, port: int) -> None:
+    entry = block("yaml", "tcp:").split("# Keep")[1].split("\n", 1)[1].replace("cache", service).replace("6379", str(port))
+    config = host.root / "etc/flux/balancer.yaml"
+    config.write_text(config.read_text().replace("\ntrustedProxies:", f"\n{entry}\ntrustedProxies:"))
+    host.run("systemctl reload flux-balancer")
+
+
+def keeps_writes(host: Host, port: int, *actions: str | Callable[[], None]) -> list[int]:
+    """Fails if the counter ever repeats a value, as it would after a loss or with two servers."""
+    log = host.root / "root/counts"
+
+    def counts() -> list[int]:
+        return [int(line) for line in log.read_text().split()]
+
+    def wait_for_writes() -> None:
+        before = len(counts())
+        eventually("more writes", lambda: len(counts()) > before + 5)
+
+    with log.open("w") as output:
+        client = subprocess.Popen([*host.enter, "python3", "-c", COUNTER, str(port)], stdout=output)
+    try:
+        wait_for_writes()
+        for action in actions:
+            host.run(action) if isinstance(action, str) else action()
+            wait_for_writes()
+            seen = counts()
+            assert all(a < b for a, b in zip(seen, seen[1:], strict=False)), f"{action} has lost writes: {seen}"
+    finally:
+        (host.root / "root/stop").touch()
+        client.wait(60)
+        (host.root / "root/stop").unlink()
+    print(f"port {port}: {len(counts())} acknowledged writes, none lost")
+    return counts()
+
+
+def replacements(service: str) -> list[str]:
+    deploy = block("sh", "registryctl deploy").replace("cache", service)
+    return [f"registryctl restart {service}", f"systemctl restart flux-run@{service}", deploy]
+
+
+def volumes(host: Host) -> None:
+    install = block("sh", "registryctl install cache")
+    output = host.run(f"{install} 2>&1")
+    assert "keeps its data in the volumes flux.cache.1.data; that implies --stop-first" in output, output
+    listen(host, "cache", 6379)
+    last = keeps_writes(host, 6379, *replacements("cache"), f"{install} --env CHANGED=1")[-1]
+
+    assert "the volumes flux.cache.1.data stay" in host.run("registryctl uninstall cache 2>&1")
+    host.run(install)
+    assert keeps_writes(host, 6379)[0] > last
+
+    named = f"{install.replace('cache', 'named')} -- --volume mine:/data"
+    assert "give --overlap" in failure(host, named.replace(" -- ", " --copies 2 -- "))
+    assert "added --stop-first" in host.run(f"{named} 2>&1")
+    listen(host, "named", 6380)
+    keeps_writes(host, 6380, *replacements("named"))
+    host.run("registryctl uninstall named --delete-volumes")
+    assert host.run("docker volume ls --quiet").split() == ["flux.cache.1.data", "mine"]
+
+
+def published(host: Host) -> set[str]:
+    return set(re.findall(r"(\S+):\d+->", host.output("docker ps --format '{{.Ports}}'")))
+
+
+def address(host: Host, verb: str, value: str) -> None:
+    run("ip", "-n", host.namespace, "address", verb, f"{value}/24", "dev", "eth0")
+
+
+def late_address(host: Host) -> None:
+    """The units start as at a boot, while the host has only a public address and the default route."""
+    host.run("registryctl install plain --health-path / -- python3 -m http.server '$PORT'")
+    assert "give --nat" in failure(host, "registryctl install other --image localhost/redis:7.2 --host 10.0.0.77")
+    address(host, "add", PUBLIC)
+    run("ip", "-n", host.namespace, "route", "add", "default", "via", "203.0.113.254")
+    host.run(f"systemctl stop {UNITS}")
+    address(host, "del", PRIVATE)
+    host.run(f"systemctl start --no-block {UNITS}")
+    for unit in ("flux-run@cache", "flux-run@plain"):
+        eventually(f"{unit} waits", lambda unit=unit: f"waiting for {PRIVATE}" in host.unit(unit, "StatusText"))
+    assert published(host) == set()
+    assert f"{PRIVATE} is no longer an address" in failure(host, "registryctl doctor")
+    address(host, "add", PRIVATE)
+
+    def registered() -> list[str]:
+        return [it["host"] for it in json.loads(host.output("registryctl instances -o json") or "{}").get("instances", [])]
+
+    eventually("both services return", lambda: registered() == [PRIVATE, PRIVATE])
+    eventually("the container returns", lambda: published(host) == {PRIVATE})
+    eventually("the status is cleared", lambda: host.unit("flux-run@plain", "StatusText") == "")
+    keeps_writes(host, 6379)
+    host.run("registryctl uninstall cache; registryctl uninstall cache --delete-volumes")
+    assert host.run("docker volume ls --quiet") == "mine"
+
+
+def upgrade(host: Host, packages: str) -> None:
+    install = block("sh", "registryctl install cache")
+    host.run(install)
+    host.run(f"{install.replace('cache', 'named')} -- --volume mine:/data")
+    address(host, "add", "10.0.0.77")
+    host.run(f"{install.replace('cache', 'late')} --host 10.0.0.77")
+    address(host, "del", "10.0.0.77")
+    host.run("systemctl restart --no-block flux-run@late")
+    eventually("0.1.3 opens the port", lambda: "0.0.0.0" in published(host))
+    address(host, "add", "10.0.0.77")
+    eventually("it becomes ready", lambda: host.unit("flux-run@late", "ActiveState") == "active")
+    listen(host, "cache", 6379)
+    listen(host, "late", 6380)
+    host.run("rm flux_*.deb")
+    shutil.copytree(packages, host.root / "root", dirs_exist_ok=True)
+    host.run("apt-get install -y ./flux_*.deb")
+    assert "of late is published on all" in failure(host, "registryctl doctor")
+
+    def upgrade_both() -> None:
+        increment = "python3 -c \"import socket; s = socket.create_connection(('127.0.0.1', 6380)); s.send(b'INCR n\\r\\n'); print(s.recv(9))\""
+        assert ":1" in host.run(increment)
+        output = host.run("registryctl upgrade 2>&1")
+        assert re.search(r"flux-run@cache.service +upgraded", output) and re.search(r"flux-run@late.service +restarted", output), output
+        assert ":2" in host.run(increment)
+
+    keeps_writes(host, 6379, upgrade_both, *replacements("cache"))
+    assert published(host) == {PRIVATE, "10.0.0.77"}
+    assert f"FLUX_HOST_ADDRESS={PRIVATE}" in host.run("cat /etc/flux/client.env")
+    assert "restart of named, two copies write to mine" in host.output("registryctl doctor")
+    host.run("registryctl uninstall cache --delete-volumes; registryctl uninstall late --delete-volumes")
+    assert host.run("docker volume ls --quiet") == "mine"
+
+
+def main(base: str, work: str, packages: str, released: str = "") -> None:
+    (Path(work) / "ssh").mkdir(parents=True)
+    with Site(base, work) as site:
+        host = Host(site, 1, released or packages)
+        shutil.copy("/usr/bin/docker", host.root / "usr/bin")
+        with Engine(site, host) as engine:
+            engine.start()
+            import_redis(host)
+            host.run(f"apt-get install -y ./flux_*.deb; registryctl init --address {PRIVATE}")
+            if released:
+                upgrade(host, packages)
+            else:
+                volumes(host)
+                late_address(host)
+    print("state: passed")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

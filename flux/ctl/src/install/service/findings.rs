@@ -1,0 +1,37 @@
+//! What `doctor` reports about the services of this host.
+
+use super::Service;
+use super::upkeep::installed;
+use crate::commands::doctor::HostFinding;
+use crate::install::layout::Layout;
+use crate::supervisor::{missing, shared_volumes};
+
+/// Returns nothing for a user who cannot read the services' files.
+pub(in crate::install) async fn examine(layout: &Layout) -> Vec<HostFinding> {
+    let mut found = Vec::new();
+    for name in installed(layout).unwrap_or_default() {
+        let Ok(service) = Service::new(layout, &name) else { continue };
+        let Some(run) = service.flags() else { continue };
+        if let Some(volume) = shared_volumes(&run).first().filter(|_| run.overlaps()) {
+            found.push(HostFinding::warning(
+                format!("during a deploy or restart of {name}, two copies write to {volume}"),
+                format!("repeat `registryctl install {name}`, which adds --stop-first, or add --overlap if that is safe"),
+            ));
+        }
+        if !layout.is_system {
+            continue;
+        }
+        if let Some(port) = Box::pin(service.exposed_port(&run)).await {
+            found.push(HostFinding::problem(
+                format!("port {port} of {name} is published on all of this host's addresses, where no policy protects it"),
+                format!("run `systemctl restart {}`", service.unit),
+            ));
+        } else if let Some(address) = Box::pin(missing(&run)).await.filter(|_| !run.is_worker()) {
+            found.push(HostFinding::problem(
+                format!("{name} needs the address {address}, which this host does not have"),
+                format!("bring that address up, or repeat `registryctl install {name}` with another --host or with --nat"),
+            ));
+        }
+    }
+    found
+}

@@ -1,0 +1,107 @@
+//! The volumes of a service with `--image`: who may share them, and keeping them through a stop.
+
+use super::Service;
+use crate::install::run_flags::{RunFlags, of_unit};
+use crate::install::running::{self, State};
+use crate::supervisor::{Containers, Run, shared_volumes};
+use crate::{CliError, Session};
+
+/// Adds `--stop-first` if the copies would otherwise share a volume. `old` has the flags of the present installation.
+pub(super) fn decide_overlap(
+    session: &Session<'_>,
+    flags: &mut RunFlags,
+    old: Option<&Run>,
+) -> Result<(), CliError> {
+    let run = Box::new(flags.check()?);
+    let Some(volume) = shared_volumes(&run).into_iter().next() else { return Ok(()) };
+    if run.copies > 1 {
+        let what = format!("the {} copies would all write to {volume}", run.copies);
+        let hint = "if the program allows that, give --overlap; if it only reads there, add `:ro`".to_owned();
+        if !old.is_some_and(|old| old.copies > 1 && shared_volumes(old).contains(&volume)) {
+            return Err(CliError::Usage { what, hint });
+        }
+        session.log(&format!("warning: {what}; {hint}"));
+    }
+    if run.overlaps() {
+        flags.set("stop-first");
+        session.log(&format!(
+            "added --stop-first, so that an old and a new copy never write to {volume} at once; --overlap turns that off"
+        ));
+    }
+    Ok(())
+}
+
+impl Service<'_> {
+    /// Returns the service's containers. `run` has the flags of its unit.
+    pub(super) async fn containers(&self, run: &Run) -> Result<Containers, CliError> {
+        let mut environment = Box::pin(self.environment()).await?;
+        environment.insert("STATE_DIRECTORY".to_owned(), self.layout.shown(&self.state));
+        Containers::new(
+            run,
+            environment.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
+        )
+    }
+
+    /// Adopts the anonymous volumes that the running supervisor would delete, and returns their paths in the container.
+    pub(super) async fn keep_volumes(&self) -> Result<Vec<String>, CliError> {
+        let Some(run) = self.flags().filter(|run| run.image.is_some() && self.layout.is_system) else {
+            return Ok(Vec::new());
+        };
+        if matches!(running::look(&self.unit, "registryctl").await, Ok(State::Current | State::Stopped)) {
+            return Ok(Vec::new());
+        }
+        let adopt = async { self.containers(&run).await?.adopt_volumes().await };
+        Box::pin(adopt).await.map(Vec::from_iter).map_err(|error| CliError::Refused {
+            what: format!(
+                "cannot keep the volumes of {}, which a stop would delete: {}",
+                self.name,
+                error.explain(&[]).1
+            ),
+            hint: format!(
+                "check the container engine, and repeat the command; if the service has no data to keep, first run `systemctl stop {}`",
+                self.unit
+            ),
+        })
+    }
+
+    /// Says so if the service has volumes for the paths that its image declares.
+    pub(super) async fn mention_volumes(&self, session: &Session<'_>) {
+        let Some(run) = self.flags().filter(|run| run.image.is_some()) else { return };
+        let Ok(containers) = self.containers(&run).await else { return };
+        if let Ok(true) = containers.use_volumes().await
+            && let Ok(names) = containers.volumes().await
+        {
+            let order = match run.overlaps() && !run.overlap {
+                true => "; that implies --stop-first, which --overlap or --discard-volumes turns off",
+                false => "",
+            };
+            session.log(&format!("{} keeps its data in the volumes {}{order}", self.name, names.join(", ")));
+        }
+    }
+
+    /// Deletes the volumes of a service that has stopped, or says that they stay.
+    pub(super) async fn leave_volumes(&self, session: &Session<'_>, deletes: bool) -> Result<(), CliError> {
+        let run = match self.flags().filter(|run| run.image.is_some()) {
+            Some(run) => run,
+            // An earlier `uninstall` has removed the flags.
+            None if deletes => {
+                Box::new(of_unit(self.name, &[("OPTIONS".into(), "--image none".into())].into())?)
+            }
+            None => return Ok(()),
+        };
+        let containers = self.containers(&run).await?;
+        if deletes {
+            containers
+                .delete_volumes()
+                .await?
+                .iter()
+                .for_each(|it| session.log(&format!("deleted the volume {it}")));
+        } else if let Some(names) = containers.volumes().await.ok().filter(|names| !names.is_empty()) {
+            session.log(&format!(
+                "the volumes {} stay, and a later `install` uses them; to delete them, repeat this with --delete-volumes",
+                names.join(", ")
+            ));
+        }
+        Ok(())
+    }
+}
