@@ -187,8 +187,8 @@ async fn program_moves_to_the_address_that_reaches_the_registry() {
     let mut rig = Rig::new().await;
     rig.python("app.py", "time.sleep(60)");
     // In a network of its own, the default route leads nowhere, and the registry's address does not exist yet.
-    let network = "ip link set lo up; ip link add a type veth peer b; ip address add 203.0.113.5/24 dev a; ip link set a up; \
-                   ip link set b up; ip route add default via 203.0.113.254";
+    let network = "ip link set lo up; ip link add name near type veth peer name far; ip link set near up; ip link set far up; \
+                   ip address add 203.0.113.5/24 dev near; ip route add default via 203.0.113.254";
     let line = "$CTL --endpoints 10.0.0.1:8081 run web --port 8000 -- python3 app.py";
     rig.start(&format!("exec unshare --net sh -ec '{network}; exec {line}'"));
     rig.logged("for http://203.0.113.5:8000").await;
