@@ -47,18 +47,40 @@ struct Cover {
 }
 
 impl Restarts<'_> {
-    /// Ends the pause that a killed command has left, once the unit has started.
+    /// Ends the pause that a killed command has left, once the unit has started. Fails if this host may not end it.
     pub async fn finish_interrupted(&self, session: &Session<'_>, name: &str) -> Result<(), CliError> {
-        let (service, Some(operator)) = (Service::new(self.layout, name)?, &self.operator) else {
-            return Ok(());
-        };
+        let service = Service::new(self.layout, name)?;
         let is_left = async || -> Result<bool, Obstacle> { Ok(is_held(session, name).await?) };
         if !wait(session, self.turns.limit, is_left).await? {
             return Ok(());
         }
+        let Some(operator) = &self.operator else {
+            return Box::pin(self.require_no_pause(session, &service)).await;
+        };
         let is_settled = async || running::look(&service.unit, PROGRAM).await;
         let finish = async |_: State| resume(session, operator, name).await;
         self.turns.take(session, &service.unit, is_settled, finish).await
+    }
+
+    /// Waits while another host's command may be holding the service's requests, and fails if a killed one left its pause.
+    async fn require_no_pause(&self, session: &Session<'_>, service: &Service<'_>) -> Result<(), CliError> {
+        let name = service.name;
+        let remedy = format!(
+            "repeat the command with --operator-token-file, or run `registryctl service resume {name}` on a node"
+        );
+        // A running command has the service's turn. A host that takes no turns cannot tell it from a killed one.
+        let check = async || match is_held(session, name).await? {
+            true if self.turns.client.is_none() => Err(Obstacle::Wait(format!(
+                "another upgrade to end its pause of {name}; if that command was killed, {remedy}"
+            ))),
+            is_left => Ok(is_left),
+        };
+        if Box::pin(self.turns.take(session, &service.unit, check, async |is_left| Ok(is_left))).await? {
+            let what =
+                format!("an interrupted upgrade has left {name} paused, and this host may not resume it");
+            return Err(CliError::Refused { what, hint: remedy });
+        }
+        Ok(())
     }
 
     pub async fn upgrade(&self, session: &Session<'_>, name: &str) -> Result<State, CliError> {
