@@ -2,6 +2,8 @@
 # The suite `release`: the long checks. They use the release profile exactly as it is shipped.
 
 bin=$CARGO_TARGET_DIR/release
+# A release has no kill points, so the tests on systemd run the commands that they kill from this build.
+export DEBUG_CLUSTER=$CARGO_TARGET_DIR/debug/cluster
 
 # Each day covers new seeds. Set SIM_FROM to repeat a run.
 sim_seeds=12000
@@ -18,7 +20,9 @@ long_cpu_bound_steps() {
     for release in "${releases[@]}"; do
         step "build of $release" build_release "$release"
     done
-    step "package of 063d211" cluster/tests/acceptance/released-package.sh 063d211
+    for release in "${releases_with_hosts[@]}"; do
+        step "package of $release" cluster/tests/acceptance/released-package.sh "$release"
+    done
     step "type check for macOS" .ci/cross macos
     step "type check for aarch64" .ci/cross aarch64
     # The suite `simulation` runs seeds 1 to 1,000.
@@ -85,7 +89,9 @@ END
 }
 
 # The releases that a running cluster must be able to upgrade from.
-releases=(2682011 2b64b1d 063d211)
+releases=(2682011 2b64b1d 063d211 789f6c7)
+# Those of them that have `init` and `deploy`.
+releases_with_hosts=(063d211 789f6c7)
 
 # build_release COMMIT: builds it once, unoptimised, and keeps only its executable.
 build_release() {
@@ -150,8 +156,11 @@ wait_for_background
 for release in "${releases[@]}"; do
     step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"
 done
-RELEASED_CLUSTER=$cache/flux-063d211/cluster step "deploys during an upgrade from 063d211" ignored_tests mixed_versions
-step "upgrade of three hosts from the package of 063d211" cluster/tests/acceptance/run.sh "$logs/package" --upgrade-from 063d211
+for release in "${releases_with_hosts[@]}"; do
+    RELEASED_CLUSTER=$cache/flux-$release/cluster step "deploys during an upgrade from $release" \
+        ignored_tests "mixed_versions::from_${release}_"
+    step "upgrade of three hosts from the package of $release" cluster/tests/acceptance/run.sh "$logs/package" --upgrade-from "$release"
+done
 # These check figures or allow no failed request, so they have the machine to themselves.
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
 step "backup and rebuild with 100,000 instances" cluster/tests/acceptance/run.sh "$logs/package" backups.large_catalog

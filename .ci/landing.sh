@@ -101,7 +101,8 @@ if selected tests; then
 else
     checked_build
 fi
-if selected install containers acceptance; then step "unoptimised build" cargo build -p cluster --features dev; fi
+# The release suite needs this build too, because only it has kill points.
+if selected systemd "${long[@]}" release; then step "unoptimised build" cargo build -p cluster --features dev; fi
 
 in_background cpu_bound_steps
 
@@ -123,8 +124,11 @@ if selected faults; then
     step "keys and locks under faults" "$bin/jepsen" run --keys --script isolated-leader --tries 3
     step "20 power cuts" "$bin/jepsen" power-cuts --cycles 20 --seed 1
 fi
-if selected install acceptance; then
+if selected systemd install acceptance; then
     step "unoptimised package" cluster/deploy/package --debug --no-build "$logs/package-debug"
+fi
+if selected systemd; then
+    step "the installer and the supervisor on systemd" cluster/tests/install/systemd.sh "$logs/package-debug"
 fi
 if selected install; then
     step "installation on scratch machines" cluster/tests/install/run.sh "$logs/package-debug"

@@ -3,7 +3,9 @@
 
 always=(lint tests)
 scripts=(lifecycle interop edge ui describe clients languages)
-slow=(system simulation faults "${scripts[@]}")
+slow=(system simulation faults "${scripts[@]}" systemd)
+# Each of these takes so long that a run has time for only one, and only without the suites of the `checked` profile.
+long=(install containers acceptance)
 
 # suites_of_path PATH: the first matching pattern decides, and an unknown path selects everything.
 suites_of_path() {
@@ -14,13 +16,20 @@ suites_of_path() {
         docs/* | README.md | */README.md | LICENSE) ;;
         # The linters, the quick tests and the release suite cover these.
         balancer/fuzz/* | registry-node/fuzz/* | flux/tests/* | proto/tests/* | cluster/bench/*) ;;
-        cluster/tests/install/* | cluster/tests/acceptance/* | cluster/tests/external/containers/* | cluster/tests/external/dashboard/*) ;;
+        cluster/tests/acceptance/upgrade.py | cluster/tests/acceptance/released-package.sh | cluster/tests/external/dashboard/*) ;;
+        cluster/tests/install/*) echo systemd install ;;
+        cluster/tests/acceptance/*) echo acceptance ;;
+        cluster/tests/external/containers/*) echo containers ;;
         cluster/tests/external/*)
             local name=${1#cluster/tests/external/}
             if [[ " ${scripts[*]} " == *" ${name%%/*} "* ]]; then echo "${name%%/*}"; else echo "${slow[@]}"; fi
             ;;
         */tests/it/*) echo system ;;
-        cluster/deploy/*) echo system clients ;;
+        cluster/deploy/container/*) echo system clients systemd containers ;;
+        cluster/deploy/*) echo system clients systemd ;;
+        # The installer and the supervisor run as root.
+        flux/ctl/src/supervisor/container*) echo system faults "${scripts[@]}" systemd containers ;;
+        flux/ctl/src/install* | flux/ctl/src/supervisor*) echo system faults "${scripts[@]}" systemd ;;
         flux/examples/languages/*) echo languages ui ;;
         jepsen-tests/key-checker/*) echo system simulation faults ;;
         jepsen-tests/*) echo system faults ;;
@@ -34,12 +43,32 @@ suites_of_path() {
     esac
 }
 
+# within_time_limit SUITE...: the suites, without the long ones if they do not fit. Standard error names those.
+within_time_limit() {
+    local suite short=() wanted_long=() has_checked=false
+    for suite in $(printf '%s\n' "$@" | sort -u); do
+        if [[ " ${long[*]} " == *" $suite "* ]]; then
+            wanted_long+=("$suite")
+        else
+            short+=("$suite")
+            [[ $suite == systemd ]] || has_checked=true
+        fi
+    done
+    echo "${short[@]}"
+    if [[ ${#wanted_long[@]} == 1 && $has_checked == false ]]; then
+        echo "${wanted_long[@]}"
+    elif ((${#wanted_long[@]} > 0)); then
+        echo "Left out to save time, although the changes affect them: ${wanted_long[*]}" >&2
+    fi
+}
+
 # suites_since COMMIT: for the differences between COMMIT and the working tree, or everything if COMMIT is unknown.
 suites_since() {
-    local paths path
+    local paths path suites
     echo "${always[@]}"
     if paths=$(git diff --name-only --no-renames "$1^{commit}" -- 2>/dev/null && git ls-files --others --exclude-standard); then
-        while read -r path; do [[ -z $path ]] || suites_of_path "$path"; done <<<"$paths"
+        read -ra suites < <(while read -r path; do [[ -z $path ]] || suites_of_path "$path"; done <<<"$paths" | xargs)
+        within_time_limit "${suites[@]}"
     else
         echo "${slow[@]}"
     fi

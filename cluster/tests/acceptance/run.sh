@@ -5,9 +5,11 @@
 #   cluster/tests/acceptance/run.sh PACKAGE_DIRECTORY --upgrade-from COMMIT
 #
 # The packages of `cluster/deploy/package --debug` are enough. `main.py` lists the steps.
+# An upgrade to release packages needs DEBUG_CLUSTER, as ../install/kills.py explains.
 # Needs root. The machines and the test itself are on a private network.
 set -euo pipefail
 packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY [SCENARIO | SCENARIO.STEP]...}")
+[[ -z ${DEBUG_CLUSTER:-} ]] || DEBUG_CLUSTER=$(realpath "$DEBUG_CLUSTER")
 cd "$(dirname "$0")"
 ../../../.ci/need /usr/sbin/dockerd:docker.io chromium:chromium curl:curl openssl:openssl python3:python3-venv
 ../../testkit/scripts/pebble.sh --install

@@ -14,7 +14,8 @@ from applications import express_release
 from engine import Engine
 from hosts import AUTHORITY, invitation_in
 from images import Images
-from machines import Site, eventually
+from kills import kill_at
+from machines import Site, eventually, run
 from scenarios import containers
 from visitors import Visitor, visits
 from world import Machine, World, domain, in_parallel
@@ -107,14 +108,14 @@ def check_turns(world: World, unit: str) -> None:
     assert times[0] > 0 and times == sorted(times), f"{unit} was down on two hosts at once: {outages}"
 
 
-def killed_and_repeated(world: World) -> None:
-    """The other hosts still have the old package. A release build has no failpoints."""
+def killed_while_restarting(world: World) -> None:
+    """The other hosts still have the old package, whose supervisors cannot hand over."""
     host = world.hosts[0]
     install_package(host)
     [own] = [it["id"] for it in host.query("instances api")["instances"] if it["host"] == host.address]
     host.run(f"registryctl maintenance {own}")
     for point in ("node", "balancer", "restart-solo"):
-        print(host.run(f"FLUX_FAILPOINT=upgrade-{point} registryctl upgrade || exit", (6, 137)))
+        print(kill_at(host, f"upgrade-{point}", "registryctl upgrade"))
     assert f"would put {own} back into rotation" in host.run("registryctl upgrade", (6,))
     host.run("registryctl upgrade --force")
     assert not old_processes(host)
@@ -122,7 +123,7 @@ def killed_and_repeated(world: World) -> None:
     assert len(users) == 2 and "0" not in users, users
 
 
-def others_at_once(world: World) -> None:
+def others_restart_at_once(world: World) -> None:
     install_package(world.storage)
     assert "the upgrade of all nodes" in world.storage.run("registryctl upgrade --deadline 3s", (4,))
     output = upgrade_at_once(all_hosts(world)[1:])
@@ -134,13 +135,34 @@ def others_at_once(world: World) -> None:
         eventually("the metrics port asks for a token", functools.partial(host.output, command))
 
 
+def programs(world: World) -> list[str]:
+    return [host.run("pgrep -x 'node|sleep'") for host in all_hosts(world)]
+
+
+def killed_while_handing_over(world: World) -> None:
+    """The other hosts still have the old package. No service restarts, so the command has no kill point after the balancer."""
+    host, before = world.hosts[0], programs(world)
+    install_package(host)
+    for point in ("node", "balancer"):
+        print(kill_at(host, f"upgrade-{point}", "registryctl upgrade"))
+    host.run("registryctl upgrade")
+    assert not old_processes(host)
+    assert programs(world) == before
+
+
+def others_hand_over_at_once(world: World) -> None:
+    before = programs(world)
+    upgrade_at_once(all_hosts(world)[1:])
+    check_turns(world, "flux-registry")
+    assert programs(world) == before
+
+
 def hands_over(world: World) -> None:
-    """From this release on, programs, workers, containers and versions on standby keep running."""
+    """From 0.1.3 on, programs, workers, containers and versions on standby keep running."""
     first, _, third = world.hosts
 
     def copies() -> object:
-        programs = [host.run("pgrep -x 'node|sleep'") for host in all_hosts(world)]
-        return programs, third.run("docker ps -q"), [(it["id"], it["mod_rev"]) for it in first.query("instances")["instances"]]
+        return programs(world), third.run("docker ps -q"), [(it["id"], it["mod_rev"]) for it in first.query("instances")["instances"]]
 
     first.run("registryctl install idle --port none --copies 2 --env API_KEY=sesame -- sh -c 'echo key $API_KEY; exec sleep 1d'")
     express_release([first], "solo", "v2", DATA)
@@ -208,12 +230,22 @@ def check_complete(world: World) -> None:
         host.run("systemctl is-active flux-backup.timer")
 
 
+def can_hand_over(packages: str) -> bool:
+    """Returns whether the package is of 0.1.3 or later. The earlier releases all have the version 0.1.0."""
+    [package] = Path(packages).glob("flux_*.deb")
+    return not run("dpkg-deb", "--field", package, "Version", capture_output=True, text=True).stdout.startswith("0.1.0")
+
+
 def main(system: str, work: str, packages: str, old_packages: str) -> None:
     with Site(system, work) as site:
         world = World(site, packages)
         create_old_site(world, old_packages)
-        under_traffic(world, killed_and_repeated)
-        for step in (others_at_once, hands_over, waits_for_a_missing_node):
+        if can_hand_over(old_packages):
+            first_host, other_hosts = killed_while_handing_over, others_hand_over_at_once
+        else:
+            first_host, other_hosts = killed_while_restarting, others_restart_at_once
+        under_traffic(world, first_host)
+        for step in (other_hosts, hands_over, waits_for_a_missing_node):
             under_traffic(world, step)
             check_complete(world)
         warns_with_two_voters(world)

@@ -4,10 +4,11 @@
 #
 #   cluster/tests/install/run.sh PACKAGE_DIRECTORY
 #
-# The packages of `cluster/deploy/package --debug` are enough.
+# The packages of `cluster/deploy/package --debug` are enough. Release packages need DEBUG_CLUSTER, as kills.py explains.
 # Needs root. The machines are systemd-nspawn containers on a private network. Their base system is cached.
 set -euo pipefail
 packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY}")
+[[ -z ${DEBUG_CLUSTER:-} ]] || DEBUG_CLUSTER=$(realpath "$DEBUG_CLUSTER")
 cd "$(dirname "$0")"
 ../../../.ci/need readelf:binutils prometheus:prometheus
 base=$(./base.sh)

@@ -1,4 +1,4 @@
-"""Monitors, moves, resets and recovers hosts from `init` and `join` under traffic. With a debug package, it also kills each command.
+"""Monitors, moves, resets and recovers hosts from `init` and `join` under traffic. Each command is killed and repeated.
 
 Usage: upkeep.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
@@ -12,6 +12,7 @@ from pathlib import Path
 
 from guide import GUIDE, Host, under_load
 from hosts import SERVER, SITE, failure, invitation_in, nodes, script
+from kills import kill_at
 from machines import Site, eventually, run
 
 INSTALL = f"registryctl install web --route {SITE} --env KEY=kept --version v1 -- /srv/server"
@@ -27,10 +28,8 @@ def block(guide: str, command: str) -> str:
 
 
 def kill_and_repeat(host: Host, command: str, *failpoints: str) -> None:
-    if host.output("grep -l FLUX_FAILPOINT /usr/bin/registryctl"):
-        for failpoint in failpoints:
-            output = host.output(f"FLUX_FAILPOINT={failpoint} {command} 2>&1; echo $?")
-            assert output.endswith("137"), f"`{command}` ended before {failpoint}:\n{output}"
+    for failpoint in failpoints:
+        kill_at(host, failpoint, command)
     print(host.run(command + " 2>&1"))
 
 

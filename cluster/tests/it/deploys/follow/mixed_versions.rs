@@ -1,8 +1,8 @@
-//! Deploys in a cluster that is being upgraded from the release at commit 063d211.
+//! Deploys in a cluster that is being upgraded from an earlier release. Each test's name has that release's commit.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
-use cluster::Options;
+use cluster::{Cluster, Options};
 use flux::{DeployPhase, tables::Table};
 
 use super::{Site, Traffic, full_size, one_node};
@@ -12,7 +12,18 @@ fn released() -> PathBuf {
     std::env::var_os("RELEASED_CLUSTER").expect("RELEASED_CLUSTER names that release's `cluster`").into()
 }
 
-impl Site<'_> {
+impl<'a> Site<'a> {
+    /// Starts two hosts at the version good1. Of these and of the two balancers, one each stays old.
+    async fn start_mixed(cluster: &'a Cluster) -> Site<'a> {
+        let mut site = Site::start(cluster, 1, "--version good1").await;
+        site.upgrade("lb-1").await;
+        site.exe = released();
+        site.hosts.push(site.spawn(1));
+        site.logged(1, "ready: confirmed").await;
+        site.exe = EXE.into();
+        site
+    }
+
     async fn upgrade(&self, name: &str) {
         let mut spec = self.cluster.spec(name).expect("the process exists");
         spec.argv[0] = EXE.to_owned();
@@ -56,16 +67,10 @@ impl Site<'_> {
 
 #[test]
 #[ignore = "needs the build of an earlier release"]
-fn deploys_work_at_each_step_of_an_upgrade() {
+fn from_063d211_deploys_work_at_each_step_of_an_upgrade() {
     // The earlier build may be unoptimised.
     with_cluster(Options { exe: Some(released()), ..steady(full_size("mixed")) }, async |cluster| {
-        // Of the two hosts and the two balancers, one each stays old.
-        let mut site = Site::start(cluster, 1, "--version good1").await;
-        site.upgrade("lb-1").await;
-        site.exe = released();
-        site.hosts.push(site.spawn(1));
-        site.logged(1, "ready: confirmed").await;
-        site.exe = EXE.into();
+        let mut site = Site::start_mixed(cluster).await;
         let traffic = Traffic::at_rate(cluster, 40);
         site.refuses_level_5("").await;
         site.deploy(0, "good2").await;
@@ -102,7 +107,7 @@ fn deploys_work_at_each_step_of_an_upgrade() {
 
 #[test]
 #[ignore = "needs the build of an earlier release"]
-fn old_balancer_holds_requests_for_a_deploy_and_old_nodes_refuse_its_backup() {
+fn from_063d211_old_balancer_holds_requests_for_a_deploy_and_old_nodes_refuse_its_backup() {
     let old = |name| Options { exe: Some(released()), ..one_node(name) };
     with_cluster(old("mixed_pause"), async |cluster| {
         let site = Site::start(cluster, 1, "--version lock1 --stop-first").await;
@@ -116,9 +121,60 @@ fn old_balancer_holds_requests_for_a_deploy_and_old_nodes_refuse_its_backup() {
         let backup = site.path("backup").display().to_string();
         site.expect(0, &format!("snapshot save {backup}")).await;
 
-        let target = cluster::Cluster::launch(old("mixed_restore")).await.expect("it starts");
+        let target = Cluster::launch(old("mixed_restore")).await.expect("it starts");
         let target = Site::start(&target, 0, "").await;
         target.refuses(&format!("snapshot restore {backup}"), "need feature level 5").await;
         assert!(target.versions().await.is_empty());
+    });
+}
+
+#[test]
+#[ignore = "needs the build of an earlier release"]
+fn from_789f6c7_deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
+    with_cluster(Options { exe: Some(released()), ..steady(full_size("mixed_keys")) }, async |cluster| {
+        let mut site = Site::start_mixed(cluster).await;
+        let lock = site.registry.lock("leader").ttl(Duration::from_mins(5));
+        let guard = lock.acquire().await.expect("the lock is free");
+        let traffic = Traffic::at_rate(cluster, 40);
+        site.deploy(0, "good2").await;
+
+        // An old command enters through an old node while a new one leads, and then the reverse.
+        site.upgrade("node-1").await;
+        for (leader, entry, exe, version) in
+            [(1, "node-2", released(), "good3"), (2, "node-1", EXE.into(), "good4")]
+        {
+            site.elect(leader).await;
+            site.exe = exe;
+            let through = format!(" --endpoints {}", rest_urls(cluster)[entry]);
+            site.deploy(7, &format!("crash{through}")).await;
+            site.deploy(0, &format!("{version}{through}")).await;
+            site.expect(
+                0,
+                &format!("kv put {version} kept --lock leader --fence {}{through}", guard.fence()),
+            )
+            .await;
+            site.expect(6, &format!("lock leader --no-wait{through} -- true")).await;
+        }
+
+        // The last nodes are upgraded in the middle of a deploy.
+        site.expect(8, "deploy web good5 --manual --steps 50,100 --hold 1s").await;
+        site.upgrade("node-2").await;
+        site.upgrade("node-3").await;
+        site.reach("good5", DeployPhase::Steps).await;
+        site.expect(0, "promote web").await;
+
+        for exe in [EXE.into(), released()] {
+            site.exe = exe;
+            site.expect(0, "restart web").await;
+            site.expect(6, "lock leader --no-wait -- true").await;
+            for key in ["good3", "good4"] {
+                assert_eq!(site.expect(0, &format!("kv get {key}")).await, "kept");
+            }
+        }
+        site.deploy(0, "good6").await;
+        site.expect(0, "rollback web").await;
+        site.settle("good5", 2).await;
+        guard.release().await.expect("the lock was held throughout");
+        traffic.finish_without_failures(&["good1", "good2", "good3", "good4", "good5", "good6"]).await;
     });
 }

@@ -1,0 +1,180 @@
+"""Sets up two hosts, and deploys, restarts and upgrades them under traffic. `upgrade` is killed at each kill point and repeated.
+
+Usage: operations.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
+"""
+
+import base64
+import json
+import re
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from guide import Host, under_load
+from hosts import SERVER, failure, invitation_in
+from kills import kill_at
+from machines import Site, eventually
+
+INSTALLER = Path(__file__).parents[3] / "flux/ctl/src/install"
+UPGRADE = "registryctl upgrade"
+
+
+def url(service: str) -> str:
+    """Returns curl's arguments for the service. A balancer may hold the request for as long as a repeated upgrade takes."""
+    return f"-m 120 -H 'Host: {service}.example.com' http://10.0.0.1/"
+
+
+def install(host: Host, service: str, flags: str = "") -> None:
+    host.run(f"registryctl install {service} --route {service}.example.com --version v1 {flags} -- '/srv/{{version}}/server'")
+
+
+def install_without_handover(host: Host, service: str, flags: str = "") -> None:
+    """Installs a service that `upgrade` must restart, because its supervisor looks like one of 0.1.2."""
+    drop_ins = f"/run/systemd/system/flux-run@{service}.service.d"
+    host.run(f"mkdir -p {drop_ins}; printf '[Service]\\nUnsetEnvironment=FLUX_INSTALLED\\n' >{drop_ins}/old.conf")
+    install(host, service, flags)
+    host.run(f"rm -r {drop_ins}")
+
+
+def programs(host: Host, service: str) -> set[str]:
+    return set(host.output(f"pgrep -u flux-run-{service} -x server").split())
+
+
+def old_processes(host: Host) -> list[str]:
+    return host.output("find /proc/[0-9]*/exe -lname '/usr/bin/* (deleted)'").split()
+
+
+def install_package_again(host: Host) -> None:
+    """`upgrade` compares files instead of versions, so the same package serves as a new release."""
+    host.run("dpkg --force-unsafe-io -i flux_*.deb")
+    assert old_processes(host)
+
+
+def kill_points() -> set[str]:
+    """Returns the kill points of `upgrade` in the source. One that ends with a service's name is returned without it."""
+    source = "".join(file.read_text() for file in INSTALLER.rglob("*.rs"))
+    return set(re.findall(r'failpoint::reach\([^"]*"(upgrade-[a-z-]+)', source))
+
+
+class Cluster:
+    """A host with the only node, and one without a node. Each step starts from the result of the previous one."""
+
+    def __init__(self, site: Site, packages: str) -> None:
+        self.first, self.second = self.hosts = [Host(site, number, packages) for number in (1, 2)]
+        self.kills: set[str] = set()
+        for host in self.hosts:
+            for version in ("v1", "v2"):
+                program = host.root / "srv" / version / "server"
+                program.parent.mkdir()
+                program.write_text(SERVER.replace("VERSION", version).replace("STATUS", "200"))
+                program.chmod(0o755)
+            host.run("dpkg --force-unsafe-io -i flux_*.deb")
+        self.first.run("registryctl init")
+        self.second.run(f"registryctl join {invitation_in(self.first.run('registryctl invite --roles services'))}")
+        for host in self.hosts:
+            install(host, "web")
+
+    def step(self, action: Callable[[], None], service: str) -> None:
+        """Runs `action` while the service gets requests, none of which may fail."""
+        started = time.monotonic()
+        under_load(self.first, url(service), action)
+        print(f"{action.__name__}: {time.monotonic() - started:.0f} s")
+
+    def is_paused(self, service: str) -> bool:
+        curl = 'curl -fsS --cacert /etc/flux/ca.pem --oauth2-bearer "$(cat /etc/flux/registry/root.token)"'
+        rows = json.loads(self.first.run(f"{curl} https://10.0.0.1:8081/v1/tables/pauses/rows")).get("rows", [])
+        return any(row["key"] == service and b'"paused"' in base64.b64decode(row["value"]) for row in rows)
+
+    def kill_upgrade(self, host: Host, point: str, service: str = "", flags: str = "") -> None:
+        install_package_again(host)
+        kill_at(host, point + service, f"{UPGRADE} {flags}")
+        self.kills.add(point)
+
+    def repeat_upgrade(self, host: Host, flags: str = "") -> None:
+        """The repetition finishes the upgrade, keeps the program of `web` running, and leaves nothing behind."""
+        before = programs(host, "web")
+        print(host.run(f"{UPGRADE} {flags} 2>&1"))
+        assert not old_processes(host)
+        assert programs(host, "web") == before
+        assert {unit["state"] for unit in json.loads(host.run(f"{UPGRADE} -o json"))["units"]} == {"unchanged"}
+
+    def deploy(self) -> None:
+        self.first.run("registryctl deploy web v2 --steps 100 --hold 1s")
+        assert self.first.output(f"curl -s {url('web')}") == "v2"
+        for host in self.hosts:
+            assert re.findall(r"/srv/(\w+)/server", host.run("pgrep -a -x server")) == ["v2"]
+
+    def restart(self) -> None:
+        before = [programs(host, "web") for host in self.hosts]
+        self.first.run("registryctl restart web")
+        for host, old in zip(self.hosts, before, strict=True):
+            assert len(now := programs(host, "web")) == 1 and now != old, (old, now)
+
+    def restart_a_unit(self) -> None:
+        before = programs(self.second, "web")
+        self.second.run("systemctl restart flux-run@web")
+        assert programs(self.second, "web") not in (set(), before)
+        assert "/srv/v2/server" in self.second.run("pgrep -a -x server")
+
+    def kill_upgrade_after_the_node(self) -> None:
+        self.kill_upgrade(self.first, "upgrade-node")
+        node = self.first.unit("flux-registry", "MainPID")
+        self.repeat_upgrade(self.first)
+        assert self.first.unit("flux-registry", "MainPID") == node
+
+    def kill_upgrade_after_the_balancer(self) -> None:
+        self.kill_upgrade(self.first, "upgrade-balancer")
+        self.repeat_upgrade(self.first)
+
+    def kill_upgrade_of_an_only_copy(self) -> None:
+        """The registry holds the requests for as long as the command reports to it."""
+        before = programs(self.second, "solo")
+        self.kill_upgrade(self.second, "upgrade-restart-", "solo")
+        eventually("the pause ends by itself", lambda: not self.is_paused("solo"))
+        self.repeat_upgrade(self.second)
+        assert programs(self.second, "solo") not in (set(), before)
+        assert not self.is_paused("solo")
+
+    def kill_upgrade_that_has_paused(self) -> None:
+        """The other host's copy has another tag, so the command sets a pause, which outlives it."""
+        self.kill_upgrade(self.first, "upgrade-restart-", "tagged")
+        assert self.is_paused("tagged")
+        self.repeat_upgrade(self.first)
+        assert not self.is_paused("tagged")
+
+    def kill_upgrade_that_has_paused_without_a_node(self) -> None:
+        """Only the operator's token can end the pause, so a repetition without it must not report success."""
+        token = self.first.run("registryctl token create upgrade --grant register:flux-upgrade --grant operate:tagged --out -")
+        (self.second.root / "root/operator.token").write_text(token)
+        flags = "--operator-token-file operator.token"
+        self.kill_upgrade(self.second, "upgrade-restart-", "tagged", flags)
+        assert self.is_paused("tagged")
+        assert "registryctl service resume tagged" in failure(self.second, UPGRADE)
+        self.repeat_upgrade(self.second, flags)
+        assert not self.is_paused("tagged")
+
+
+def main(base: str, work: str, packages: str) -> None:
+    (Path(work) / "ssh").mkdir()
+    with Site(base, Path(work)) as site:
+        cluster = Cluster(site, packages)
+        cluster.step(cluster.deploy, "web")
+        cluster.step(cluster.restart, "web")
+        cluster.step(cluster.restart_a_unit, "web")
+        cluster.step(cluster.kill_upgrade_after_the_node, "web")
+        cluster.step(cluster.kill_upgrade_after_the_balancer, "web")
+        install_without_handover(cluster.second, "solo")
+        cluster.step(cluster.kill_upgrade_of_an_only_copy, "solo")
+        for host in cluster.hosts:
+            install_without_handover(host, "tagged", f"--tag {host.name}")
+        cluster.step(cluster.kill_upgrade_that_has_paused, "tagged")
+        cluster.step(cluster.kill_upgrade_that_has_paused_without_a_node, "tagged")
+        assert cluster.kills == kill_points(), f"these kill points need a step: {kill_points() - cluster.kills}"
+        assert "flux-upgrade" not in cluster.first.run("registryctl instances")
+        eventually("doctor finds no problem", lambda: "\n0 problems" in cluster.first.output("registryctl doctor"))
+    print("install: operations passed")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
