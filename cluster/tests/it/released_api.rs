@@ -1,4 +1,5 @@
-//! A program written against the API of `flux` and `proto` as released in commits 2682011, 2b64b1d and 063d211.
+//! A program written against the API of `flux` and `proto` as released in commits 2682011, 2b64b1d, 063d211
+//! and 789f6c7.
 //!
 //! It builds every public struct with a literal, matches every public enum exhaustively and spells out every signature.
 //! If it stops compiling, so do users' programs: change the library, not this program.
@@ -13,10 +14,24 @@ mod wire_types;
 // These use the macros of the modules above.
 mod sdk_063d211;
 mod sdk_2b64b1d;
+mod sdk_789f6c7;
 mod wire_063d211;
 mod wire_2b64b1d;
+mod wire_789f6c7;
+
+use tokio_util::sync::CancellationToken;
 
 /// Checks that a released future can still be spawned.
 fn send<F: Future + Send>(future: F) -> F {
     future
+}
+
+/// Checks that the embedded command line has help for each word of `names`.
+async fn assert_commands_exist(names: &str) {
+    for name in names.split(' ') {
+        let (line, mut out, mut err) = (["registryctl", name, "--help"], Vec::new(), Vec::new());
+        let code: u8 = flux::cli::run(line, &mut out, &mut err, CancellationToken::new()).await;
+        assert_eq!(code, 0, "{}", String::from_utf8_lossy(&err));
+        assert!(String::from_utf8_lossy(&out).contains(&format!("registryctl {name}")), "{name}");
+    }
 }

@@ -11,9 +11,8 @@ use flux::{
 };
 use proto::{backup, registry::v1 as wire};
 use serde::Serialize;
-use tokio_util::sync::CancellationToken;
 
-use super::send;
+use super::{assert_commands_exist, send};
 
 implement!([Sync]: Follower);
 implement!([Clone + Sync + Default]: DeployRouting, RouteList, TrafficQuery);
@@ -143,11 +142,8 @@ fn constants_keep_their_values() {
 async fn command_line_can_be_embedded() {
     let command: clap::Command = flux::cli::command();
     assert_eq!(command.get_name(), "registryctl");
-    for name in "deploy promote rollback deploys routes certs init invite join hosts install login".split(' ')
-    {
-        let (line, mut out, mut err) = (["registryctl", name, "--help"], Vec::new(), Vec::new());
-        let code: u8 = flux::cli::run(line, &mut out, &mut err, CancellationToken::new()).await;
-        assert_eq!(code, 0, "{}", String::from_utf8_lossy(&err));
-        assert!(String::from_utf8_lossy(&out).contains(&format!("registryctl {name}")), "{name}");
-    }
+    assert_commands_exist(
+        "deploy promote rollback deploys routes certs init invite join hosts install login",
+    )
+    .await;
 }

@@ -179,13 +179,6 @@ enums! {
     DeployPhase { Unspecified = 0, Starting = 1, Trial = 2, Steps = 3, Finishing = 4, RollingBack = 5, Done = 6 }
 }
 
-/// Checks the numbers of enums that may gain variants.
-macro_rules! open_enums {
-    ($($name:ty { $($variant:ident = $number:literal),+ })+) => {
-        $($(const _: () = assert!(<$name>::$variant as i32 == $number);)+)+
-    };
-}
-
 open_enums! {
     deploy::Outcome { Unspecified = 0, Promoted = 1, RolledBack = 2 }
     deploy_host::State {

@@ -21,6 +21,13 @@ macro_rules! enums {
     };
 }
 
+/// Checks the numbers of enums that may gain variants.
+macro_rules! open_enums {
+    ($($name:ty { $($variant:ident = $number:literal),+ })+) => {
+        $($(const _: () = assert!(<$name>::$variant as i32 == $number);)+)+
+    };
+}
+
 /// Matches each oneof exhaustively, and checks the types of its variants.
 macro_rules! oneofs {
     ($($name:ty { $($variant:ident($type:ty)),+ })+) => {
