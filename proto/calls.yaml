@@ -453,6 +453,7 @@ Keys.PutKey:
   label: put_key
   grant: key_write
   limit: none
+  custom: [rest]
   sdk: { label: keys, retry: numbered }
   rest:
     PUT /v1/key: { id: putKey, summary: Write a key, required: [key], errors: [409, 412] }
@@ -543,7 +544,7 @@ Locks.ListLocks:
   limit: none
   sdk: { label: locks, retry: read }
   rest:
-    GET /v1/locks: { id: listLocks, summary: List the held locks, errors: [409] }
+    GET /v1/locks: { id: listLocks, summary: List the held and the delayed locks, errors: [409] }
 
 Locks.EndLockWait:
   label: end_lock_wait

@@ -76,6 +76,8 @@ pub struct Settings {
     pub node_id: u64,
     /// The listen address of Consul's API.
     pub consul: Option<SocketAddr>,
+    /// Whether a Consul session may rely on the agent's check alone, which never fails here.
+    pub consul_sessions_without_ttl: bool,
     /// The listen address of Eureka's API.
     pub eureka: Option<SocketAddr>,
     /// The listen address of DNS, for UDP and TCP.
@@ -85,8 +87,16 @@ pub struct Settings {
 impl Settings {
     /// Combines the adapters' flags with the rest of the node's configuration.
     pub fn new(args: &AdapterArgs, config: &Config) -> Settings {
-        let AdapterArgs { consul, eureka, dns, dns_domain, dns_recursors, datacenter, run_checks } =
-            args.clone();
+        let AdapterArgs {
+            consul,
+            consul_sessions_without_ttl,
+            eureka,
+            dns,
+            dns_domain,
+            dns_recursors,
+            datacenter,
+            run_checks,
+        } = args.clone();
         let adapters = [consul, eureka, dns].into_iter().flatten();
         let check_policy = checks::Policy {
             single_host: config.peer.ip().to_canonical().is_loopback(),
@@ -100,6 +110,7 @@ impl Settings {
             check_policy,
             node_id: config.id,
             consul,
+            consul_sessions_without_ttl,
             eureka,
             dns,
         }

@@ -8745,6 +8745,9 @@ pub struct ListLocksResponse {
     /// The full length of the wait after a rebuild or a recovery, while it lasts.
     #[prost(uint32, tag = "4")]
     pub recovery_wait_ms: u32,
+    /// The locks that have no holder and cannot be acquired yet. They share the pages with `locks`.
+    #[prost(message, repeated, tag = "5")]
+    pub delayed: ::prost::alloc::vec::Vec<DelayedLock>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8758,6 +8761,30 @@ pub struct HeldLock {
     /// The number of sessions in its queue.
     #[prost(uint32, tag = "4")]
     pub waiters: u32,
+    /// The names of the first five of them, cut to 64 characters. A session without a name is given by its id.
+    #[prost(string, repeated, tag = "5")]
+    pub waiter_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The Unix time of the acquisition. It is 0 if the node has loaded the lock from a snapshot, which has no times.
+    #[prost(uint64, tag = "6")]
+    pub since_ms: u64,
+}
+/// A lock in the delay that follows the end of its holder's session.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DelayedLock {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The full length of the delay.
+    #[prost(uint32, tag = "2")]
+    pub delay_ms: u32,
+    /// As in `HeldLock`.
+    #[prost(uint32, tag = "3")]
+    pub waiters: u32,
+    #[prost(string, repeated, tag = "4")]
+    pub waiter_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The Unix time at which the delay began, or 0 as in `HeldLock`.
+    #[prost(uint64, tag = "5")]
+    pub since_ms: u64,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9767,7 +9794,7 @@ pub mod locks_client {
                 .insert(GrpcMethod::new("registry.v1.Locks", "ReleaseLock"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the held locks that the caller may read, in byte order.
+        /// Lists the held and the delayed locks that the caller may read, in byte order.
         pub async fn list_locks(
             &mut self,
             request: impl tonic::IntoRequest<super::ListLocksRequest>,
@@ -9881,7 +9908,7 @@ pub mod locks_server {
             tonic::Response<super::ReleaseLockResponse>,
             tonic::Status,
         >;
-        /// Lists the held locks that the caller may read, in byte order.
+        /// Lists the held and the delayed locks that the caller may read, in byte order.
         async fn list_locks(
             &self,
             request: tonic::Request<super::ListLocksRequest>,

@@ -5584,6 +5584,180 @@ impl<'de> serde::Deserialize<'de> for CreateTokenResponse {
         deserializer.deserialize_struct("registry.v1.CreateTokenResponse", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for DelayedLock {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.key.is_empty() {
+            len += 1;
+        }
+        if self.delay_ms != 0 {
+            len += 1;
+        }
+        if self.waiters != 0 {
+            len += 1;
+        }
+        if !self.waiter_names.is_empty() {
+            len += 1;
+        }
+        if self.since_ms != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.DelayedLock", len)?;
+        if !self.key.is_empty() {
+            struct_ser.serialize_field("key", &self.key)?;
+        }
+        if self.delay_ms != 0 {
+            struct_ser.serialize_field("delayMs", &self.delay_ms)?;
+        }
+        if self.waiters != 0 {
+            struct_ser.serialize_field("waiters", &self.waiters)?;
+        }
+        if !self.waiter_names.is_empty() {
+            struct_ser.serialize_field("waiterNames", &self.waiter_names)?;
+        }
+        if self.since_ms != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("sinceMs", ToString::to_string(&self.since_ms).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for DelayedLock {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "key",
+            "delay_ms",
+            "delayMs",
+            "waiters",
+            "waiter_names",
+            "waiterNames",
+            "since_ms",
+            "sinceMs",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Key,
+            DelayMs,
+            Waiters,
+            WaiterNames,
+            SinceMs,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "key" => Ok(GeneratedField::Key),
+                            "delayMs" | "delay_ms" => Ok(GeneratedField::DelayMs),
+                            "waiters" => Ok(GeneratedField::Waiters),
+                            "waiterNames" | "waiter_names" => Ok(GeneratedField::WaiterNames),
+                            "sinceMs" | "since_ms" => Ok(GeneratedField::SinceMs),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = DelayedLock;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.DelayedLock")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<DelayedLock, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut key__ = None;
+                let mut delay_ms__ = None;
+                let mut waiters__ = None;
+                let mut waiter_names__ = None;
+                let mut since_ms__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Key => {
+                            if key__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("key"));
+                            }
+                            key__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::DelayMs => {
+                            if delay_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("delayMs"));
+                            }
+                            delay_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Waiters => {
+                            if waiters__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("waiters"));
+                            }
+                            waiters__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::WaiterNames => {
+                            if waiter_names__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("waiterNames"));
+                            }
+                            waiter_names__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::SinceMs => {
+                            if since_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("sinceMs"));
+                            }
+                            since_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(DelayedLock {
+                    key: key__.unwrap_or_default(),
+                    delay_ms: delay_ms__.unwrap_or_default(),
+                    waiters: waiters__.unwrap_or_default(),
+                    waiter_names: waiter_names__.unwrap_or_default(),
+                    since_ms: since_ms__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.DelayedLock", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for DeleteKeyRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -11735,6 +11909,12 @@ impl serde::Serialize for HeldLock {
         if self.waiters != 0 {
             len += 1;
         }
+        if !self.waiter_names.is_empty() {
+            len += 1;
+        }
+        if self.since_ms != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.HeldLock", len)?;
         if !self.key.is_empty() {
             struct_ser.serialize_field("key", &self.key)?;
@@ -11750,6 +11930,14 @@ impl serde::Serialize for HeldLock {
         if self.waiters != 0 {
             struct_ser.serialize_field("waiters", &self.waiters)?;
         }
+        if !self.waiter_names.is_empty() {
+            struct_ser.serialize_field("waiterNames", &self.waiter_names)?;
+        }
+        if self.since_ms != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("sinceMs", ToString::to_string(&self.since_ms).as_str())?;
+        }
         struct_ser.end()
     }
 }
@@ -11764,6 +11952,10 @@ impl<'de> serde::Deserialize<'de> for HeldLock {
             "fence",
             "holder",
             "waiters",
+            "waiter_names",
+            "waiterNames",
+            "since_ms",
+            "sinceMs",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -11772,6 +11964,8 @@ impl<'de> serde::Deserialize<'de> for HeldLock {
             Fence,
             Holder,
             Waiters,
+            WaiterNames,
+            SinceMs,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -11798,6 +11992,8 @@ impl<'de> serde::Deserialize<'de> for HeldLock {
                             "fence" => Ok(GeneratedField::Fence),
                             "holder" => Ok(GeneratedField::Holder),
                             "waiters" => Ok(GeneratedField::Waiters),
+                            "waiterNames" | "waiter_names" => Ok(GeneratedField::WaiterNames),
+                            "sinceMs" | "since_ms" => Ok(GeneratedField::SinceMs),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -11821,6 +12017,8 @@ impl<'de> serde::Deserialize<'de> for HeldLock {
                 let mut fence__ = None;
                 let mut holder__ = None;
                 let mut waiters__ = None;
+                let mut waiter_names__ = None;
+                let mut since_ms__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Key => {
@@ -11851,6 +12049,20 @@ impl<'de> serde::Deserialize<'de> for HeldLock {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::WaiterNames => {
+                            if waiter_names__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("waiterNames"));
+                            }
+                            waiter_names__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::SinceMs => {
+                            if since_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("sinceMs"));
+                            }
+                            since_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -11861,6 +12073,8 @@ impl<'de> serde::Deserialize<'de> for HeldLock {
                     fence: fence__.unwrap_or_default(),
                     holder: holder__,
                     waiters: waiters__.unwrap_or_default(),
+                    waiter_names: waiter_names__.unwrap_or_default(),
+                    since_ms: since_ms__.unwrap_or_default(),
                 })
             }
         }
@@ -17411,6 +17625,9 @@ impl serde::Serialize for ListLocksResponse {
         if self.recovery_wait_ms != 0 {
             len += 1;
         }
+        if !self.delayed.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ListLocksResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
@@ -17423,6 +17640,9 @@ impl serde::Serialize for ListLocksResponse {
         }
         if self.recovery_wait_ms != 0 {
             struct_ser.serialize_field("recoveryWaitMs", &self.recovery_wait_ms)?;
+        }
+        if !self.delayed.is_empty() {
+            struct_ser.serialize_field("delayed", &self.delayed)?;
         }
         struct_ser.end()
     }
@@ -17440,6 +17660,7 @@ impl<'de> serde::Deserialize<'de> for ListLocksResponse {
             "nextPageToken",
             "recovery_wait_ms",
             "recoveryWaitMs",
+            "delayed",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -17448,6 +17669,7 @@ impl<'de> serde::Deserialize<'de> for ListLocksResponse {
             Locks,
             NextPageToken,
             RecoveryWaitMs,
+            Delayed,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -17474,6 +17696,7 @@ impl<'de> serde::Deserialize<'de> for ListLocksResponse {
                             "locks" => Ok(GeneratedField::Locks),
                             "nextPageToken" | "next_page_token" => Ok(GeneratedField::NextPageToken),
                             "recoveryWaitMs" | "recovery_wait_ms" => Ok(GeneratedField::RecoveryWaitMs),
+                            "delayed" => Ok(GeneratedField::Delayed),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -17497,6 +17720,7 @@ impl<'de> serde::Deserialize<'de> for ListLocksResponse {
                 let mut locks__ = None;
                 let mut next_page_token__ = None;
                 let mut recovery_wait_ms__ = None;
+                let mut delayed__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -17525,6 +17749,12 @@ impl<'de> serde::Deserialize<'de> for ListLocksResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Delayed => {
+                            if delayed__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("delayed"));
+                            }
+                            delayed__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -17535,6 +17765,7 @@ impl<'de> serde::Deserialize<'de> for ListLocksResponse {
                     locks: locks__.unwrap_or_default(),
                     next_page_token: next_page_token__.unwrap_or_default(),
                     recovery_wait_ms: recovery_wait_ms__.unwrap_or_default(),
+                    delayed: delayed__.unwrap_or_default(),
                 })
             }
         }

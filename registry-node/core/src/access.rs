@@ -12,7 +12,7 @@ mod tests;
 use std::{
     net::IpAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -46,6 +46,8 @@ struct Policy {
     /// The hashes of the root tokens. Authentication is off if there are none.
     root: Vec<TokenHash>,
     anonymous: Vec<AnonymousRule>,
+    /// See [`Access::anonymous_key_revision`].
+    anonymous_key_revision: OnceLock<u64>,
 }
 
 /// What a request presented to identify its sender. It holds no secret.
@@ -118,7 +120,17 @@ impl Access {
     pub fn reload(&self, config: &AccessConfig) -> Result<(), ConfigError> {
         let root = config.root_token_hashes()?;
         self.reopen_audit_log(config)?;
-        self.0.policy.store(Arc::new(Policy { root, anonymous: config.anonymous.clone() }));
+        let old = self.0.policy.load_full();
+        let anonymous_key_revision = if old.anonymous == config.anonymous {
+            old.anonymous_key_revision.clone()
+        } else {
+            OnceLock::new()
+        };
+        self.0.policy.store(Arc::new(Policy {
+            root,
+            anonymous: config.anonymous.clone(),
+            anonymous_key_revision,
+        }));
         self.notify();
         Ok(())
     }
@@ -131,6 +143,12 @@ impl Access {
     /// Returns whether authentication is on.
     pub fn is_enabled(&self) -> bool {
         !self.0.policy.load().root.is_empty()
+    }
+
+    /// Returns a revision of the key store from which the anonymous grants have been as they are. The first call after a
+    /// change of the grants sets it to `current`, so the node must have caught up.
+    pub(crate) fn anonymous_key_revision(&self, current: u64) -> u64 {
+        *self.0.policy.load().anonymous_key_revision.get_or_init(|| current)
     }
 
     /// Returns whether `text` is a root token.

@@ -52,7 +52,10 @@ pub use self::{
     handle::{Client, Registry},
     hosts::HostFiles,
     internal::Audience,
-    keys::{Acquisition, HeldLock, KeyPage, KeyPageRequest, KeyRead, LockList, LockRequest, Transacted},
+    keys::{
+        Acquisition, KeyPage, KeyPageRequest, KeyRead, ListedLock, LockList, LockRequest, LockState,
+        Transacted,
+    },
     lookups::{Lookup, RecentChanges, Visibility},
     pages::PageRequest,
     pauses::Pause,

@@ -1,10 +1,12 @@
-//! Times sessions and lock delays on the leader, and proposes their expiry.
+//! Times sessions and lock delays on the leader, and proposes their expiry. It also ends the sessions of tokens that are
+//! no longer valid.
 //!
 //! A renewal needs no log entry. It is acknowledged only under the leader lease, and every later leader starts all
 //! timers again, so a session lasts for its lifetime after the renewal was sent. An expiry names its term, so the
 //! catalog refuses a late one from a deposed leader. Unlike leases, sessions have no brake on mass expiry.
 
 mod deadlines;
+pub(crate) mod orphans;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock},
@@ -12,9 +14,10 @@ use std::{
 };
 
 use failpoints::Bug;
+use futures_util::future::try_join_all;
 use registry_catalog::{
     Outcome, Proposal,
-    keys::{EXPIRE_MAX, KeyCommand, Session, Timer},
+    keys::{EXPIRE_MAX, KeyCommand, KeyResult, Session, Timer},
 };
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -85,7 +88,9 @@ impl SessionKeeper {
         let expire = async {
             loop {
                 sleep(TICK).await;
-                match self.expire(audit.get()).await {
+                // Orphans go first, so that an expiry cannot hand a lock to one of them.
+                let orphans = self.end_orphans(audit.get()).await;
+                match orphans.and(self.expire(audit.get()).await) {
                     Ok(()) | Err(Error::NoLeader) => {}
                     Err(error) => {
                         warn!(%error, "failed to expire sessions or lock delays, will retry");
@@ -131,19 +136,33 @@ impl SessionKeeper {
         Ok(())
     }
 
-    fn record(&self, session: &Session, revision: u64, audit: Option<&AuditLog>) {
-        let (id, name) = (&*session.id, session.spec.name.as_str());
-        info!(session = id, name, "a session expired");
-        self.metrics.keys.session_expired();
-        if let Some(audit) = audit {
-            let fields = || {
-                json!({
-                    "operation": "expire_session", "identity": "registry", "session": id, "name": name,
-                    "keyRevision": revision,
-                })
-            };
-            audit.change(fields).finish_as("ok");
+    /// Ends the sessions whose token is no longer valid.
+    async fn end_orphans(&self, audit: Option<&AuditLog>) -> Result<(), Error> {
+        self.consensus.confirmed_term().ok_or(Error::NoLeader)?;
+        for sessions in orphans::find(&self.watchable).chunks(EXPIRE_MAX) {
+            try_join_all(Vec::from_iter(sessions.iter().map(|session| self.end_orphan(session, audit))))
+                .await?;
         }
+        Ok(())
+    }
+
+    async fn end_orphan(&self, session: &Session, audit: Option<&AuditLog>) -> Result<(), Error> {
+        let cause = registry_cause("the session's token is no longer valid").now();
+        let effect = self.consensus.propose_here(Proposal::new(orphans::end(session).into(), cause)).await?;
+        if let Outcome::Keys(outcome) = effect.outcome
+            && outcome.result == (KeyResult::Ended { found: true })
+        {
+            let (id, token) = (&*session.id, session.owner.as_str());
+            info!(session = id, token, "ended a session whose token is no longer valid");
+            audit_end(audit, "end_session", session, outcome.revision);
+        }
+        Ok(())
+    }
+
+    fn record(&self, session: &Session, revision: u64, audit: Option<&AuditLog>) {
+        info!(session = &*session.id, name = session.spec.name.as_str(), "a session expired");
+        self.metrics.keys.session_expired();
+        audit_end(audit, "expire_session", session, revision);
     }
 
     /// Brings the table up to date with the catalog's timers.
@@ -184,5 +203,18 @@ impl SessionKeeper {
         let deposed = !matches!(self.consensus.leader_state(), LeaderState::Here { .. });
         table.take_if(|_| deposed);
         deposed
+    }
+}
+
+/// Writes the audit line of a session that the registry has ended.
+fn audit_end(audit: Option<&AuditLog>, operation: &str, session: &Session, revision: u64) {
+    let fields = || {
+        json!({
+            "operation": operation, "identity": "registry", "session": &*session.id, "name": session.spec.name,
+            "keyRevision": revision,
+        })
+    };
+    if let Some(audit) = audit {
+        audit.change(fields).finish_as("ok");
     }
 }

@@ -20,6 +20,10 @@ pub struct AdapterArgs {
     /// Listen address for Consul's HTTP API, usually on port 8500
     #[arg(long, env = "REGISTRY_CONSUL", value_name = "ADDRESS", value_parser = Value(values::listen_address))]
     pub consul: Option<SocketAddr>,
+    /// Accept Consul sessions that have neither a TTL nor a service's check. If the client of such a session dies, its
+    /// locks stay held until an operator ends the session
+    #[arg(long, env = "REGISTRY_CONSUL_SESSIONS_WITHOUT_TTL", value_parser = clap::builder::BoolishValueParser::new())]
+    pub consul_sessions_without_ttl: bool,
     /// Listen address for Eureka's REST API, usually on port 8761
     #[arg(long, env = "REGISTRY_EUREKA", value_name = "ADDRESS", value_parser = Value(values::listen_address))]
     pub eureka: Option<SocketAddr>,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{KeyCommand, Op, SessionSpec};
+use super::{Action, KeyCommand, Op, SessionSpec};
 use crate::{Invalid, check_label};
 
 /// Maximum length of a key.
@@ -21,6 +21,8 @@ pub const READ_BYTES_MAX: usize = 3 << 20;
 pub const READ_BYTES_MAX_WRITING: usize = 16 << 10;
 /// The default limit of [`Keys::bytes`](super::Keys::bytes).
 pub const STORE_BYTES_DEFAULT: u64 = 64 << 20;
+/// How far locks may take the store beyond its limit. It is room for a lock with a short name for every session.
+pub const LOCK_RESERVE_BYTES: u64 = 4 << 20;
 /// What a key counts besides its name and value: about the memory that it takes.
 pub const ENTRY_OVERHEAD_BYTES: usize = 192;
 /// Maximum number of timers in one expiry, which must fit a proposal.
@@ -37,6 +39,8 @@ const SESSION_ID_BYTES_MAX: usize = 64;
 const SESSION_BYTES_MAX: usize = 4 << 10;
 /// JavaScript reads numbers exactly up to this one. The time in microseconds reaches it in 2255.
 const REVISION_MAX: u64 = 1 << 53;
+/// The flags with which Consul's clients mark the keys of a semaphore.
+const SEMAPHORE_FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 /// Why a command must not be proposed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -103,6 +107,18 @@ pub fn validate_ops(ops: &[Op]) -> Result<(), KeyError> {
     check_size("transaction", ops.iter().map(Op::bytes).sum(), TXN_BYTES_MAX, "bytes of keys and values")
 }
 
+/// Returns whether a transaction may use [`LOCK_RESERVE_BYTES`]: all that it stores are locks with small values.
+pub fn stores_only_locks(ops: &[Op]) -> bool {
+    ops.iter().all(|op| match &op.action {
+        Action::Acquire { value, .. }
+        | Action::Release { value, .. }
+        | Action::Put { value, flags: SEMAPHORE_FLAGS, expected: Some(_) } => {
+            value.len() <= LOCK_VALUE_BYTES_MAX
+        }
+        other => other.value().is_none(),
+    })
+}
+
 /// Checks a key: 1 to [`KEY_BYTES_MAX`] bytes without control characters.
 pub fn check_key(key: &str) -> Result<(), KeyError> {
     if key.is_empty() {
@@ -121,9 +137,8 @@ fn check_spec(spec: &SessionSpec) -> Result<(), KeyError> {
     check_label("node", &spec.node).map_err(KeyError::Invalid)?;
     if spec.ttl_ms > 0 {
         check_time("ttl_ms", spec.ttl_ms, TTL_MIN, TTL_MAX)?;
-    } else if spec.checks.is_empty() {
-        let why = "is missing, and the session has no check that can fail, so it would never end; set a TTL";
-        return Err(invalid("ttl_ms", why));
+    } else if spec.native {
+        return Err(invalid("ttl_ms", "is missing, so the session would never end; set a TTL"));
     }
     let delay_max = if spec.native { TTL_MAX } else { LOCK_DELAY_MAX };
     check_time("lock_delay_ms", spec.lock_delay_ms, Duration::ZERO, delay_max)?;

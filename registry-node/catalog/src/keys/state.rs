@@ -195,6 +195,11 @@ impl Keys {
         self.delays.get(key).is_some()
     }
 
+    /// Iterates in key order over the keys that are in a lock delay, with the timer and its whole length.
+    pub fn delays(&self) -> impl Iterator<Item = (&Key, (Timer, Duration))> {
+        self.delays.iter().map(|(key, span)| (key, span.as_delay()))
+    }
+
     /// Returns the whole length of the wait after a rebuild or a recovery, while it lasts.
     pub fn recovery_wait(&self) -> Option<Duration> {
         self.head.wait.map(|wait| wait.as_wait().1)

@@ -271,7 +271,13 @@ fn limits_are_named() {
         (txn(vec![delete("k"); 129]), "the limit is 128"),
         (txn(vec![put("k", VALUE_BYTES_MAX, None); 2]), "the limit is 655360"),
         (txn([delete("a\0b")]), "control character"),
-        (KeyCommand::CreateSession { id: "s".into(), spec: SessionSpec::default() }, "set a TTL"),
+        (
+            KeyCommand::CreateSession {
+                id: "s".into(),
+                spec: SessionSpec { ttl_ms: 0, ..session_spec(true) },
+            },
+            "set a TTL",
+        ),
     ] {
         let error = command.validate().expect_err(message).to_string();
         assert!(error.contains(message), "{error}");

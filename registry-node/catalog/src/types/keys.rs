@@ -58,7 +58,7 @@ pub struct SessionSpec {
     pub node: String,
     /// Whether the session comes from the native API, whose clients rely on their locks for a TTL after each renewal.
     pub native: bool,
-    /// The TTL, or 0 if only the checks end the session.
+    /// The TTL, or 0 if the session does not expire.
     pub ttl_ms: u32,
     /// How long the session's keys cannot be acquired after its end, unless a native client has ended it itself.
     pub lock_delay_ms: u32,

@@ -140,6 +140,9 @@ async fn follow_tokens(gate: Weak<Inner>) {
         if !gate.access.is_enabled() {
             continue;
         }
+        if gate.core.consensus.caught_up().is_ok() {
+            gate.access.anonymous_key_revision(gate.core.watchable.read_keys(|keys, _| keys.revision()));
+        }
         let now_ms = access::now_ms();
         let current = gate.core.watchable.read(|catalog| {
             let tokens = catalog.tokens();

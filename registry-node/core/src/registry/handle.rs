@@ -210,6 +210,24 @@ impl Registry {
         Error::PermissionDenied { why }
     }
 
+    /// Returns the key store's revision when the caller got its grants. The caller must not read earlier values, which
+    /// may have been deleted for that very reason.
+    pub(super) fn key_history_floor(&self) -> u64 {
+        let Session { core, access, identity, .. } = &*self.0;
+        let is_caught_up = core.consensus.caught_up().is_ok();
+        core.watchable.read_origins(|catalog, origins| {
+            let (name, current) = (identity.name(), catalog.keys().revision());
+            match catalog.tokens().get(name) {
+                Some(_) => origins.token_revision(name),
+                // The token has just been revoked.
+                None if identity.is_replicated() => current,
+                None if !identity.is_anonymous() => 0,
+                None if is_caught_up => access.anonymous_key_revision(current),
+                None => current,
+            }
+        })
+    }
+
     /// Returns whether `text` is one of this node's root tokens.
     pub(super) fn is_root_token(&self, text: &str) -> bool {
         self.0.access.is_root_token(text)

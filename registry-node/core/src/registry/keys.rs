@@ -1,5 +1,6 @@
 //! The calls for keys, sessions and locks, on any node. The native API and Consul's share them.
 
+mod lock_list;
 mod locks;
 mod reads;
 mod sessions;
@@ -15,7 +16,8 @@ use registry_catalog::{
 
 pub(super) use self::uploads::Uploads;
 pub use self::{
-    locks::{Acquisition, HeldLock, LockList, LockRequest},
+    lock_list::{ListedLock, LockList, LockState},
+    locks::{Acquisition, LockRequest},
     reads::{KeyPage, KeyPageRequest},
     writes::Transacted,
 };

@@ -88,7 +88,7 @@ impl Registry {
         Ok(core.read(|catalog| catalog.tokens().iter().cloned().collect()))
     }
 
-    /// Revokes a token and its invitations, and returns whether it existed.
+    /// Revokes a token and its invitations, ends its sessions, and returns whether it existed.
     pub async fn revoke_token(&self, name: &str, caller: Caller) -> Result<Answer<bool>, Error> {
         let core = self.authorize("revoke_token", Need::Admin)?;
         if name == ROOT {
@@ -99,6 +99,9 @@ impl Registry {
         core.require_tokens().await?;
         let Effect { revision, outcome } =
             self.propose(core, Command::RevokeToken { name: name.into() }, caller.clone()).await?;
+        if let Err(error) = Box::pin(self.end_sessions_of(core, name, &caller)).await {
+            warn!(%error, "cannot end the sessions of a revoked token, the leader will end them");
+        }
         // The call has succeeded, because an invitation is refused once its creator is revoked.
         if let Err(error) = Box::pin(self.revoke_invitations_of(core, name, &caller)).await {
             warn!(%error, "cannot update the invitations of a revoked token");

@@ -49,6 +49,12 @@ impl KeySelector {
             KeySelector::Prefix(prefix) => keys.prefix_revision(prefix),
         }
     }
+
+    /// Returns whether a reader at the revision `after` may need changes from the history up to the revision `floor`.
+    pub(crate) fn reaches_below(&self, keys: &Keys, after: u64, floor: u64) -> bool {
+        // The first change has the revision 2, so a reader at 0 misses no more than one at 1.
+        after.max(1) < floor && self.index(keys) > after
+    }
 }
 
 /// The response to a watch.
@@ -197,7 +203,7 @@ impl KeyHistory {
         selector: &'a KeySelector,
         after: u64,
     ) -> Option<impl Iterator<Item = &'a Change> + use<'a>> {
-        if after < self.floor && selector.index(keys) > after {
+        if selector.reaches_below(keys, after, self.floor) {
             return None;
         }
         let start = self.changes.partition_point(|change| change.revision <= after);

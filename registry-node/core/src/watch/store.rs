@@ -31,7 +31,7 @@ pub use self::{
     waiter::Waiter,
     watcher::{TooManyResets, Update, Watcher},
 };
-use super::{key_history::KeyHistory, key_topics::KeyTopics, topic::Topic};
+use super::{key_history::KeyHistory, key_origins::KeyOrigins, key_topics::KeyTopics, topic::Topic};
 use crate::ordered_watch;
 
 /// The maximum number of snapshots being sent at once. Each may keep the records of a different revision in memory.
@@ -80,6 +80,7 @@ struct State {
     settings_commit_times: CommitTimes,
     drain_starts: DrainStarts,
     key_history: KeyHistory,
+    key_origins: KeyOrigins,
     key_topics: KeyTopics,
 }
 
@@ -121,9 +122,13 @@ impl WatchableStore {
                 state.term = (term, state.catalog.revision());
             }
             for proposal in proposals {
+                let tokens_version = state.catalog.tokens().version();
                 let applied = Arc::make_mut(&mut state.catalog).apply(term, proposal);
+                if state.catalog.tokens().version() != tokens_version {
+                    state.note_token(&proposal.command);
+                }
                 if let Some(batch) = applied.keys {
-                    state.note_keys(batch);
+                    state.note_keys(batch, proposal.cause.at_ms);
                 }
                 if !applied.events.is_empty() {
                     let batch = Arc::new(Batch { revision: applied.revision, events: applied.events });
@@ -166,6 +171,7 @@ impl WatchableStore {
         let notifiers: Vec<_> = {
             let mut state = self.write();
             state.reset_keys(catalog.keys().revision());
+            state.key_origins = KeyOrigins::default();
             (state.catalog, state.index, state.drain_starts) = (Arc::new(catalog), index, drain_starts);
             state.commit_times = CommitTimes::after_snapshot(revision, Instant::now());
             state.settings_commit_times = CommitTimes::default();

@@ -32,12 +32,14 @@ pub struct Definition {
     pub spec: SessionSpec,
     /// The ids of the checks whose failure ends the session.
     pub checks: Vec<String>,
+    /// Whether an empty list turns off the default check, so that the session would have no check in Consul either.
+    pub wants_no_checks: bool,
 }
 
 /// Why a definition is refused.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
-    /// The body is malformed, or the session could never end.
+    /// The body is malformed.
     #[error(transparent)]
     Invalid(#[from] Error),
     /// The TTL is out of range. Patroni recognises the first words.
@@ -58,12 +60,10 @@ pub fn parse(body: &[u8]) -> Result<Definition, Refusal> {
     let lock_delay = lock_delay(&fields)?;
     let mut given = json!({ "TTL": ttl_text, "LockDelay": lock_delay.as_nanos() as u64 });
     let checks = checks(&fields, &mut given)?;
-    if ttl.is_none() && checks.is_empty() {
-        let why = "is missing, and the session has no check that can fail, so a dead holder would keep its locks. This \
-                   registry has no agents, and serfHealth always passes. Set a TTL such as \"15s\" and renew the session, \
-                   or name a service's check in ServiceChecks";
-        return Err(fields.invalid("TTL", why).into());
-    }
+    let lists = ["Checks", "NodeChecks"];
+    let wants_no_checks = checks.is_empty()
+        && lists.iter().any(|name| fields.is_container(name))
+        && !lists.iter().any(|name| fields.is_set(name));
     let delete_keys = match fields.text_or("Behavior", "release")? {
         "release" => false,
         "delete" => true,
@@ -79,7 +79,7 @@ pub fn parse(body: &[u8]) -> Result<Definition, Refusal> {
         attributes: vec![(GIVEN.to_owned(), given.to_string())],
         ..SessionSpec::default()
     };
-    Ok(Definition { spec, checks })
+    Ok(Definition { spec, checks, wants_no_checks })
 }
 
 /// Consul reads a number below 1,000 as seconds, and any other as nanoseconds.

@@ -64,11 +64,13 @@ fn is_listing(query: &Query) -> bool {
 }
 
 async fn read(State(consul): State<Consul>, call: Call, uri: Uri) -> Result<Response, Failure> {
-    if let Some(clean) = kv::cleaned(encoded_key(&uri)) {
-        return Ok(redirect(&clean, &uri));
-    }
     let query = &call.query;
     let key = key_of(&uri, is_listing(query))?;
+    if let Some(clean) = kv::cleaned(encoded_key(&uri))
+        && !Box::pin(exists(&consul, &call, &key)).await?
+    {
+        return Ok(redirect(&clean, &uri));
+    }
     if call.registry.has_key_grant() {
         match Box::pin(fetch(&consul, &call, &key, call.consistency()?, query.blocking()?)).await {
             Ok(Answer { header, value: found }) => {
@@ -81,6 +83,19 @@ async fn read(State(consul): State<Consul>, call: Call, uri: Uri) -> Result<Resp
         note_missing_grant(&consul, &call, &key);
     }
     blocking::respond_unchanging(&consul, query, StatusCode::NOT_FOUND.into_response()).await
+}
+
+/// Returns whether the caller can read something at exactly this path. The native API can write a key such as `a//b`,
+/// and a redirect would then show another key's value.
+async fn exists(consul: &Consul, call: &Call, key: &Key) -> Result<bool, Failure> {
+    if !call.registry.may_read_key(key) {
+        return Ok(false);
+    }
+    match fetch(consul, call, key, call.consistency()?, None).await {
+        Ok(found) => Ok(!found.value.value.is_empty()),
+        Err(Error::KeysUnsupported) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 async fn fetch(
@@ -147,8 +162,13 @@ fn note_missing_grant(consul: &Consul, call: &Call, key: &str) {
 }
 
 async fn put(State(consul): State<Consul>, call: Call, uri: Uri, body: Body) -> Result<Response, Failure> {
-    let action = kv::put(&call.query, &read_body_up_to(&consul.limits, body, VALUE_BYTES_MAX).await?)?;
-    write(&call, &uri, action).await
+    let value = read_body_up_to(&consul.limits, body, VALUE_BYTES_MAX).await.map_err(|mut rejection| {
+        if rejection.status == StatusCode::PAYLOAD_TOO_LARGE {
+            rejection.message = format!("Value exceeds {VALUE_BYTES_MAX} byte limit");
+        }
+        rejection
+    })?;
+    write(&call, &uri, kv::put(&call.query, &value)?).await
 }
 
 async fn delete(call: Call, uri: Uri) -> Result<Response, Failure> {

@@ -35,7 +35,12 @@ pub struct Failure {
 
 impl Failure {
     pub fn new(status: StatusCode, message: impl Into<String>) -> Failure {
-        Failure { status, message: message.into() }
+        let mut message = message.into();
+        // Clients look for these words and not for the status. Terraform then splits its state into several keys.
+        if status == StatusCode::PAYLOAD_TOO_LARGE {
+            message.insert_str(0, "Request is too large: ");
+        }
+        Failure { status, message }
     }
 
     pub fn bad_request(message: impl Into<String>) -> Failure {
@@ -61,6 +66,12 @@ impl From<Error> for Failure {
                 return Failure::new(StatusCode::FORBIDDEN, format!("ACL not found: {why}. {hint}"));
             }
             Error::PermissionDenied { why } => return Failure::denied(why),
+            Error::Consensus(consensus::Error::NoLeader) => {
+                return Failure::new(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    format!("No cluster leader: {error}"),
+                );
+            }
             Error::Invalid { .. } => StatusCode::BAD_REQUEST,
             Error::NotFound { .. } => StatusCode::NOT_FOUND,
             Error::Precondition { .. } | Error::Superseded { .. } => StatusCode::CONFLICT,

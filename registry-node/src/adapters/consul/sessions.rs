@@ -27,6 +27,12 @@ use super::{
 };
 use crate::adapters::read_body;
 
+/// The client expects its agent's check to end the session when its host dies.
+const NO_TTL: &str = "TTL is missing, and the session has no check that can fail, so a dead holder would keep its locks. \
+    This registry has no agents, and serfHealth always passes. Set a TTL such as \"15s\" and renew the session, or name a \
+    service's check in ServiceChecks. For a session that lasts until it is destroyed, send \"Checks\": [], or start the \
+    nodes with --consul-sessions-without-ttl (consulSessionsWithoutTtl)";
+
 pub(super) fn routes() -> Router<Consul> {
     Router::new()
         .route("/v1/session/create", put(create))
@@ -38,13 +44,21 @@ pub(super) fn routes() -> Router<Consul> {
 }
 
 async fn create(State(consul): State<Consul>, call: Call, body: Body) -> Result<Response, Failure> {
-    let Definition { mut spec, checks } = match session::parse(&read_body(&consul.limits, body).await?) {
-        Ok(definition) => definition,
-        Err(Refusal::Invalid(error)) => return Err(error.into()),
-        Err(ttl @ Refusal::Ttl(_)) => {
-            return Err(Failure::new(StatusCode::INTERNAL_SERVER_ERROR, ttl.to_string()));
-        }
-    };
+    let Definition { mut spec, checks, wants_no_checks } =
+        match session::parse(&read_body(&consul.limits, body).await?) {
+            Ok(definition) => definition,
+            Err(Refusal::Invalid(error)) => return Err(error.into()),
+            Err(ttl @ Refusal::Ttl(_)) => {
+                return Err(Failure::new(StatusCode::INTERNAL_SERVER_ERROR, ttl.to_string()));
+            }
+        };
+    if spec.ttl_ms == 0
+        && checks.is_empty()
+        && !wants_no_checks
+        && !consul.settings.consul_sessions_without_ttl
+    {
+        return Err(Failure::bad_request(NO_TTL));
+    }
     if spec.node.is_empty() {
         spec.node = find::agent(&call)?.to_string();
     }

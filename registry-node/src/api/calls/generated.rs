@@ -82,7 +82,7 @@ pub(super) fn bind(served: &mut Served) {
     served.grpc::<v1::ListKeysRequest, v1::ListKeysResponse, _>(&calls::KEYS_LIST_KEYS, keys::list_keys);
     served.rest::<v1::ListKeysRequest, v1::ListKeysResponse, _>(&calls::KEYS_LIST_KEYS, keys::list_keys, Reads::All);
     served.grpc::<v1::PutKeyRequest, v1::PutKeyResponse, _>(&calls::KEYS_PUT_KEY, keys::put_key);
-    served.rest::<v1::PutKeyRequest, v1::PutKeyResponse, _>(&calls::KEYS_PUT_KEY, keys::put_key, Reads::All);
+    served.custom_rest(&calls::KEYS_PUT_KEY, keys::put_key_over_rest);
     served.grpc::<v1::TransactRequest, v1::TransactResponse, _>(&calls::KEYS_TRANSACT, keys::transact);
     served.rest::<v1::TransactRequest, v1::TransactResponse, _>(&calls::KEYS_TRANSACT, keys::transact, Reads::All);
     served.grpc::<v1::WatchKeysRequest, v1::WatchKeysResponse, _>(&calls::KEYS_WATCH_KEYS, keys::watch_keys);

@@ -4,6 +4,7 @@ pub mod convert;
 
 use std::{sync::Arc, time::Duration};
 
+use axum::{extract::Request, response::Response};
 use futures_util::future::{join, join_all};
 use proto::registry::v1 as pb;
 use registry_catalog::keys::{Action, Entry, Key, Op};
@@ -11,10 +12,17 @@ use registry_core::registry::{
     Answer, Caller, Consistency, Error, KeyPageRequest, KeyRead, KeySelector, Transacted,
 };
 
-use super::client::Client;
+use super::{client::Client, rest::respond};
 use crate::{
-    api::convert::{consistency, header, invalid},
-    http::error::call_error,
+    api::{
+        convert::{consistency, header, invalid},
+        request::{read_fields, with_body, with_fields},
+    },
+    http::{
+        error::call_error,
+        input::{self, Body},
+        reply::Problem,
+    },
 };
 
 /// Maximum duration of a long poll. A longer `wait_ms` is shortened.
@@ -54,6 +62,19 @@ pub async fn list_keys(request: pb::ListKeysRequest, client: Client) -> Result<p
     (response.store_bytes, response.store_bytes_max) =
         (page.store_bytes, client.api.limits.key_store_bytes_max);
     Ok(response)
+}
+
+/// Refuses a request without a body, which would empty the key. It usually comes from a script whose input has failed.
+pub async fn put_key_over_rest(client: Client, request: Request) -> Result<Response, Problem> {
+    let (mut parts, body) = with_body(request, &client.api).await?;
+    let message: pb::PutKeyRequest = with_fields(&mut parts, Body::Optional(&body), read_fields).await?;
+    if matches!(body.trim_ascii(), b"" | b"null")
+        && !input::has_parameter(parts.uri.query().unwrap_or_default(), "value")
+    {
+        let why = r#"is missing, because the request has no body: send {"value":"BASE64"}, or {"value":""} for an empty value"#;
+        return Err(client.api.problem(invalid("value", why)));
+    }
+    respond(put_key, message, client).await
 }
 
 pub async fn put_key(request: pb::PutKeyRequest, client: Client) -> Result<pb::PutKeyResponse, Error> {

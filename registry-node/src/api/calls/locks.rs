@@ -6,7 +6,7 @@ use proto::registry::v1 as pb;
 use registry_catalog::keys::{Session, SessionSpec};
 use registry_core::{
     consensus,
-    registry::{Acquisition, Consistency, Error, HeldLock, LockRequest},
+    registry::{Acquisition, Consistency, Error, ListedLock, LockRequest, LockState},
 };
 
 use super::{
@@ -125,11 +125,13 @@ pub async fn list_locks(
     let answer = client.registry.list_locks(&request.prefix, &after).await?;
     let (mut response, page) = (pb::ListLocksResponse::default(), answer.value);
     response.header = Some(header(&answer.header));
-    response.locks = page.locks.iter().map(lock).collect();
     if let Some(last) = page.locks.last().filter(|_| page.more) {
-        response.next_page_token = page_token(&answer.header.cluster_id, 0, &last.entry.key);
+        response.next_page_token = page_token(&answer.header.cluster_id, 0, &last.key);
     }
     response.recovery_wait_ms = page.recovery_wait.map_or(0, |wait| wait.as_millis() as u32);
+    for lock in page.locks {
+        add_lock(&mut response, lock);
+    }
     Ok(response)
 }
 
@@ -152,9 +154,27 @@ fn session(Session { id, spec, owner, create_rev, .. }: &Session) -> pb::Session
     info
 }
 
-fn lock(HeldLock { entry, holder, waiters }: &HeldLock) -> pb::HeldLock {
-    let mut lock = pb::HeldLock::default();
-    (lock.key, lock.fence) = (entry.key.to_string(), entry.meta.fence);
-    (lock.holder, lock.waiters) = (Some(session(holder)), *waiters as u32);
-    lock
+fn add_lock(response: &mut pb::ListLocksResponse, listed: ListedLock) {
+    let ListedLock { key, state, since_ms, waiters, waiter_names } = listed;
+    match state {
+        LockState::Held { holder, fence } => {
+            let mut lock = pb::HeldLock::default();
+            lock.key = key.to_string();
+            lock.fence = fence;
+            lock.holder = Some(session(&holder));
+            lock.since_ms = since_ms.unwrap_or(0);
+            lock.waiters = waiters as u32;
+            lock.waiter_names = waiter_names;
+            response.locks.push(lock);
+        }
+        LockState::Delayed(length) => {
+            let mut lock = pb::DelayedLock::default();
+            lock.key = key.to_string();
+            lock.delay_ms = length.as_millis() as u32;
+            lock.since_ms = since_ms.unwrap_or(0);
+            lock.waiters = waiters as u32;
+            lock.waiter_names = waiter_names;
+            response.delayed.push(lock);
+        }
+    }
 }

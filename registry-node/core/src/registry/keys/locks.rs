@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use registry_catalog::{
     Role, check_name,
-    keys::{Entry, Failure, Key, KeyCommand, KeyResult, Keys, Session, SessionId, Value},
+    keys::{Failure, Key, KeyCommand, KeyResult, Keys, LOCK_RESERVE_BYTES, Session, SessionId, Value},
 };
 use tokio::time::Instant;
 
@@ -15,9 +15,6 @@ use crate::{
     registry::{Answer, Caller, Consistency, Core, Error, Registry},
     watch::KeyTopic,
 };
-
-/// The most locks in a page. With its key and its holder, each can have 6 KiB.
-const PAGE_SIZE: usize = 500;
 
 /// A request for a lock.
 #[derive(Clone, Debug, Default)]
@@ -49,28 +46,6 @@ pub enum Acquisition {
     },
 }
 
-/// A key that a session holds.
-#[derive(Clone, Debug)]
-pub struct HeldLock {
-    /// The key.
-    pub entry: Arc<Entry>,
-    /// The session.
-    pub holder: Arc<Session>,
-    /// The length of its queue.
-    pub waiters: usize,
-}
-
-/// A page of locks.
-#[derive(Clone, Debug)]
-pub struct LockList {
-    /// Sorted by key.
-    pub locks: Vec<HeldLock>,
-    /// Whether another page follows.
-    pub more: bool,
-    /// The full length of the wait after a rebuild or a recovery, while it lasts.
-    pub recovery_wait: Option<Duration>,
-}
-
 impl Registry {
     /// Acquires a lock. A call that waits counts as a watcher of the client at `peer`.
     pub async fn acquire_lock(
@@ -82,11 +57,12 @@ impl Registry {
         let LockRequest { key, session, value, wait } = request;
         let core = self.authorize_key("acquire_lock", Role::KeyWrite, &key)?;
         check_name("session", &session)?;
-        let (queue, deadline, bytes_max) =
-            (!wait.is_zero(), Instant::now() + wait, core.limits.key_store_bytes_max);
+        let queue = !wait.is_zero();
+        let deadline = Instant::now() + wait;
+        let bytes_max = core.limits.key_store_bytes_max + LOCK_RESERVE_BYTES;
         let _permit = core.watcher_permit(peer.filter(|_| queue))?;
         if queue && self.is_in_queue(core, &key, &session).await? {
-            return Ok(core.answer(self.while_valid(core.await_lock(&key, &session, 0, deadline)).await?));
+            return Ok(core.answer(self.await_turn(core.await_lock(&key, &session, 0, deadline)).await?));
         }
         let command =
             KeyCommand::Lock { key: key.clone(), value, session: session.clone(), queue, bytes_max };
@@ -95,7 +71,7 @@ impl Registry {
             KeyResult::Locked { fence } => Acquisition::Acquired { fence },
             KeyResult::Queued => {
                 let waited =
-                    self.while_valid(core.await_lock(&key, &session, outcome.revision, deadline)).await;
+                    self.await_turn(core.await_lock(&key, &session, outcome.revision, deadline)).await;
                 waited.map_err(in_queue)?
             }
             KeyResult::Failed(failures) => match failures.first().ok_or_else(reused_sequence)? {
@@ -130,25 +106,16 @@ impl Registry {
         self.propose_end(core, "end_lock_wait", command, caller).await
     }
 
-    /// Lists the held keys with `prefix` that the caller may read, from after the key `after`.
-    pub async fn list_locks(&self, prefix: &str, after: &str) -> Result<Answer<LockList>, Error> {
-        let (core, parts) = self.authorize_prefix("list_locks", prefix)?;
-        self.fresh_keys(core, "list_locks", Consistency::Linearizable).await?;
-        let is_wanted = |key: &str| key > after && parts.iter().any(|part| key.starts_with(*part));
-        Ok(core.read(|catalog| {
-            let keys = catalog.keys();
-            let held =
-                keys.sessions().flat_map(|holder| keys.held_by(&holder.id).map(move |entry| (entry, holder)));
-            let mut held = Vec::from_iter(held.filter(|(entry, _)| is_wanted(&entry.key)));
-            held.sort_unstable_by(|a, b| a.0.key.cmp(&b.0.key));
-            let more = held.len() > PAGE_SIZE;
-            let locks = held.into_iter().take(PAGE_SIZE).map(|(entry, holder)| HeldLock {
-                entry: entry.clone(),
-                holder: holder.clone(),
-                waiters: keys.waiters(&entry.key).count(),
-            });
-            LockList { locks: locks.collect(), more, recovery_wait: keys.recovery_wait() }
-        }))
+    /// Runs the wait for a lock. A revocation also ends the session, and the error then names the revocation.
+    async fn await_turn(
+        &self,
+        wait: impl Future<Output = Result<Acquisition, Error>>,
+    ) -> Result<Acquisition, Error> {
+        let result = self.while_valid(wait).await;
+        if let Err(Error::NoSession { .. }) = result {
+            self.check_not_revoked("acquire_lock")?;
+        }
+        result
     }
 
     /// Returns whether the caller's session is already waiting, so that a repeated call needs no log entry.

@@ -8,7 +8,10 @@ use registry_catalog::{
 };
 
 use super::KeyRead;
-use crate::registry::{Answer, Consistency, Error, Registry};
+use crate::{
+    registry::{Answer, Consistency, Error, Registry},
+    watch::KeySelector,
+};
 
 /// A page ends with the entry that takes it past this size.
 const PAGE_BYTES: usize = 1 << 20;
@@ -91,12 +94,17 @@ impl Registry {
             Some(_) => Consistency::Linearizable,
         };
         self.fresh_keys(core, "list_keys", consistency).await?;
+        let floor = self.key_history_floor();
         let mut page = core.watchable.read_keys(|keys, history| {
             let (revision, after) =
                 after.as_ref().map_or((keys.revision(), ""), |(revision, key)| (*revision, &**key));
             if revision > keys.revision() {
                 let why = "is not from this cluster: list again from the first page".into();
                 return Err(Error::Invalid { field: "page_token".into(), why });
+            }
+            // A client can make up a page token for any revision.
+            if KeySelector::Prefix(prefix.clone()).reaches_below(keys, revision, floor) {
+                return Err(Error::Compacted { asked: revision, oldest: floor });
             }
             let mut entries = Vec::new();
             for part in parts {

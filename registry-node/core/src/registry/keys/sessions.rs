@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use futures_util::future::try_join_all;
 use registry_catalog::{
     check_name,
-    keys::{KeyCommand, KeyResult, Session, SessionSpec},
+    keys::{EXPIRE_MAX, KeyCommand, KeyResult, Session, SessionSpec},
 };
 use tokio::time::Instant;
 
@@ -13,6 +14,7 @@ use crate::{
     access::Need,
     leader::{Call, Response},
     registry::{Answer, Caller, Consistency, Core, Error, Registry, barriers::unexpected},
+    sessions::orphans,
     sim_context::random_uuid,
 };
 
@@ -75,6 +77,27 @@ impl Registry {
         let any_owner = self.identity().meets(Need::Admin);
         let command = KeyCommand::EndSession { id: id.into(), by_holder, any_owner, delay_ms };
         self.propose_end(core, "end_session", command, caller).await
+    }
+
+    /// Ends the sessions of a token that has just been revoked. The leader would do so too, but only at its next tick.
+    pub(in crate::registry) async fn end_sessions_of(
+        &self,
+        core: &Core,
+        token: &str,
+        caller: &Caller,
+    ) -> Result<(), Error> {
+        core.fresh(Consistency::Linearizable, 0).await?;
+        let mut sessions = orphans::find(&core.watchable);
+        sessions.retain(|session| session.owner == token);
+        for sessions in sessions.chunks(EXPIRE_MAX) {
+            let mut ends = Vec::new();
+            for session in sessions {
+                let caller = Caller { origin: None, ..caller.clone() };
+                ends.push(self.propose_end(core, "end_session", orphans::end(session), caller));
+            }
+            try_join_all(ends).await?;
+        }
+        Ok(())
     }
 
     /// Reads one session.

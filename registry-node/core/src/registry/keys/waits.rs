@@ -32,6 +32,7 @@ impl Registry {
         if !is_ours || !core.has_key_revision(after).await? {
             return Ok(core.answer(KeyChanges::compacted(after)));
         }
+        let floor = self.key_history_floor();
         let poll = async {
             loop {
                 let waiter = core
@@ -39,6 +40,9 @@ impl Registry {
                     .key_waiter(KeyTopic::keys(&selector))
                     .ok_or_else(|| core.too_many_watchers())?;
                 let changes = core.watchable.read_keys(|keys, history| {
+                    if selector.reaches_below(keys, after, floor) {
+                        return KeyChanges::compacted(after);
+                    }
                     history.changes(keys, &selector, after, |key| self.may_read_key(key))
                 });
                 core.check_contact()?;

@@ -2,7 +2,10 @@
 
 use registry_catalog::{
     Outcome, Refusal, Role,
-    keys::{Action, Failure, KeyCommand, KeyOutcome, KeyRefusal, KeyResult, Op, OpResult, validate_ops},
+    keys::{
+        Action, Failure, KeyCommand, KeyOutcome, KeyRefusal, KeyResult, LOCK_RESERVE_BYTES, Op, OpResult,
+        stores_only_locks, validate_ops,
+    },
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -39,7 +42,8 @@ impl Registry {
         };
         let core: &Core = self.authorize(operation, ops.first().map_or(READ_ANY, need))?;
         ops.iter().skip(1).try_for_each(|op| self.require(operation, need(op)))?;
-        let bytes_max = core.limits.key_store_bytes_max;
+        let reserve = if stores_only_locks(&ops) { LOCK_RESERVE_BYTES } else { 0 };
+        let bytes_max = core.limits.key_store_bytes_max + reserve;
         let KeyOutcome { revision, result } = if ops.iter().any(|op| op.action.is_write()) {
             self.propose_keys(core, operation, KeyCommand::Txn { ops, bytes_max }, caller).await?
         } else {

@@ -2,18 +2,33 @@
 
 use std::sync::atomic::Ordering;
 
-use registry_catalog::keys::{KeyBatch, Keys};
+use registry_catalog::{
+    Catalog, Command,
+    keys::{KeyBatch, Keys},
+};
 use tokio::time::{Instant, timeout_at};
 
 use super::{State, WatchableStore};
 use crate::{
     ordered_watch,
-    watch::{key_history::KeyHistory, key_topics::KeyTopic},
+    watch::{key_history::KeyHistory, key_origins::KeyOrigins, key_topics::KeyTopic},
 };
 
 impl State {
-    /// Publishes a batch that the catalog has just applied.
-    pub(super) fn note_keys(&mut self, batch: KeyBatch) {
+    /// Records a command that has just changed the tokens.
+    pub(super) fn note_token(&mut self, command: &Command) {
+        match command {
+            Command::CreateToken { token, .. } => {
+                self.key_origins.note_token_created(&token.name, self.catalog.keys().revision());
+            }
+            Command::RevokeToken { name } => self.key_origins.note_token_revoked(name),
+            _ => {}
+        }
+    }
+
+    /// Publishes a batch that the catalog has just applied, and that was proposed at the Unix time `at_ms`.
+    pub(super) fn note_keys(&mut self, batch: KeyBatch, at_ms: u64) {
+        self.key_origins.note_batch(&batch, at_ms);
         if batch.reset {
             return self.reset_keys(batch.revision);
         }
@@ -35,6 +50,12 @@ impl WatchableStore {
     pub(crate) fn read_keys<T>(&self, query: impl FnOnce(&Keys, &KeyHistory) -> T) -> T {
         let state = self.state();
         query(state.catalog.keys(), &state.key_history)
+    }
+
+    /// Like [`WatchableStore::read_keys`], for a query about the origins of tokens or locks.
+    pub(crate) fn read_origins<T>(&self, query: impl FnOnce(&Catalog, &KeyOrigins) -> T) -> T {
+        let state = self.state();
+        query(&state.catalog, &state.key_origins)
     }
 
     /// Creates a waiter. Returns `None` at the watcher limit.
