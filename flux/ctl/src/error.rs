@@ -16,6 +16,8 @@ pub(crate) enum CliError {
     NoService { service: String, what: String },
     /// The operation is unsafe in the current state.
     Refused { what: String, hint: String },
+    /// The command has found that the caller lacks a grant, before the registry has refused a call.
+    Denied { what: String },
     /// The operation timed out.
     TimedOut { what: String, hint: String },
     /// Nodes are reachable, but none is the leader.
@@ -61,6 +63,9 @@ impl CliError {
                 (3, what, "list the registered services with `registryctl services`".to_owned())
             }
             CliError::TimedOut { what, hint } => (4, what, hint),
+            CliError::Denied { what } => {
+                (5, what, access_hint(ErrorKind::PermissionDenied).unwrap_or_default().to_owned())
+            }
             CliError::Refused { what, hint } => (6, what, hint),
             CliError::NoLeader => {
                 let hint = "retry in two seconds, in case an election is in progress. If the error persists, a majority of the nodes is down; start them";

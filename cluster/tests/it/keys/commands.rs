@@ -58,14 +58,15 @@ fn import_checks_the_whole_file_and_export_returns_it() {
         let record = |key: &str, value: &str| json!({ "key": key, "flags": u64::MAX, "value": value });
         for (bad, message) in [
             (record("z", "not base64"), "is not base64"),
-            (record("a", "AAAA"), "appears twice"),
             (record("", ""), "entry 2"),
-            (json!({ "key": "z" }), "missing field `value`"),
-            (json!({ "key": "z", "value": "", "namespace": "n" }), "unknown field `namespace`"),
+            (json!(["z", 0, "prod"]), "expected an object"),
         ] {
             let file = json!([record("a", ""), bad]).to_string();
             run_with(cluster, "kv import", file.as_bytes()).await.ends(2, message);
         }
+        std::fs::File::create(cluster.dir().join("sparse")).unwrap().set_len(3 << 30).unwrap();
+        run(cluster, "kv import sparse").await.ends(2, "larger than the limit of 2 GiB");
+        std::fs::remove_file(cluster.dir().join("sparse")).unwrap();
         assert_eq!(run(cluster, "kv export").await.json(), json!([]));
 
         // More operations and bytes than a transaction takes, and more than a page.
@@ -84,5 +85,28 @@ fn import_checks_the_whole_file_and_export_returns_it() {
         let imported = run_with(cluster, "kv import", file.as_bytes()).await;
         assert_eq!(imported.ends(0, r#"skipped "leader""#), b"imported 1 key\n");
         assert_eq!(run(cluster, "kv get leader").await.ok(), b"new");
+    });
+}
+
+#[test]
+fn deletion_of_a_prefix_names_its_keys_and_can_be_previewed() {
+    with_cluster(one_node("kv_delete"), async |cluster| {
+        client(cluster).await;
+        let names =
+            (0..11).map(|nth| format!("test/{nth:02}")).chain(["test2/a".to_owned(), "other".to_owned()]);
+        let file = Value::from_iter(names.map(|key| json!({ "Key": key, "Value": null })));
+        run(cluster, &format!("kv import {file}")).await.ok();
+
+        let preview = run(cluster, "kv delete --prefix test --dry-run").await;
+        let listed = preview.ends(0, r#"outside "test/": "test2/a""#);
+        assert!(listed.starts_with(b"test/00\n") && listed.ends_with(b"test2/a\nwould delete 12 keys\n"));
+        assert_eq!(run(cluster, "kv delete other --dry-run").await.ok(), b"other\nwould delete 1 key\n");
+        run(cluster, "kv delete test --dry-run").await.ends(3, "does not exist");
+        run(cluster, "kv delete other --cas 1 --dry-run").await.ends(6, "revision");
+        assert_eq!(run(cluster, "kv delete --all --dry-run -o json").await.json()["deleted"], 13);
+
+        let deleted = run(cluster, "kv delete --prefix test/").await;
+        assert_eq!(deleted.ends(0, r#""test/09" and 1 more"#), b"deleted 11 keys\n");
+        assert_eq!(run(cluster, "kv delete --all -o json").await.json()["keys"], json!(["other", "test2/a"]));
     });
 }

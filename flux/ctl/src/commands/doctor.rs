@@ -4,6 +4,7 @@ mod acme;
 mod backups;
 mod checks;
 mod copies;
+mod key_store;
 mod routes;
 mod seal_keys;
 mod traffic;
@@ -72,6 +73,7 @@ pub(crate) async fn run(
             );
             let mut findings = checks::judge(&cluster);
             findings.extend(backups::judge(&cluster));
+            findings.extend(key_store::judge(&cluster));
             findings.extend(copies::judge(&services));
             // If the leader cannot be asked, the check of the balancers says so.
             findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));

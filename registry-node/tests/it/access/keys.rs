@@ -45,7 +45,7 @@ async fn a_token_reaches_only_its_prefixes_and_its_sessions() {
         ("GET /v1/key?key=apple", "", "kv-read:apple"),
         ("GET /v1/keys?prefix=x", "", "kv-read:x"),
         ("GET /v1/keys/watch?key=app", "", "kv-read:app"),
-        ("PUT /v1/key?key=shared/a", "", "kv-write:shared/a"),
+        ("PUT /v1/key?key=shared/a", "{}", "kv-write:shared/a"),
         ("DELETE /v1/key?prefix=app", "", "kv-write:app"),
         ("POST /v1/keys/transaction", both, "kv-read:app"),
         ("POST /v1/locks/acquire?key=shared/a&session=x", "", "kv-write:shared/a"),
@@ -132,9 +132,142 @@ async fn pages_keep_their_revision_and_wrong_requests_change_nothing() {
         let reply = node.call(ROOT, request, &body.to_string()).await;
         assert!(reply.status == status && reply.text().contains(naming), "{naming}: {reply:?}");
     }
+    let bodiless = node.call(ROOT, "PUT /v1/key?key=c", "").await;
+    assert!(bodiless.status == 400 && bodiless.text().contains("no body"), "{bodiless:?}");
+    ok(node, ROOT, "PUT /v1/key?key=a&value=", "").await;
     let watch = format!("GET /v1/keys/watch?after_revision={}", text(&first["revision"]));
     assert_eq!(keys(&ok(node, ROOT, &watch, "").await["changes"]), ["b", "bb"]);
     for foreign in ["&cluster_id=other", "000"] {
         assert_eq!(ok(node, ROOT, &format!("{watch}{foreign}"), "").await["compacted"], true);
     }
+}
+
+/// Creates a session, and lets it acquire `key` or join its queue.
+async fn contend(node: &Http, token: &str, key: &str) -> String {
+    let session = ok(node, token, "POST /v1/sessions?ttl_ms=3600000&name=job", "").await;
+    let id = text(&session["session"]["id"]);
+    ok(node, token, &format!("POST /v1/locks/acquire?key={key}&session={id}&wait_ms=1"), "").await;
+    id.to_owned()
+}
+
+async fn ctl(secured: &Secured, token: &str, line: &str) -> crate::ctl::Output {
+    let args = Vec::from_iter(["--token", token].into_iter().chain(line.split(' ')));
+    crate::ctl::ctl(&secured.cluster.nodes[0].grpc, &args).await
+}
+
+#[tokio::test]
+async fn revocation_ends_the_sessions_and_delays_their_locks() {
+    let secured = Secured::start(1, &[]).await;
+    let (node, ci) = (&secured.leader, secured.token("ci", &["kv-write:jobs/"]).await);
+    let first = contend(node, ROOT, "jobs/awaited").await;
+    contend(node, &ci, "jobs/awaited").await;
+    let last = contend(node, ROOT, "jobs/awaited").await;
+    let holder = contend(node, &ci, "jobs/held").await;
+    let listed = ctl(&secured, ROOT, "kv locks -o json").await.json();
+    assert_eq!(listed["locks"][0]["waiter_names"], json!(["job", "job"]));
+    assert!(listed["locks"][0]["since_ms"].is_u64(), "{listed}");
+
+    ctl(&secured, ROOT, "token revoke ci").await.expect(0, r#"lock delay: "jobs/held";"#);
+    ok(node, ROOT, &format!("POST /v1/locks/release?key=jobs/awaited&session={first}"), "").await;
+    let listed = ctl(&secured, ROOT, "kv locks -o json").await.json();
+    assert_eq!(
+        (keys(&listed["locks"]), &listed["locks"][0]["session"]),
+        (vec!["jobs/awaited"], &json!(last))
+    );
+    assert_eq!(
+        (keys(&listed["delayed"]), &listed["delayed"][0]["delay_ms"]),
+        (vec!["jobs/held"], &json!(3_600_000))
+    );
+    assert!(ctl(&secured, ROOT, "kv locks").await.expect(0, "end-wait").out.contains("(delayed for 1h)"));
+
+    let namesake = secured.token("ci", &["kv-write:other/"]).await;
+    assert_eq!(node.call(&namesake, &format!("POST /v1/sessions/{holder}/renew"), "").await.status, 404);
+    assert!(ok(node, &namesake, "GET /v1/locks", "").await["delayed"].is_null());
+    let end = format!("kv end-session {last}");
+    ctl(&secured, &namesake, &end).await.expect(5, "another token");
+    ctl(&secured, ROOT, &end).await.expect(0, "");
+    ctl(&secured, ROOT, &end).await.expect(3, "has ended");
+}
+
+#[tokio::test]
+async fn leader_ends_the_sessions_of_an_expired_token() {
+    let secured = Secured::start(1, &[]).await;
+    let node = &secured.leader;
+    contend(node, ROOT, "jobs/awaited").await;
+    let brief = secured.create(json!({ "name": "brief", "grants": ["kv-write"], "ttlMs": 5_000 })).await;
+    contend(node, &brief, "jobs/awaited").await;
+    contend(node, &brief, "jobs/held").await;
+    eventually("the sessions end", async || node.metric("registry_sessions").await == 1).await;
+    let listed = ok(node, ROOT, "GET /v1/locks", "").await;
+    assert!(listed["locks"][0]["waiters"].is_null(), "{listed}");
+    assert_eq!(keys(&listed["delayed"]), ["jobs/held"]);
+}
+
+#[tokio::test]
+async fn new_grants_do_not_read_earlier_values() {
+    let mut secured = Secured::start(1, &[]).await;
+    let node = &secured.leader;
+    let earlier = secured.token("earlier", &["kv-read:app/"]).await;
+    put(node, "app/a", "").await;
+    put(node, "app/oops", SECRET).await;
+    let page_token = ok(node, ROOT, "GET /v1/keys?page_size=1", "").await["nextPageToken"].clone();
+    ok(node, ROOT, "DELETE /v1/key?key=app/oops", "").await;
+    let later = secured.token("later", &["kv-read:app/"]).await;
+    let next_page = format!("GET /v1/keys?page_token={}", text(&page_token));
+    let reads =
+        ["GET /v1/keys/watch?prefix=app/&after_revision=1", "GET /v1/keys/watch?key=app/oops", &next_page];
+
+    // The node rebuilds its history from its log.
+    secured.cluster.nodes[0].restart_with(&["--anonymous=127.0.0.1=kv-read:app/"]).await;
+    secured.cluster.wait_ready().await;
+    let node = &Http::new(&secured.cluster.nodes[0].rest);
+    for read in reads {
+        assert!(node.call(&earlier, read, "").await.text().contains(SECRET), "{read}");
+        for token in [later.as_str(), ""] {
+            let reply = node.call(token, read, "").await;
+            assert!(reply.status == 410 || reply.json()["compacted"] == true, "{read}: {reply:?}");
+        }
+    }
+    let revision = ok(node, &later, "GET /v1/keys", "").await["revision"].clone();
+    put(node, "app/new", "").await;
+    for token in [later.as_str(), ""] {
+        let watch = format!("GET /v1/keys/watch?after_revision={}", text(&revision));
+        assert_eq!(keys(&ok(node, token, &watch, "").await["changes"]), ["app/new"]);
+    }
+}
+
+#[tokio::test]
+async fn token_create_warns_of_a_prefix_that_is_no_folder() {
+    let secured = Secured::start(1, &[]).await;
+    for (name, grant, warns) in
+        [("a", "kv-read:app", true), ("b", "kv-read:app/", false), ("c", "kv-write:app*", false)]
+    {
+        let created =
+            ctl(&secured, ROOT, &format!("token create {name} --grant {grant}")).await.expect(0, "");
+        assert_eq!(created.err.contains("does not end with a slash"), warns, "{created:?}");
+    }
+}
+
+#[tokio::test]
+async fn import_that_cannot_finish_writes_nothing() {
+    let secured = Secured::start(1, &["--key-store-bytes-max=100000"]).await;
+    let app = secured.token("app", &["kv-write:app/", "kv-read:z"]).await;
+    let import = async |token: &str, entries: Vec<(String, usize)>| {
+        let record = |(key, bytes): (String, usize)| json!({ "key": key, "value": "AAAA".repeat(bytes / 3) });
+        let file = secured.file("keys.json");
+        std::fs::write(&file, Value::from_iter(entries.into_iter().map(record)).to_string())
+            .expect("writable");
+        ctl(&secured, token, &format!("kv import {}", file.display())).await
+    };
+    let small = |count: usize| (0..count).map(|nth| (format!("app/{nth:03}"), 300));
+    let and_z = |count: usize| small(count).chain([("z".to_owned(), 0)]).collect();
+    import(ROOT, small(201).collect()).await.expect(1, "would have 100299 bytes");
+    import(&app, and_z(130)).await.expect(5, r#"kv-write for "z""#);
+    ctl(&secured, &app, "kv delete --prefix app --dry-run").await.expect(5, "kv-write");
+    assert_eq!(secured.leader.metric("registry_keys").await, 0);
+
+    // The new keys fit only after the last one has shrunk.
+    import(ROOT, vec![("z".to_owned(), 90_000)]).await.expect(0, "");
+    import(ROOT, and_z(200)).await.expect(0, "");
+    assert_eq!(secured.leader.metric("registry_key_store_bytes").await, 99_993);
 }

@@ -50,6 +50,7 @@ async fn keys_and_transactions_follow_consul() {
     let adapters = Adapters::start(1, &[]).await;
     let base = &adapters.nodes[0].consul;
     let (set, large) = (json!({ "Verb": "set", "Key": "t", "Value": "MQ==" }), "x".repeat(512 << 10));
+    let sized = |bytes: usize| json!({ "Verb": "set", "Key": "t", "Value": "AAAA".repeat(bytes / 3) });
     let verb = |verb: &str, key: &str| json!({ "verb": verb, "key": key });
     expect(
         base,
@@ -76,7 +77,14 @@ async fn keys_and_transactions_follow_consul() {
             ("PUT kv/a?cas=", "", 400, "invalid cas"),
             ("PUT kv/a?cas=1&acquire=x", "", 400, "Conflicting flags"),
             ("PUT kv/a/large", &large, 200, "true"),
-            ("PUT kv/a/large", &format!("{large}x"), 413, "524288"),
+            ("PUT kv/a/large", &format!("{large}x"), 413, "too large: Value exceeds 524288 byte limit"),
+            ("PUT txn", &txn(&[sized(580_000)]), 413, "is too large"),
+            ("PUT txn", &txn(&[sized(1_400_000)]), 413, "is too large"),
+            ("PUT txn", &txn(&[sized(400_000), sized(300_000)]), 413, "is too large"),
+            ("PUT kv/b%2F%2Fc", "native", 200, "true"),
+            ("GET kv/b//c?raw", "", 200, "native"),
+            ("GET kv/b//?keys", "", 200, "b//c"),
+            ("GET kv/b//d", "", 301, ""),
             (&format!("PUT kv/{}", &large[..1025]), "", 413, "1024"),
             (
                 "PUT txn",
@@ -108,6 +116,15 @@ async fn sessions_hold_locks_until_they_end() {
         &[
             ("PUT session/create", "", 400, "Set a TTL"),
             ("PUT session/create", r#"{"TTL":"0s","Checks":["serfHealth"]}"#, 400, "Set a TTL"),
+            (
+                "PUT session/create",
+                r#"{"Checks":null,"ServiceChecks":[]}"#,
+                400,
+                "--consul-sessions-without-ttl",
+            ),
+            ("PUT session/create", r#"{"Checks":[],"NodeChecks":["serfHealth"]}"#, 400, "Set a TTL"),
+            ("PUT session/create", r#"{"Node":"other","Checks":[]}"#, 200, "ID"),
+            ("PUT session/create", r#"{"Node":"other","NodeChecks":[]}"#, 200, "ID"),
             ("PUT session/create", r#"{"TTL":"5s"}"#, 500, "Invalid Session TTL"),
             ("PUT session/create", r#"{"TTL":"1h","Behaviour":"delete"}"#, 400, "rename it to Behavior"),
             ("PUT session/create", r#"{"Checks":["service:db"]}"#, 500, "Missing check"),
@@ -215,4 +232,64 @@ async fn grants_limit_keys_and_sessions() {
     let query = block(&adapters, 0, &path, index(&get(base, &path).await)).await;
     adapters.native("DELETE /v1/tokens/own", "").await;
     assert_eq!(woken(query).await.status, 403);
+}
+
+#[tokio::test]
+async fn session_without_a_ttl_ends_with_its_token() {
+    let adapters = Adapters::start_secured(1, &["--consul-sessions-without-ttl"]).await;
+    let base = &adapters.nodes[0].consul;
+    let token = adapters.token("job", &["kv-write:a/"]).await;
+    let endless = session(base, &token, json!({ "LockDelay": "0s" })).await;
+    let timed = session(base, &token, json!({ "TTL": "1h", "LockDelay": "0s" })).await;
+    let next = session(base, ROOT, json!({})).await;
+    let acquire = |key: &str, id: &str, token: &str| format!("PUT kv/a/{key}?acquire={id}&token={token}");
+    expect(
+        base,
+        &[
+            (&acquire("endless", &endless, &token), "", 200, "true"),
+            (&acquire("timed", &timed, &token), "", 200, "true"),
+            (&format!("PUT session/renew/{endless}?token={token}"), "", 200, r#""TTL":"""#),
+            (&acquire("endless", &next, ROOT), "", 200, "false"),
+        ],
+    )
+    .await;
+    adapters.native("DELETE /v1/tokens/job", "").await;
+    // The client of the other session may rely on its last renewal.
+    expect(
+        base,
+        &[
+            (&acquire("endless", &next, ROOT), "", 200, "true"),
+            (&acquire("timed", &next, ROOT), "", 200, "false"),
+        ],
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn full_store_grants_locks_and_doctor_reports_it() {
+    let adapters = Adapters::start(1, &["--key-store-bytes-max=10000"]).await;
+    let base = &adapters.nodes[0].consul;
+    assert!(!ctl(&adapters, "doctor").await.0.contains("key store"));
+    let id = session(base, "", json!({ "TTL": "1h" })).await;
+    let lock = json!({ "Verb": "lock", "Key": "b", "Session": id });
+    let full = "the key store is full";
+    expect(
+        base,
+        &[
+            ("PUT kv/data", &"x".repeat(9_804), 200, "true"),
+            ("PUT kv/more", "", 500, full),
+            (&format!("PUT kv/a?acquire={id}"), "holder", 200, "true"),
+            (&format!("PUT kv/a?release={id}"), "a longer value", 200, "true"),
+            (&format!("PUT kv/a?acquire={id}"), &"x".repeat(5_000), 500, full),
+            ("PUT txn", &txn(&[lock.clone(), json!({ "Verb": "set", "Key": "more" })]), 500, full),
+            ("PUT txn", &txn(&[lock]), 200, "Results"),
+            ("PUT kv/semaphore/.lock?cas=0&flags=16210313421097356768", "{}", 200, "true"),
+        ],
+    )
+    .await;
+    let native = adapters.native("POST /v1/sessions?ttl_ms=600000", "").await.json();
+    let acquire = json!({ "key": "job", "session": native["session"]["id"] }).to_string();
+    assert_eq!(adapters.native("POST /v1/locks/acquire", &acquire).await.json()["acquired"], true);
+    let doctor = crate::ctl::ctl(&adapters.cluster.nodes[0].grpc, &["doctor"]).await.expect(1, "");
+    assert!(doctor.out.contains(full), "{doctor:?}");
 }

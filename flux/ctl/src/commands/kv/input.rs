@@ -24,13 +24,9 @@ pub(super) async fn read(
     }
     let source = path.to_owned();
     // On another thread, so that a signal interrupts the command.
-    let reading = tokio::task::spawn_blocking(move || -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        file::open(&source)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
-        Ok(bytes)
-    });
+    let reading = tokio::task::spawn_blocking(move || read_limited(&source, bytes_max));
     match reading.await.unwrap_or_else(|error| Err(io::Error::other(error))) {
-        Ok(bytes) if bytes.len() > bytes_max => {
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
             Err(usage(&format!("it is larger than the limit of {limit}")))
         }
         // That usually means that the command before the pipe has failed.
@@ -41,4 +37,19 @@ pub(super) async fn read(
         }
         Err(error) => Err(usage(&error.to_string())),
     }
+}
+
+/// Checks the size of a regular file first, so that one above the limit takes no memory.
+fn read_limited(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let source = file::open(path)?;
+    let size = source.metadata()?.len();
+    if size > bytes_max as u64 {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    let mut bytes = Vec::new();
+    bytes.try_reserve_exact(size as usize)?;
+    if source.take(bytes_max as u64 + 1).read_to_end(&mut bytes)? > bytes_max {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    Ok(bytes)
 }

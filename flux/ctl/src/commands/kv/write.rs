@@ -9,10 +9,18 @@ use clap::builder::NonEmptyStringValueParser;
 use flux_client::{Answer, OperationResult, Transaction, VALUE_BYTES_MAX};
 use serde_json::json;
 
-use super::{failed, input, no_key, warn_of_slash};
+use super::{
+    NAMED_KEYS_MAX, check_writable, count_keys, failed, input, name_keys, no_key, warn_of_paths,
+    warn_of_slash,
+};
 use crate::console::printable;
 use crate::output::line;
 use crate::{CliError, Session};
+
+/// The registry's limit on the keys that one call deletes.
+const DELETED_KEYS_MAX: usize = 32_768;
+
+const CANNOT_DELETE: &str = "cannot delete";
 
 #[derive(Debug, Args)]
 pub(crate) struct Put {
@@ -42,6 +50,9 @@ pub(crate) struct Delete {
     /// Delete every key of the store, including locks.
     #[arg(long, conflicts_with_all = ["key", "prefix", "cas", "lock", "fence"])]
     all: bool,
+    /// List the keys that would be deleted, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     options: KeyWriteOptions,
 }
@@ -108,6 +119,9 @@ impl KeyWriteOptions {
 
 pub(super) async fn put(session: &mut Session<'_>, what: &Put) -> Result<(), CliError> {
     let (value, Put { key, options, .. }) = (value(session, what).await?, what);
+    if !key.starts_with('/') {
+        warn_of_paths(session, [key.as_str()].into_iter());
+    }
     let transaction = options.begin(session, key).put_with_flags(key, value, what.flags);
     let answer = options.commit("cannot write the key", transaction, |it| it.mod_rev).await?;
     let text = if session.output.json {
@@ -134,26 +148,85 @@ async fn value(session: &Session<'_>, what: &Put) -> Result<Vec<u8>, CliError> {
 }
 
 pub(super) async fn delete(session: &mut Session<'_>, what: &Delete) -> Result<(), CliError> {
-    let (options, failure) = (&what.options, "cannot delete");
+    if what.dry_run {
+        return preview(session, what).await;
+    }
+    // The response to a deletion has only a count.
+    let names = if what.prefix || what.all { matching(session, what).await?.value } else { Vec::new() };
+    let options = &what.options;
     let answer = match &what.key {
-        Some(key) if what.prefix => {
-            options.commit(failure, options.begin(session, key).delete_prefix(key), |it| it.deleted).await?
-        }
         Some(key) => {
-            match options.commit(failure, options.begin(session, key).delete(key), |it| it.deleted).await? {
-                answer if answer.value == 0 => return Err(no_key(key)),
+            let begun = options.begin(session, key);
+            let transaction = if what.prefix { begun.delete_prefix(key) } else { begun.delete(key) };
+            match options.commit(CANNOT_DELETE, transaction, |it| it.deleted).await? {
+                answer if answer.value == 0 && !what.prefix => return Err(no_key(key)),
                 answer => answer,
             }
         }
         None if what.all => {
-            options.keys(session).delete_all().await.map_err(|error| failed(failure, error))?
+            options.keys(session).delete_all().await.map_err(|error| failed(CANNOT_DELETE, error))?
         }
         None => return Err(CliError::Usage { what: "give a key, or --all".to_owned(), hint: String::new() }),
     };
-    let text = match answer.value {
-        deleted if session.output.json => line(&json!({ "revision": answer.revision, "deleted": deleted })),
-        1 => "deleted 1 key\n".to_owned(),
-        deleted => format!("deleted {deleted} keys\n"),
+    if session.output.json {
+        let mut fields = json!({ "revision": answer.revision, "deleted": answer.value });
+        if what.prefix || what.all {
+            fields["keys"] = json!(names[..names.len().min(NAMED_KEYS_MAX)]);
+        }
+        return session.print(&line(&fields));
+    }
+    if !names.is_empty() {
+        session.log(&format!("deleted {}", name_keys(&names)));
+    }
+    session.print(&format!("deleted {}\n", count_keys(answer.value as usize)))
+}
+
+/// Lists the keys that `delete` would delete, and fails where it would fail.
+async fn preview(session: &mut Session<'_>, what: &Delete) -> Result<(), CliError> {
+    let key = what.key.as_deref().unwrap_or_default();
+    check_writable(session, CANNOT_DELETE, [key].into_iter()).await?;
+    if !what.all {
+        // This transaction only checks the conditions.
+        what.options
+            .commit(CANNOT_DELETE, what.options.begin(session, key).get(key), |it| it.deleted)
+            .await?;
+    }
+    let Answer { revision, value: names, .. } = matching(session, what).await?;
+    if names.is_empty() && !what.prefix && !what.all {
+        return Err(no_key(key));
+    }
+    let text = if session.output.json {
+        line(&json!({ "revision": revision, "dry_run": true, "deleted": names.len(), "keys": names }))
+    } else {
+        let lines: String = names.iter().map(|name| format!("{}\n", printable(name))).collect();
+        format!("{lines}would delete {}\n", count_keys(names.len()))
     };
-    session.print(&text)
+    session.print(&text)?;
+    if names.len() > DELETED_KEYS_MAX {
+        return Err(CliError::Other(format!(
+            "{CANNOT_DELETE}: one call deletes at most {DELETED_KEYS_MAX} keys; delete longer prefixes in separate calls"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the keys that the command selects. Warns if a prefix selects both a folder and its neighbours.
+async fn matching(session: &Session<'_>, what: &Delete) -> Result<Answer<Vec<String>>, CliError> {
+    let key = what.key.as_deref().unwrap_or_default();
+    let listed = session.client.keys().list_without_values(key).await;
+    let answer = listed.map_err(|error| failed(CANNOT_DELETE, error))?.map(|entries| {
+        Vec::from_iter(
+            entries.into_iter().map(|it| it.key).filter(|name| what.prefix || what.all || name == key),
+        )
+    });
+    let folder = format!("{key}/");
+    let (inside, outside): (Vec<&String>, Vec<&String>) =
+        answer.value.iter().filter(|name| *name != key).partition(|name| name.starts_with(&folder));
+    if what.prefix && !key.ends_with('/') && !inside.is_empty() && !outside.is_empty() {
+        session.log(&format!(
+            "warning: the prefix also selects keys outside {folder:?}: {}",
+            name_keys(&outside)
+        ));
+    }
+    Ok(answer)
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::lineage::Lineage;
+use crate::commands::kv;
 use crate::instance_flags::Reason;
 use crate::output::{line, table};
 use crate::{CliError, Session, repeat};
@@ -59,6 +60,7 @@ pub(super) async fn run(session: &mut Session<'_>, what: &Revoke) -> Result<(), 
     let token = tokens.iter().find(|token| token.name == *name).cloned();
     let (own, before) =
         (client.whoami().await.map_err(failed)?.value.name, hosts(session).await.map_err(failed)?);
+    let held = kv::held_by_token(session).await.map_err(failed)?;
     // A repetition cannot tell a token that the first attempt revoked from a misspelt name.
     let revoke = async |name: &str| {
         let attempt = async |is_repetition| {
@@ -100,6 +102,15 @@ pub(super) async fn run(session: &mut Session<'_>, what: &Revoke) -> Result<(), 
     if !ended.is_empty() {
         session.log(&format!("also revoked these invitations: {}", ended.join(", ")));
     }
+    let locks =
+        Vec::from_iter(held.into_iter().filter(|(_, owner)| revoked.contains(owner)).map(|(key, _)| key));
+    if !locks.is_empty() {
+        session.log(&format!(
+            "its sessions held these locks, which stay unavailable for the sessions' TTL or lock delay: {}; once a \
+             holder has stopped, `registryctl kv end-wait KEY` frees its lock",
+            kv::name_keys(&locks)
+        ));
+    }
     let remaining = Remaining::find(&revoked, token.as_ref(), &tokens, &after);
     remaining.warn(session);
     if !found && revoked.len() == 1 {
@@ -112,6 +123,9 @@ pub(super) async fn run(session: &mut Session<'_>, what: &Revoke) -> Result<(), 
     let mut value = json!({"name": name, "found": found});
     if revoked.len() > 1 || !ended.is_empty() {
         value["also_revoked"] = json!({"tokens": revoked[1..], "invitations": ended});
+    }
+    if !locks.is_empty() {
+        value["locks"] = json!(locks);
     }
     if remaining.parts().iter().any(|(names, ..)| !names.is_empty()) {
         value["remaining"] = json!(remaining);
