@@ -38,6 +38,7 @@ const FILES: &[(&str, &str)] = files![
     "actions/dialog.js",
     "actions/instance.js",
     "actions/leader.js",
+    "actions/locks.js",
     "actions/notices.js",
     "actions/traffic.js",
     "app.css",

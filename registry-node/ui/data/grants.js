@@ -27,6 +27,13 @@ export const monitorsCluster = ({ grants = [] }) => grants.some((grant) => !/^(r
 /** @param {Identity} identity */
 export const readsKeys = (identity) => administersCluster(identity) || Boolean(identity.grants?.some((grant) => grant.startsWith("kv-")));
 
+/**
+ * @param {Identity} identity
+ * @param {string | undefined} owner The token that created the session, if authentication was on.
+ */
+export const endsSession = (identity, owner) =>
+  administersCluster(identity) || ((!owner || owner === identity.name) && Boolean(identity.grants?.some((grant) => grant.startsWith("kv-write"))));
+
 /** @param {Identity} identity */
 export const readsOnlyKeys = ({ grants = [] }) => grants.length > 0 && grants.every((grant) => grant.startsWith("kv-"));
 
