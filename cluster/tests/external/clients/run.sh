@@ -42,6 +42,7 @@ if selected test_traefik_routes.py || selected test_key_clients.py; then
 fi
 if selected test_key_clients.py; then
   PATH=$(need --conda vault=2.0.1):$PATH
+  PATH=$(need --conda opentofu=1.11.5):$PATH
   PATH=$(need --go github.com/hashicorp/consul-template@v0.41.1):$PATH
 fi
 if selected test_patroni.py; then
@@ -64,7 +65,7 @@ fi
 mkdir -p "$CLIENTS_WORK"
 # These variables would send the clients to other servers.
 unset_proxies
-unset "${!CONSUL_@}" "${!REGISTRY_@}" "${!VAULT_@}" "${!PATRONI_@}"
+unset "${!CONSUL_@}" "${!REGISTRY_@}" "${!VAULT_@}" "${!PATRONI_@}" "${!TF_@}"
 export CLUSTER=$cluster CLIENTS_WORK
 # On SIGINT, pytest stops the servers before it exits.
 timeout --foreground --signal INT 1800 "$python" -m pytest -p no:cacheprovider --tb=short -v "$@"

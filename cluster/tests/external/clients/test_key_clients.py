@@ -1,5 +1,6 @@
-"""Runs Vault, Traefik, consul-template and Consul's own commands on the keys and sessions, across a change of leader."""
+"""Runs Vault, OpenTofu, Traefik, consul-template and Consul's commands on the key store, across a change of leader."""
 
+import hashlib
 import json
 import os
 import subprocess
@@ -63,6 +64,35 @@ def test_vault_keeps_its_secrets_through_a_failover(url: str, cluster: Cluster, 
     assert request("DELETE", f"{second}/secret/large", None, token).status == 204
     assert request("GET", f"{second}/secret/?list=true", None, token).json()["data"]["keys"] == ["shop/"]
     standby.terminate()
+
+
+def test_opentofu_saves_and_reads_a_large_state(url: str, cluster: Cluster, work: Path) -> None:
+    """The state has the input twice. `terraform_data` is built in, so OpenTofu downloads no provider."""
+    module = {
+        "terraform": {"backend": {"consul": {"address": url.removeprefix("http://"), "path": "tofu/shop"}}},
+        "resource": {"terraform_data": {"blob": {"input": '${file("../tofu-input")}'}}},
+        "output": {"digest": {"value": "${sha256(terraform_data.blob.output)}"}},
+    }
+
+    def tofu(checkout: str, *words: str) -> bytes:
+        argv = ["tofu", f"-chdir={work / checkout}", *words]
+        return subprocess.run(argv, stdout=subprocess.PIPE, timeout=3 * DEADLINE_S, check=True).stdout
+
+    for checkout in ("tofu-writer", "tofu-reader"):
+        (work / checkout).mkdir()
+        (work / checkout / "main.tf.json").write_text(json.dumps(module))
+        tofu(checkout, "init", "-input=false")
+    # The first state is above the limit of a value, and the second also above that of a request.
+    for size, parts in ((290_000, 2), (700_000, 3)):
+        text = "x" * size
+        (work / "tofu-input").write_text(text)
+        tofu("tofu-writer", "apply", "-auto-approve", "-input=false")
+        assert len(request("GET", f"{url}/v1/kv/tofu/shop/tfstate.?keys").json()) == parts
+        assert tofu("tofu-reader", "output", "-raw", "digest").decode() == hashlib.sha256(text.encode()).hexdigest()
+    cluster.change_leader()
+    assert len(tofu("tofu-reader", "state", "pull")) > 1_400_000
+    # It exits with 2 if a change is pending.
+    tofu("tofu-reader", "plan", "-detailed-exitcode", "-input=false")
 
 
 def test_traefik_follows_its_keys(url: str, cluster: Cluster, start: Start) -> None:

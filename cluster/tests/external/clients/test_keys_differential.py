@@ -171,6 +171,7 @@ EDGES = [
     ("PUT", "session/create", {"TTL": "25h"}, 500, 500),
     ("PUT", "session/create", {"TTL": 15}, 400, 400),
     ("PUT", "session/create", {"TTL": "1h", "Checks": ["none"]}, 500, 500),
+    ("PUT", "session/create", {"Checks": []}, 200, 200),
     ("PUT", "txn", [], 200, 200),
     ("PUT", "txn", "{", 400, 400),
     ("PUT", "txn", operations(1, Value="!"), 400, 400),
