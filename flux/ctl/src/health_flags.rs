@@ -11,8 +11,8 @@ use crate::values::duration;
 #[derive(Clone, Debug, Args)]
 pub(crate) struct HealthFlags {
     /// The type of the health check. `http` requests --health-path, `tcp` opens a connection, and `grpc` calls the
-    /// standard health service [default: grpc with --meta protocol=grpc; otherwise the balancer's setting, and for
-    /// `run`, http].
+    /// standard health service, which is the default with --meta protocol=grpc [default: http, but for `register` the
+    /// balancer's setting].
     #[arg(long, value_name = "TYPE", value_enum, ignore_case = true)]
     health_check: Option<KindName>,
     /// How long one health check may take, up to 30s [default: the balancer's setting].

@@ -75,8 +75,8 @@ pub(crate) enum Command {
     Invite(Box<invite::Invite>),
     /// Add this host to a cluster, with an invitation from `init` or `invite`.
     Join(Box<join::Join>),
-    /// Rebuild the registry from this host's node, after a majority of the nodes is permanently lost. Writes that
-    /// this node has missed are lost.
+    /// Rebuild the registry from this host's node after a majority of the nodes is gone for good, and lose the writes
+    /// that this node has missed.
     Recover(recover::Recover),
     /// Undo `init` or `join`: uninstall the services, leave the cluster, and delete this host's keys and registry data.
     Reset(reset::Reset),

@@ -47,14 +47,14 @@ pub(crate) struct InstanceFlags {
     /// [default: SERVICE-HOST-PORT].
     #[arg(long)]
     pub(crate) id: Option<String>,
-    /// The host name or IP address of the instance [default: from --url; for `run`, the address that reaches the
-    /// registry].
+    /// The host name or IP address of the instance [default: that of --url; for `run` and `install`, otherwise the
+    /// address that reaches the registry].
     #[arg(long, value_parser = host)]
     pub(crate) host: Option<String>,
     /// Base URL for requests [default: http://HOST:PORT].
     #[arg(long)]
     pub(crate) url: Option<String>,
-    /// The path of the health check [default: the balancer's setting; for `run`, /health].
+    /// The path of the health check [default: /health, but for `register` the balancer's setting].
     #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
     health_path: String,
     #[command(flatten)]
@@ -69,16 +69,16 @@ pub(crate) struct InstanceFlags {
     /// Availability zone, for balancers that prefer their own zone.
     #[arg(long, default_value = "", hide_default_value = true)]
     zone: String,
-    /// Software version of the instance.
+    /// The version of the release that the instance runs.
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) version: String,
-    /// Tag for selecting instances. May be repeated.
+    /// A tag by which routes and clients can select the instance. May be repeated.
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,
-    /// Metadata entry. May be repeated.
+    /// An entry of the instance's metadata. May be repeated.
     #[arg(long = "meta", value_name = "KEY=VALUE", value_parser = key_value)]
     metadata: Vec<(String, String)>,
-    /// Initial status.
+    /// The status with which the instance is registered.
     #[arg(long, value_enum, ignore_case = true, default_value = "up")]
     status: StatusName,
     #[command(flatten)]

@@ -141,7 +141,7 @@ enum Command {
     Deploys(deploys::List),
     /// Send all requests to the new version of a running deploy now, without waiting for its remaining steps.
     Promote(deploys::Promote),
-    /// Undo the running deploy of a service. If none is running, return to the previous version.
+    /// Undo the running deploy of a service, or return to the previous version if no deploy is running.
     #[command(after_help = deploys::ROLLBACK_HELP)]
     Rollback(deploys::RollBack),
     /// Replace the copies of a service host by host, with their current variables and image.

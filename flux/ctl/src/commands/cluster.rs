@@ -45,7 +45,8 @@ pub(crate) enum Command {
     Remove {
         /// Node id or name.
         node: String,
-        /// Skip the local reachability check. The leader still refuses if it cannot reach a majority.
+        /// Do not check from this host that a majority of the remaining nodes is reachable. The leader still refuses
+        /// if it cannot reach a majority.
         #[arg(long)]
         force: bool,
     },

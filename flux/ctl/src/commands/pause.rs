@@ -28,8 +28,7 @@ pub(crate) struct Target {
     /// Service name.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     service: String,
-    /// Wait until every balancer has applied the change. For `pause` and `stop`, also wait until no request is in
-    /// flight.
+    /// Wait until every balancer has applied the change and, for `pause` and `stop`, has no request in flight.
     #[arg(long)]
     wait: bool,
     /// With --wait, how long to wait before exiting with 4.

@@ -41,8 +41,8 @@ pub(crate) struct Init {
     host: HostFlags,
     #[command(flatten)]
     backup: RestoreFlags,
-    /// Turn on HTTPS with automatic certificates, and give the authority this contact address. This accepts the
-    /// authority's terms of service.
+    /// Turn on HTTPS with automatic certificates, and accept the certificate authority's terms of service. The
+    /// authority gets this contact address.
     #[arg(long, value_name = "ADDRESS", value_parser = email, conflicts_with = "restore")]
     acme_email: Option<String>,
     /// The ACME directory of the certificate authority [default: Let's Encrypt].

@@ -37,7 +37,7 @@ pub(crate) struct Recover {
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
-    /// Keep the hosts of the lost nodes in the cluster. Use this if their balancers or services still run.
+    /// Keep the hosts of the lost nodes in the cluster, because their balancers or services still run.
     #[arg(long)]
     keep_hosts: bool,
 }

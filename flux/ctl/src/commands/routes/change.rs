@@ -33,7 +33,8 @@ pub(crate) struct ChangeFlags {
     /// with the keys of the route reference.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["policy", "strip_prefix"])]
     routes_file: Option<PathBuf>,
-    /// Keep the service's other routes. A route with the same match is replaced.
+    /// Keep the service's other routes, which --route and --routes-file would otherwise remove. A route with the same
+    /// match is replaced.
     #[arg(long, requires = "routes")]
     add: bool,
     /// Allow routes on a host that belongs to another service. It needs the grant operate for both services.

@@ -23,7 +23,8 @@ use crate::{CliError, Session};
 
 #[derive(Debug, Args)]
 pub(in crate::install) struct RestoreFlags {
-    /// Bring back the settings and services in a file of `registryctl backup`. `init` also rebuilds the cluster from it.
+    /// Restore the host's settings and services from a file that `registryctl backup` has written. `init` also
+    /// rebuilds the cluster from it.
     #[arg(long, value_name = "FILE", requires = "backup_key")]
     restore: Option<PathBuf>,
     /// The file with the private key of the backups.

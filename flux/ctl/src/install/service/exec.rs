@@ -38,7 +38,7 @@ mkdir -p "$1"; mount --no-canonicalize --bind . "$1""#;
 pub(crate) struct Exec {
     /// Service name.
     service: String,
-    /// The version in which to run it [default: the one that serves on this host].
+    /// The version in which to run the command [default: the one that serves on this host].
     #[arg(long)]
     version: Option<String>,
     /// The program and its arguments.
