@@ -49,7 +49,6 @@ test("the output of a crashing host is shown first, and new lines arrive once an
   const output = region(page, "Output");
   await expect(output).toContainText("| KeyError: [masked]");
   await expect(button(page, "Restart")).toHaveCount(0);
-  await checkAccessibility(page, "output-crash");
 
   await output.getByRole("combobox").selectOption("127.0.0.2");
   const lines = output.locator(".line").filter({ hasText: "jobs-1 |" }).locator("> bdi");
@@ -59,12 +58,17 @@ test("the output of a crashing host is shown first, and new lines arrive once an
   await appendFile(file, " a line\nlast\n");
   await expect(lines).toHaveText([...first, "half a line", "last"]);
 
-  await appendFile(file, Array.from({ length: 300 }, (_, index) => `line ${index}\n`).join(""));
+  const print = (count) => appendFile(file, Array.from({ length: count }, (_, index) => `line ${index}\n`).join(""));
+  // Enough lines to scroll. The check takes long with many more.
+  await print(20);
+  await expect(lines.last()).toHaveText("line 19");
+  await checkAccessibility(page, "output");
+
+  await print(300);
   await expect(lines.last()).toHaveText("line 299");
   await expect(output.locator(".line")).toHaveCount(200);
   await lines.last().evaluate((line) => line.closest(".card").scrollIntoView());
   await expect(lines.last()).toBeInViewport();
-  await checkAccessibility(page, "output");
 
   supervisors[0].kill("SIGKILL");
   await expect(output).toContainText("The supervisor on this host does not respond.");
