@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
@@ -89,6 +89,24 @@ impl Secured {
         for (name, secret) in expected["secrets"].as_object().expect("secrets by name") {
             let reply = get(&format!("{rest}/v1/instances"), secret.as_str().expect("a secret")).await;
             assert_eq!(reply.status, if name.ends_with("revoked") { 401 } else { 200 }, "{name}");
+        }
+    }
+
+    /// Like [`Secured::assert_whole`], and asserts that the node has every row byte for byte. Invitations expire and are not
+    /// in a backup, so only the catalog's hash covers them. `ignored` names fields and tables.
+    pub async fn assert_whole_with_tables(&self, expected: &Value, ignored: &[&str]) {
+        self.assert_whole(expected, &[ignored, &["invitations", "warnings"]].concat()).await;
+        let is_lasting =
+            |(key, _): &(String, Value)| !key.starts_with("invitation/") && !key.starts_with("sealed/");
+        let tables = expected["tables"].as_object().expect("rows by table");
+        for (table, rows) in tables.iter().filter(|(table, _)| !ignored.contains(&table.as_str())) {
+            let url = format!("{}/v1/tables/{table}/rows", self.cluster.nodes[0].rest);
+            let reply = get(&url, ROOT).await.json();
+            let entry = |row: &Value| (row["key"].as_str().expect("a key").to_owned(), row["value"].clone());
+            let found: Map<_, _> =
+                reply["rows"].as_array().expect(table).iter().map(entry).filter(is_lasting).collect();
+            let rows = rows.as_object().expect("values by key").clone();
+            assert_eq!(found, Map::from_iter(rows.into_iter().filter(is_lasting)), "{table}");
         }
     }
 }

@@ -23,6 +23,7 @@ mod registryctl_security;
 mod released;
 mod released_063d211;
 mod released_2b64b1d;
+mod released_789f6c7;
 mod requests;
 mod restore;
 mod routes;

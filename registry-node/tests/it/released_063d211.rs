@@ -8,27 +8,12 @@
 //! `expected.json` has the node's responses, the rows and the tokens' secrets, and `backup-4` is its backup. The node was
 //! then killed with SIGKILL.
 
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
-use super::fixtures::{self, NOT_RESTORED, NOT_STORED, ROOT, Secured, get, restore};
+use super::fixtures::{self, NOT_RESTORED, NOT_STORED, ROOT, Secured, restore};
 
-/// Asserts that the node gives the recorded responses, and has every row byte for byte. Invitations expire and are not
-/// in a backup, so only the catalog's hash covers them. `ignored` names fields and tables.
 async fn assert_whole(node: &Secured, ignored: &[&str]) {
-    let expected = fixtures::json("released_063d211/expected.json");
-    node.assert_whole(&expected, &[ignored, &["invitations", "warnings"]].concat()).await;
-    let is_lasting =
-        |(key, _): &(String, Value)| !key.starts_with("invitation/") && !key.starts_with("sealed/");
-    let tables = expected["tables"].as_object().expect("rows by table");
-    for (table, rows) in tables.iter().filter(|(table, _)| !ignored.contains(&table.as_str())) {
-        let url = format!("{}/v1/tables/{table}/rows", node.cluster.nodes[0].rest);
-        let reply = get(&url, ROOT).await.json();
-        let entry = |row: &Value| (row["key"].as_str().expect("a key").to_owned(), row["value"].clone());
-        let found: Map<_, _> =
-            reply["rows"].as_array().expect(table).iter().map(entry).filter(is_lasting).collect();
-        let rows = rows.as_object().expect("values by key").clone();
-        assert_eq!(found, Map::from_iter(rows.into_iter().filter(is_lasting)), "{table}");
-    }
+    node.assert_whole_with_tables(&fixtures::json("released_063d211/expected.json"), ignored).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

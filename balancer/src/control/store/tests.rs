@@ -70,13 +70,14 @@ fn corrupt_file_fails_and_other_version_is_ignored() {
     assert_eq!(store.load().unwrap(), None);
 }
 
-/// The balancers of commits 2682011, 2b64b1d and 063d211 wrote these files, from the catalogs of those releases in
-/// `registry-node/tests/it`.
+/// The balancers of commits 2682011, 2b64b1d, 063d211 and 789f6c7 wrote these files, from the catalogs of those releases
+/// in `registry-node/tests/it`.
 #[test]
 fn released_files_are_read_whole() {
     assert_read_whole(include_str!("released.json"));
     assert_read_whole(include_str!("released_2b64b1d.json"));
     assert_read_whole(include_str!("released_063d211.json"));
+    assert_read_whole(include_str!("released_789f6c7.json"));
 }
 
 fn assert_read_whole(released: &str) {
@@ -84,9 +85,12 @@ fn assert_read_whole(released: &str) {
     std::fs::write(dir.path().join("endpoints-balancer.json"), released).unwrap();
     let loaded = Store::open(dir.path(), "balancer").unwrap().load().unwrap().expect("a known version");
     let expected: serde_json::Value = serde_json::from_str(released).unwrap();
-    let records = expected["records"].as_array().unwrap();
+    let lists = ["records", "internal_records"].iter().filter_map(|list| expected[list].as_array());
+    let records: Vec<_> = lists.flatten().collect();
     assert_eq!((Some(loaded.revision), loaded.records.len()), (expected["revision"].as_u64(), records.len()));
-    for field in ["traffic", "previous_traffic", "deploys", "pauses", "addresses"] {
+    for field in
+        ["traffic", "previous_traffic", "deploys", "pauses", "addresses", "internal", "request_limits"]
+    {
         assert_eq!(serde_json::to_value(&loaded).unwrap()[field], expected[field], "{field}");
     }
     for (loaded, expected) in loaded.records.iter().zip(records) {

@@ -20,9 +20,9 @@ pub const HTTP_PORT: &str = "18080";
 /// The host name of the service's route.
 pub const SITE: &str = "shop.example.com";
 
-/// Runs a service from its files as the unit `flux-run@` does.
+/// Runs a service from its files as the unit `flux-run@` does. The third argument is the end of its `ExecStart`.
 const RUN: &str = r#"set -a; . "$1/client.env"; . "$1/services/$2.env"; REGISTRY_TOKEN_FILE=$1/services/$2.token
-eval 'exec "$0" registryctl run "$2" '"$OPTIONS"' -- /bin/sh -c "exec $COMMAND"'"#;
+eval 'exec "$0" registryctl run "$2" '"$OPTIONS -- $3""#;
 
 pub struct Machine {
     pub name: String,
@@ -152,14 +152,26 @@ impl Machine {
     }
 
     pub fn start_service(&mut self) {
+        let command = self.unit("web", r#"/bin/sh -c "exec $COMMAND""#);
+        self.spawn("web", command);
+    }
+
+    /// Starts a service that has `--image`. Its engine is the `docker` in the directory `engine`.
+    pub fn start_container_service(&mut self, name: &str, engine: &Path) {
+        let mut command = self.unit(name, "$COMMAND");
+        command.env("PATH", format!("{}:/usr/bin:/bin", engine.display()));
+        self.spawn(name, command);
+    }
+
+    fn unit(&self, name: &str, arguments: &str) -> Command {
         let mut command = self.program("sh");
         command
             .args(["-c", RUN, EXE])
             .arg(self.path("etc/flux"))
-            .arg("web")
+            .args([name, arguments])
             .env("FLUX_INSTALLED", "1")
             .env("HOST", self.address.to_string());
-        self.spawn("web", command);
+        command
     }
 
     fn spawn(&mut self, name: &str, mut command: Command) {

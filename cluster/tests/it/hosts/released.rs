@@ -1,11 +1,19 @@
-//! A host that the release at commit 063d211 has set up must keep working.
+//! Hosts that the releases at commits 063d211 and 789f6c7 have set up must keep working.
 //!
-//! The files in `released_063d211/` come from that release's programs, and must never be regenerated with newer ones. The
+//! The files in `released_COMMIT/` come from that release's programs, and must never be regenerated with newer ones. Each
 //! host ran `init --root` with Pebble as its authority, `install web` at v1, a deploy of v2 and `login prod`. Pebble's
 //! certificates last 200 years. There are two edits: `@ROOT@` stands for the root directory, and `nameServers` was added
-//! to `balancer.yaml`. `registry-node/tests/it/released_063d211.rs` describes the node's data.
+//! to `balancer.yaml`. `registry-node/tests/it/released_COMMIT.rs` describes the node's data.
+//!
+//! The host of 789f6c7 also has Consul's port, variables, a grant and limits for `web`, and the service `cache` with
+//! `--image`. `backup-1.tar.age` is its backup. Its CA was replaced by one from `tls init` that lasts 100 years.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use flux_tls::{
     KeyFiles,
@@ -29,11 +37,17 @@ const ADDRESS: &str = "127.0.0.63";
 const HTTPS_PORT: u16 = 18443;
 const INSTANCE_PORT: u16 = 18000;
 
-/// Returns the host, moved to a directory and an address of its own.
-fn unpack(test: &str) -> Machine {
-    let machine = Machine::new(test, "first");
+const RELEASES: [&str; 2] = ["063d211", "789f6c7"];
+
+fn fixture(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/it/hosts/released_{release}"))
+}
+
+/// Returns the release's host, moved to a directory and an address of its own.
+fn unpack(release: &str, test: &str) -> Machine {
+    let machine = Machine::new(&format!("{test}_{release}"), "first");
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let fixture = package.join("tests/it/hosts/released_063d211");
+    let fixture = fixture(release);
     let moved = |bytes| {
         let text = String::from_utf8(bytes).expect("the files are text");
         text.replace("@ROOT@", &machine.root.to_string_lossy())
@@ -43,7 +57,8 @@ fn unpack(test: &str) -> Machine {
     copy_tree(&fixture.join("root"), &machine.root, &moved);
     copy_tree(&fixture.join("home"), &machine.home, &moved);
     let data = machine.path("var/lib/flux-registry/data");
-    copy_tree(&package.join("../registry-node/tests/it/released_063d211/node"), &data, &|bytes| bytes);
+    let node = package.join(format!("../registry-node/tests/it/released_{release}/node"));
+    copy_tree(&node, &data, &|bytes| bytes);
     fs::create_dir_all(data.join("sled/blobs")).expect("the directory is writable");
     fs::copy(package.join("tests/it/deploys/server.py"), machine.path("server.py")).expect("the file exists");
     replace_certificates(&machine);
@@ -91,68 +106,150 @@ async fn get(machine: &Machine, name: &str) -> anyhow::Result<(String, String)> 
 
 #[test]
 fn balancer_serves_its_saved_catalog_routes_pauses_and_certificates_without_a_registry() {
-    run(async {
-        let mut machine = unpack("released_balancer");
-        let saved = machine.read("var/lib/flux-balancer/certificates-first.json");
-        let saved: Value = serde_json::from_str(&saved).expect("JSON");
-        let listener =
-            TcpListener::bind((machine.address, INSTANCE_PORT)).await.expect("the address is ours");
-        let instance = axum::Router::new().fallback(async |uri: hyper::Uri| format!("got {uri}"));
-        tokio::spawn(axum::serve(listener, instance).into_future());
-        machine.start_balancer();
-        for (name, status, body) in [
-            ("early.test", 200, "got /cart"),
-            ("late.test", 503, "closed"),
-            ("web.test", 503, "No healthy backend"),
-        ] {
-            let status = format!("HTTP/1.1 {status}");
-            let served = eventually(name, TIMEOUT, async || match get(&machine, name).await {
-                Ok((served, response)) if response.starts_with(&status) && response.contains(body) => {
-                    Ok(served)
-                }
-                other => Err(format!("{other:?}\n{}", machine.log("balancer"))),
-            })
-            .await;
-            let mut records = saved["certificates"].as_object().expect("records by id").iter();
-            let (_, record) = records.find(|(id, _)| id.starts_with(name)).expect("a saved certificate");
-            assert!(served.contains(&text(&record["chain"][0])), "{name} has another certificate");
-        }
-    });
+    for release in RELEASES {
+        run(serve_without_a_registry(unpack(release, "released_balancer")));
+    }
+}
+
+async fn serve_without_a_registry(mut machine: Machine) {
+    let saved = machine.read("var/lib/flux-balancer/certificates-first.json");
+    let saved: Value = serde_json::from_str(&saved).expect("JSON");
+    let listener = TcpListener::bind((machine.address, INSTANCE_PORT)).await.expect("the address is ours");
+    let instance = axum::Router::new().fallback(async |uri: hyper::Uri| format!("got {uri}"));
+    tokio::spawn(axum::serve(listener, instance).into_future());
+    machine.start_balancer();
+    for (name, status, body) in [
+        ("early.test", 200, "got /cart"),
+        ("late.test", 503, "closed"),
+        ("web.test", 503, "No healthy backend"),
+    ] {
+        let status = format!("HTTP/1.1 {status}");
+        let served = eventually(name, TIMEOUT, async || match get(&machine, name).await {
+            Ok((served, response)) if response.starts_with(&status) && response.contains(body) => Ok(served),
+            other => Err(format!("{other:?}\n{}", machine.log("balancer"))),
+        })
+        .await;
+        let mut records = saved["certificates"].as_object().expect("records by id").iter();
+        let (_, record) = records.find(|(id, _)| id.starts_with(name)).expect("a saved certificate");
+        assert!(served.contains(&text(&record["chain"][0])), "{name} has another certificate");
+    }
 }
 
 #[test]
 fn node_service_and_context_work_with_their_files() {
+    for release in RELEASES {
+        run(use_the_files(unpack(release, "released_host")));
+    }
+}
+
+async fn use_the_files(mut machine: Machine) {
+    let before = files(&machine.path("etc"));
+    machine.start_node();
+    machine.await_voters(1).await;
+    assert_eq!(Outcome::of(&mut machine.user_command("whoami -o json")).await.json()["name"], "late");
+    let repeated = machine.ctl(&format!("init {}", machine.flags())).await.ok();
+    assert!(repeated.err.contains("already initialised"), "{repeated:?}");
+    assert!(files(&machine.path("etc")) == before, "a repeated init has changed the files");
+
+    machine.start_service();
+    eventually("the service runs the deployed version", TIMEOUT, async || {
+        let list = machine.json("list").await;
+        let mut instances = list["instances"].as_array().into_iter().flatten();
+        if instances.any(|it| it["service"] == "web" && it["version"] == "v2") {
+            Ok(())
+        } else {
+            Err(machine.log("web"))
+        }
+    })
+    .await;
+    // This uses the host's token.
+    machine.ctl("uninstall web").await.ok();
+    assert!(!machine.path("etc/flux/services/web.env").exists());
+}
+
+#[test]
+fn image_service_starts_a_container_of_its_image() {
     run(async {
-        let mut machine = unpack("released_host");
-        let before = files(&machine.path("etc"));
+        let mut machine = unpack("789f6c7", "released_image");
         machine.start_node();
         machine.await_voters(1).await;
-        assert_eq!(Outcome::of(&mut machine.user_command("whoami -o json")).await.json()["name"], "late");
-        let repeated = machine.ctl(&format!("init {}", machine.flags())).await.ok();
-        assert!(repeated.err.contains("already initialised"), "{repeated:?}");
-        assert!(files(&machine.path("etc")) == before, "a repeated init has changed the files");
-
-        machine.start_service();
-        eventually("the service runs the deployed version", TIMEOUT, async || {
-            let list = machine.json("list").await;
-            let mut instances = list["instances"].as_array().into_iter().flatten();
-            if instances.any(|it| it["service"] == "web" && it["version"] == "v2") {
+        // This engine only records its commands. The suite `containers` uses Docker.
+        let engine = machine.home.clone();
+        fs::write(engine.join("docker"), "#!/bin/sh\necho \"$@\" >>\"$HOME/docker.log\"\n")
+            .expect("writable");
+        fs::set_permissions(engine.join("docker"), fs::Permissions::from_mode(0o755))
+            .expect("the file is ours");
+        machine.start_container_service("cache", &engine);
+        let parts = ["--memory=134217728", "cache:/data", ":6379", "redis-server --appendonly yes"];
+        eventually("the engine gets the installed flags", TIMEOUT, async || {
+            let commands = machine.log("docker");
+            let has_flags = commands.lines().any(|line| parts.iter().all(|part| line.contains(part)));
+            if has_flags && commands.contains("registry.example.com/cache:v1") {
                 Ok(())
             } else {
-                Err(machine.log("web"))
+                Err(format!("{commands}{}", machine.log("cache")))
             }
         })
         .await;
-        // This uses the host's token.
-        machine.ctl("uninstall web").await.ok();
-        assert!(!machine.path("etc/flux/services/web.env").exists());
+    });
+}
+
+#[test]
+fn backup_rebuilds_the_host_and_the_registry() {
+    run(async {
+        let old = unpack("789f6c7", "released_backup");
+        let mut new = Machine::new("released_rebuilt", "first");
+        let restore = async |machine: &Machine| {
+            let mut command = machine.command(&format!("init --name first --address {}", machine.address));
+            command.arg("--restore").arg(fixture("789f6c7").join("backup-1.tar.age"));
+            Outcome::of(command.arg("--backup-key").arg(old.path("etc/flux/registry/backup.key"))).await.ok()
+        };
+        // With `--root`, the second call fills the registry.
+        restore(&new).await;
+        new.start_node();
+        new.await_voters(1).await;
+        let log = restore(&new).await.err;
+        assert!(log.contains("web at version v2") && log.contains("cache at version v1"), "{log}");
+
+        let original = |file: &str| {
+            let text =
+                fs::read_to_string(fixture("789f6c7").join("root").join(file)).expect("the file exists");
+            // A restore moves only the paths of flux's own files.
+            let moved = text.replace("@ROOT@/etc/flux", &new.path("etc/flux").to_string_lossy());
+            moved.replace("@ROOT@", "/srv/a root").replace(ADDRESS, &new.address.to_string())
+        };
+        for file in [
+            "etc/flux/ca.pem",
+            "etc/flux/registry/ca-key.pem",
+            "etc/flux/balancer/seal.key",
+            "etc/flux/services/web.env",
+            "etc/flux/services/cache.env",
+            "etc/flux/variables/web.env",
+            "etc/flux/variables/cache.env",
+            "etc/systemd/system/flux-run@web.service.d/10-memory.conf",
+            "etc/systemd/system/flux-run@web.service.d/10-sandbox.conf",
+            "etc/systemd/system/flux-run@cache.service.d/10-image.conf",
+        ] {
+            assert_eq!(new.read(file), original(file), "{file}");
+        }
+        assert!(new.read("etc/flux/registry-node.yaml").contains(&format!("consul: {}:8500", new.address)));
+        Outcome::of(&mut new.server("balancer", "check")).await.ok();
+
+        for name in ["early", "late"] {
+            assert_eq!(new.ctl(&format!("kv get {name}/colour")).await.ok().out, "blue");
+            assert_eq!(new.json(&format!("service get {name}")).await["max_requests"], 7);
+            assert!(new.ctl(&format!("routes {name}")).await.ok().out.contains(&format!("{name}.test/api")));
+            assert!(new.ctl("certs").await.ok().out.contains(&format!("{name}.test")));
+        }
+        let tokens = new.json("token list").await.to_string();
+        assert!(tokens.contains("kv-write:late/") && tokens.contains("read:early"), "{tokens}");
     });
 }
 
 #[test]
 fn one_command_adds_the_internal_listener() {
     run(async {
-        let machine = unpack("released_internal");
+        let machine = unpack("063d211", "released_internal");
         let (before, address) = (machine.read("etc/flux/balancer.yaml"), format!("{}:7090", machine.address));
         for _ in 0..2 {
             machine.ctl("hosts internal").await.ok();
