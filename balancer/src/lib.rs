@@ -42,6 +42,7 @@ mod pause;
 pub mod picker;
 #[doc(hidden)]
 pub mod policy;
+mod policy_digests;
 #[doc(hidden)]
 pub mod pool;
 mod preflight;

@@ -83,6 +83,8 @@ pub struct Routes {
     by_service: RedBlackTreeSetSync<(Option<Arc<str>>, usize)>,
     /// The schemes that clients may use.
     schemes: &'static [&'static str],
+    /// The policies of the file, in name order.
+    policies: Arc<[Arc<Policy>]>,
 }
 
 /// The handling of the requests that match one set of rules.
@@ -309,6 +311,7 @@ impl Routes {
             tcp: Arc::default(),
             by_service: RedBlackTreeSetSync::new_sync(),
             schemes: &["http"],
+            policies: Arc::default(),
         };
         (0..all.routes.len()).for_each(|index| all.link_services(index));
         all.routes.clone().iter().for_each(|route| all.count_name(route, |count| count + 1));
@@ -357,11 +360,15 @@ impl Routes {
     pub fn with_features(mut self, features: &Features) -> Routes {
         let index = self.no_route_index();
         let routes = Arc::get_mut(&mut self.routes).expect("the routes are not shared while they are built");
-        self.sources
-            .as_ref()
-            .map_or(features, |sources| &sources.defaults.features)
-            .inherit(&mut routes[index]);
+        let features = self.sources.as_ref().map_or(features, |sources| &sources.defaults.features);
+        features.inherit(&mut routes[index]);
+        self.policies = features.policies.values().cloned().collect();
         self
+    }
+
+    /// Returns the policies of the file, in name order.
+    pub fn policies(&self) -> &[Arc<Policy>] {
+        &self.policies
     }
 
     /// Sets the handling of forwarding headers.

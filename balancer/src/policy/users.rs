@@ -71,6 +71,11 @@ impl Users {
         self.file.hashes.len()
     }
 
+    /// Returns the sorted names of the users.
+    pub fn names(&self) -> Vec<String> {
+        self.file.hashes.keys().cloned().collect()
+    }
+
     pub(super) fn digest(&self, credentials: &Credentials) -> Digest {
         self.sign(&[credentials.name.as_bytes(), b":", &credentials.password])
     }

@@ -33,6 +33,7 @@ use crate::http::Shared;
 use crate::net::listeners::ListenerSockets;
 use crate::net::tls::automatic::Automatic;
 use crate::policy::PasswordChecker;
+use crate::policy_digests;
 use crate::pool::{InternalAddresses, PendingQueue, UpstreamTls};
 use crate::reload::{ApplyListeners, Reloader};
 use crate::report::{self, Reporter};
@@ -119,6 +120,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     tasks.spawn(on_hangup(move || systemd::reload(for_signal.clone()))?);
     tasks.spawn(systemd::report_reloads(admin.clone()));
     let exporters = Exporters::start(config, &common.metrics, &tasks)?;
+    tasks.spawn(policy_digests::report(common.table.clone(), control.participant()));
     if let Some(mut acme) = acme.map(Box::new) {
         acme.load(if is_upgrade { config.upgrade_timeout } else { FIRST_CERTIFICATES_TIMEOUT }).await;
         tasks.spawn(Box::pin(acme.run()));

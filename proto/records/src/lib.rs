@@ -18,5 +18,5 @@ mod version;
 pub use self::deploys::{DEPLOYS_JSON, recorded_version};
 pub use self::pause::Pause;
 pub use self::placement::{Placement, PlacementRow};
-pub use self::table::{KEY_SEPARATOR, Limits, Table, UnknownTable};
+pub use self::table::{KEY_SEPARATOR, Limits, POLICY_NOTICE_PREFIX, Table, UnknownTable};
 pub use self::version::{VERSION_BYTES_MAX, check_version};

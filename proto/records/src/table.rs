@@ -27,6 +27,10 @@ pub enum Table {
     Placements,
 }
 
+/// Starts the key under which a balancer reports the digest of an access policy, as a notice on [`Table::Hosts`]. The
+/// policy's name follows.
+pub const POLICY_NOTICE_PREFIX: &str = "policy/";
+
 /// The size limits of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {

@@ -5,6 +5,7 @@ mod backups;
 mod checks;
 mod copies;
 mod key_store;
+mod policies;
 mod routes;
 mod seal_keys;
 mod traffic;
@@ -80,6 +81,7 @@ pub(crate) async fn run(
             findings.extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
             findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
             findings.extend(Box::pin(routes::examine(&session.client)).await);
+            findings.extend(Box::pin(policies::examine(&session.client)).await);
             findings
         }
         Err(error) => {

@@ -1,0 +1,34 @@
+//! Finds the access policies that differ between balancers.
+
+use std::collections::BTreeMap;
+
+use flux_client::Client;
+use flux_client::tables::Table;
+use flux_records::POLICY_NOTICE_PREFIX;
+
+use super::checks::{Finding, Severity};
+
+const REMEDY: &str = "compare `policies` in their balancer.yaml and the users in its password files, and reload the \
+                      balancers that you correct";
+
+/// Returns no finding if the reports cannot be read. The check of the routes names a policy that a balancer lacks.
+pub(super) async fn examine(client: &Client) -> Vec<Finding> {
+    let Ok(reports) = client.reports(Some(Table::Hosts), POLICY_NOTICE_PREFIX).await else {
+        return Vec::new();
+    };
+    // The names of the balancers, by policy and by its digest.
+    let mut policies: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
+    for report in &reports {
+        let Some(balancer) = &report.participant else { continue };
+        for notice in &report.problems {
+            let Some(name) = notice.key.strip_prefix(POLICY_NOTICE_PREFIX) else { continue };
+            policies.entry(name).or_default().entry(&notice.reason).or_default().push(&balancer.name);
+        }
+    }
+    let finding = |(name, variants): (&str, BTreeMap<&str, Vec<&str>>)| {
+        let groups: Vec<String> = variants.values().map(|names| names.join(", ")).collect();
+        let message = format!("the policy {name} admits other clients at {}", groups.join(" than at "));
+        Finding { check: "policies", severity: Severity::Warning, message, remedy: REMEDY.to_owned() }
+    };
+    policies.into_iter().filter(|(_, variants)| variants.len() > 1).map(finding).collect()
+}
