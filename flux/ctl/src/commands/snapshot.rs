@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `file`, `record`, `listing` | Reading a backup, and describing and printing its records |
 //! | `index` | What a restore remembers of the backup and of the cluster |
+//! | `flags`, `selection` | The flags of a restore, and the records that `--only` selects |
 //! | `rules` | What a restore does with each record |
 //! | `restore`, `job` | The order of a restore's steps, and their shared state |
 //! | `instances`, `keys`, `rows`, `settings`, `tokens` | The steps |
@@ -24,6 +25,7 @@ mod restore;
 mod rows;
 mod rules;
 mod save;
+mod selection;
 mod settings;
 mod supervised;
 mod tally;
@@ -56,8 +58,8 @@ pub(crate) enum Command {
     },
     /// Register the instances in a backup file, and restore its service settings, routes, other records and tokens.
     ///
-    /// The catalog must be empty unless --keep or --replace is given. A record that would change a running service is
-    /// skipped and named, with the flag that restores it.
+    /// The catalog must be empty unless --keep, --only or --replace is given. A record that would change a running service,
+    /// or publish what the cluster has closed, is skipped and named, with the flag that restores it.
     Restore(flags::Restore),
     /// Make the first reachable node in --endpoints take a Raft snapshot and purge its log.
     ///

@@ -167,6 +167,83 @@ async fn removed_route_stays_removed() {
 }
 
 #[tokio::test]
+async fn replace_neither_publishes_nor_unroutes_a_service() {
+    let site =
+        Site::with(&["service set pay --route pay.test", "service set web --route old.test", V2]).await;
+    let file = site.save().await;
+    for line in [
+        "service set pay --internal=true --route none",
+        "service set web --route new.test",
+        "service stop web",
+    ] {
+        site.run(line).await;
+    }
+    site.restore(&file, "--replace --yes")
+        .await
+        .expect(0, "has become internal")
+        .expect(0, "--revert pauses");
+    assert_eq!(site.records("route").await, ["web new.test/"]);
+    assert_eq!(site.records("pause").await.len(), 1);
+    site.restore(&file, "--revert removed-routes --only routes").await;
+    assert_eq!(site.records("route").await, ["web new.test/", "web old.test/"]);
+    site.restore(&file, "--replace --yes --revert routes,pauses").await;
+    assert_eq!(site.records("route").await, ["pay pay.test/", "web old.test/"]);
+    assert!(site.records("pause").await.is_empty());
+}
+
+#[tokio::test]
+async fn only_brings_back_deleted_keys_and_leaves_all_else() {
+    let keys = ["kv put app/a 1", "kv put app/b 1", "kv put apple 1", "kv put db/a 1", "kv put db/b 1"];
+    let site = Site::with(&[&keys[..], &[V2, "service set web --min-ready 1"]].concat()).await;
+    let file = site.save().await;
+    for line in ["kv delete app/a", "kv put app/b 22", "kv delete apple", "kv delete db/a", "kv put db/b 22"]
+    {
+        site.run(line).await;
+    }
+    site.run("service set web --min-ready 0").await;
+    site.run("deregister v2").await;
+    site.restore(&file, "--only keys:app/").await.expect(0, "skipped the key app/b");
+    assert_eq!(site.records("key").await, ["app/a 1 bytes", "app/b 2 bytes", "db/b 2 bytes"]);
+    site.restore(&file, "--only keys:app/b --only keys:appl --revert keys").await;
+    assert_eq!(
+        site.records("key").await,
+        ["app/a 1 bytes", "app/b 1 bytes", "apple 1 bytes", "db/b 2 bytes"]
+    );
+    assert!(site.ids().await.is_empty() && site.records("settings").await.is_empty());
+    for (only, code, message) in
+        [("keys:typo/", 3, "has no keys"), ("keys:", 2, "is empty"), ("kv", 2, "one of")]
+    {
+        ctl(site.url(), &["--token", ROOT, "snapshot", "restore", &file, "--only", only])
+            .await
+            .expect(code, message);
+    }
+}
+
+#[tokio::test]
+async fn only_reverts_the_version_of_one_service() {
+    let old = Site::with(&["deploy web v1", "deploy api v1"]).await;
+    let site = Site::with(&["deploy web v2", "deploy api v2"]).await;
+    let file = old.save().await;
+    site.restore(&file, "--only versions:web --revert versions").await;
+    assert_eq!(site.records("version").await, ["api v2", "web v1"]);
+}
+
+#[cfg(feature = "system-tests")]
+#[tokio::test]
+async fn tokens_that_do_not_fit_stop_the_restore_before_its_first_write() {
+    let (old, new) = (Site::with(&["kv put colour blue"]).await, Site::with(&[]).await);
+    let grants: Vec<String> = (0..32).map(|number| format!("--grant kv-read:{number:0240}/")).collect();
+    for number in 0..135 {
+        old.run(&format!("token create old-{number} {}", grants.join(" "))).await;
+        new.run(&format!("token create new-{number} {}", grants.join(" "))).await;
+    }
+    ctl(new.url(), &["--token", ROOT, "snapshot", "restore", &old.save().await])
+        .await
+        .expect(6, "bytes of tokens");
+    assert!(new.records("key").await.is_empty());
+}
+
+#[tokio::test]
 async fn policies_stay() {
     let old = Site::with(&["service set web --route a.test --route a.test/admin/x --route b.test"]).await;
     let new = Site::with(&["service set web --route a.test --route a.test/admin --policy office"]).await;

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-#[derive(Debug, Default, Args)]
+use super::selection::{Kind, Selector};
+
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Restore {
     /// Backup file, pipe, or - for standard input.
     pub(super) file: PathBuf,
@@ -13,13 +15,20 @@ pub(crate) struct Restore {
     #[arg(long, conflicts_with = "replace")]
     pub(super) keep: bool,
     /// Make the instances, settings, routes and pauses match the file, and remove those that are not in it. Running
-    /// versions, access policies, certificates and keys stay, unless --revert names them. The instances of `run` always stay.
+    /// versions, access policies, stops, certificates and keys stay, and removed routes stay removed, unless --revert names
+    /// them. The instances of `run` always stay.
     #[arg(long)]
     pub(super) replace: bool,
     /// Confirm that --replace may overwrite and remove records.
     #[arg(long, requires = "replace")]
     pub(super) yes: bool,
-    /// Restore these kinds of records even if that changes what is running. Separate them with commas.
+    /// Restore only these records, such as keys:app/ or routes:web. May be repeated. KIND is instances, settings, shares,
+    /// routes, versions, pauses, placements, certificates, hosts, tokens or keys. A name that ends with * or / is a prefix.
+    /// The selected keys come back even if they were deleted. Without --replace, this implies --keep.
+    #[arg(long, value_name = "KIND[:NAME_OR_PREFIX]")]
+    pub(super) only: Vec<Selector>,
+    /// Restore these kinds of records even if that changes what is running, and overwrite the cluster's. Separate them with
+    /// commas. `removed-routes` only brings back the routes that were removed.
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     revert: Vec<Revert>,
     /// List what would happen to each record, and change nothing.
@@ -40,6 +49,7 @@ pub(super) enum Revert {
     Shares,
     Pauses,
     Routes,
+    RemovedRoutes,
     Policies,
     Certificates,
     Hosts,
@@ -52,15 +62,25 @@ impl Restore {
         Restore { keep: true, revert: vec![Revert::Versions], rebuilds: true, ..Restore::default() }
     }
 
-    /// Returns whether the flags ask for this kind of change.
-    pub(super) fn reverts(&self, kind: Revert) -> bool {
+    /// Returns whether `--only` is absent, or selects the record.
+    pub(super) fn selects(&self, kind: Kind, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|selector| selector.matches(kind, name))
+    }
+
+    /// Returns whether `--only` is absent, or selects some records of this kind.
+    pub(super) fn selects_some(&self, kind: Kind) -> bool {
+        self.only.is_empty() || self.only.iter().any(|selector| selector.kind == kind)
+    }
+
+    /// Returns whether `--revert` names this kind of change, or one that includes it. Nothing else may widen access.
+    pub(super) fn names(&self, kind: Revert) -> bool {
         self.revert.contains(&kind)
-            || match kind {
-                Revert::Shares | Revert::Pauses => self.replace,
-                Revert::Routes => self.replace || self.revert.contains(&Revert::Policies),
-                Revert::Versions | Revert::Policies | Revert::Certificates | Revert::Hosts | Revert::Keys => {
-                    false
-                }
-            }
+            || (kind == Revert::Routes && self.names(Revert::Policies))
+            || (kind == Revert::RemovedRoutes && self.names(Revert::Routes))
+    }
+
+    /// Returns whether `--revert` or `--replace` asks for this kind of change.
+    pub(super) fn reverts(&self, kind: Revert) -> bool {
+        self.names(kind) || (self.replace && matches!(kind, Revert::Shares | Revert::Pauses | Revert::Routes))
     }
 }

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flux_client::{Code, Error, FOLLOWER_KEY};
-use flux_records::{KEY_SEPARATOR, Table, recorded_version};
+use flux_client::{Code, Error, FOLLOWER_KEY, ServiceSettings, Settings};
+use flux_records::{KEY_SEPARATOR, Pause, Table, recorded_version};
 use proto::backup::{KEYS_TABLE, Part, REMOVED_ROUTE};
 use proto::registry::v1 as wire;
 use ring::digest::SHA256;
+use serde::{Deserialize, Serialize};
 
 use super::file::BackupFile;
 use super::record::{HOST, Host, Record, Route};
@@ -15,6 +16,18 @@ use super::supervised::Supervised;
 use crate::{CliError, Session};
 
 const PAGE_INSTANCES: u32 = 1_000;
+
+/// The key of the [`Source`] in the table of hosts. Backups omit that row.
+pub(super) const SOURCE_KEY: &str = "rebuilt-from";
+
+/// The backup from which `init --restore` has filled a cluster.
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Source {
+    pub cluster_id: String,
+    /// Its position in that cluster's log.
+    pub index: u64,
+}
 
 pub(super) type Digest = [u8; 10];
 
@@ -28,6 +41,8 @@ pub(super) struct Row {
     pub bytes: u32,
     /// The policy of a route, or the recorded version of a service.
     pub label: Option<Box<str>>,
+    /// Whether it keeps requests from a service, as a stop does, or a route with a fixed response.
+    pub is_closed: bool,
 }
 
 impl Row {
@@ -44,7 +59,12 @@ impl Row {
             }
             _ => (&row.value[..], None),
         };
-        Row { value: digest(value), bytes: (row.key.len() + value.len()) as u32, label }
+        let is_closed = match table {
+            Table::Routes => Route::read(&row.value).is_closed,
+            Table::Pauses => matches!(serde_json::from_slice::<Pause>(value), Ok(Pause::Stopped { .. })),
+            _ => false,
+        };
+        Row { value: digest(value), bytes: (row.key.len() + value.len()) as u32, label, is_closed }
     }
 }
 
@@ -55,9 +75,12 @@ pub(super) struct Index {
     pub instances: BTreeSet<Digest>,
     /// The services that have stored routes.
     pub routed: BTreeSet<Digest>,
+    pub settings: BTreeMap<String, ServiceSettings>,
     /// The hosts by key.
     pub hosts: BTreeMap<String, Host>,
     rows: BTreeMap<(Table, Digest), Row>,
+    /// The service and the key of each route.
+    routes: BTreeSet<(Digest, Digest)>,
     /// Each service with each version of its instances.
     versions: BTreeSet<(Digest, Box<str>)>,
 }
@@ -86,15 +109,20 @@ impl Index {
         self.versions(service).next().is_some()
     }
 
+    pub fn is_internal(&self, service: &str) -> bool {
+        self.settings.get(service).is_some_and(|settings| settings.internal)
+    }
+
     pub fn add_instance(&mut self, instance: &wire::Instance) {
         self.instances.insert(digest(&instance.id));
         self.versions.insert((digest(&instance.service), instance.version.as_str().into()));
     }
 
-    fn add_row(&mut self, table: Table, row: &wire::TableRow) {
+    pub fn add_row(&mut self, table: Table, row: &wire::TableRow) {
         self.rows.insert((table, digest(&row.key)), Row::of(table, row));
         if table == Table::Routes {
             self.routed.extend(table.service_of(&row.key).map(digest));
+            self.routes.extend(table.service_of(&row.key).map(|service| (digest(service), digest(&row.key))));
         } else if table == Table::Hosts && row.key.starts_with(HOST) {
             self.hosts.insert(row.key.clone(), Host::read(&row.value));
         }
@@ -106,6 +134,10 @@ impl Index {
 pub(super) struct Comparison {
     /// Whether the backup has rows that older nodes cannot read.
     needs_level_5: bool,
+    /// The backup's position in its cluster's log.
+    pub saved_index: u64,
+    /// Set if the cluster was rebuilt.
+    pub source: Option<Source>,
     pub saved: Index,
     pub live: Index,
     /// The services that `run --follow` ran when the backup was taken, each with its longest TTL in milliseconds.
@@ -148,6 +180,11 @@ impl Comparison {
             }
         };
         both.live.cluster_id = each_instance(session, add).await.map_err(failed)?;
+        both.live.settings = match session.client.settings().await {
+            Ok(answer) => answer.value.services,
+            Err(error) if error.code() == Code::Unimplemented => BTreeMap::new(),
+            Err(error) => return Err(failed(error)),
+        };
         for table in Table::ALL {
             let is_replaced = replace && matches!(table, Table::Routes | Table::Pauses);
             let guards_routes = table == Table::Claims && file.has(Table::Routes);
@@ -169,14 +206,35 @@ impl Comparison {
         self.saved.cluster_id == self.live.cluster_id
     }
 
+    /// Returns whether the backup comes from this cluster, or precedes the one that it was rebuilt from. The cluster has
+    /// then removed whatever it lacks.
+    pub fn is_own_past(&self) -> bool {
+        let is_later =
+            |source: &Source| source.cluster_id == self.saved.cluster_id && source.index > self.saved_index;
+        self.is_same_cluster() || self.source.as_ref().is_some_and(is_later)
+    }
+
     /// Returns whether the cluster has had this row of the backup, and has removed it.
     pub fn was_removed(&self, table: Table, key: &str) -> bool {
-        self.live.row(table, key).is_none()
-            && (self.is_same_cluster() || self.deleted.contains(&(table, digest(key))))
+        self.is_gone(table, digest(key))
+    }
+
+    /// Returns whether the cluster has removed a route that the service has in the backup.
+    pub fn has_removed_route(&self, service: &str) -> bool {
+        let service = digest(service);
+        let mut routes = self.saved.routes.range((service, Digest::default())..=(service, [u8::MAX; 10]));
+        routes.any(|(_, key)| self.is_gone(Table::Routes, *key))
+    }
+
+    fn is_gone(&self, table: Table, key: Digest) -> bool {
+        !self.live.rows.contains_key(&(table, key))
+            && (self.is_own_past() || self.deleted.contains(&(table, key)))
     }
 
     fn read_file(&mut self, file: &mut BackupFile) -> Result<(), CliError> {
         self.saved.cluster_id.clone_from(&file.summary.head.cluster_id);
+        self.saved_index = file.summary.head.index;
+        self.saved.settings = Settings::new(0, file.extras.all_settings()).services;
         for part in file.parts()? {
             match part? {
                 Part::Instances(instances) => {
@@ -232,6 +290,8 @@ impl Comparison {
                 self.live.add_row(table, &row);
                 if table == Table::Routes {
                     self.add_policy(&row.key, &row.value);
+                } else if table == Table::Hosts && row.key == SOURCE_KEY {
+                    self.source = serde_json::from_slice(&row.value).ok();
                 } else if table == Table::Claims
                     && self.saved.row(table, &row.key).is_none()
                     && let [_, service, "policy", id] = Vec::from_iter(row.key.split(KEY_SEPARATOR))[..]

@@ -69,8 +69,9 @@ impl<'a, 's> Job<'a, 's> {
             Action::Overwrite => ("overwrite", "reverting", ""),
             Action::Remove => ("remove", "removing", ""),
             Action::Skip(why) => ("skip", "skipped", why.as_str()),
+            Action::Ignore => return Ok(()),
         };
-        *self.tally.count(kind, action) += 1;
+        self.tally.add(kind, action);
         if let Some(listing) = &mut self.listing {
             let item =
                 json!({"action": word, "kind": kind, "name": name, "detail": detail, "reason": reason});
@@ -132,6 +133,11 @@ impl<'a, 's> Job<'a, 's> {
         if self.named_keys > NAMED_MAX {
             let more = self.named_keys - NAMED_MAX;
             self.log(&format!("{more} more keys were skipped, reverted or removed"));
+        }
+        if self.tally.skipped() > 0 && self.flags.only.is_empty() {
+            self.log(
+                "--revert applies to all records of its kind, unless --only KIND:NAME limits the restore",
+            );
         }
         let Job { session, revision, restored, kept, removed, mut tally, policies, named, listing, .. } =
             self;

@@ -14,6 +14,7 @@ use super::index::{Digest, digest};
 use super::job::{BATCH_BYTES, Job};
 use super::record::Record;
 use super::rules::{Action, KeyState, Rules};
+use super::selection::Kind;
 use crate::{CliError, Session};
 
 /// The registry's limit on the operations of a transaction.
@@ -116,7 +117,7 @@ impl Plan {
                 self.state = Some(row);
                 continue;
             }
-            if matches!(rules.key(self.state_of(&row)), Action::Add | Action::Overwrite) {
+            if matches!(rules.key(&row.key, self.state_of(&row)), Action::Add | Action::Overwrite) {
                 bytes = (bytes + size(&row)).saturating_sub(self.live_bytes(&row));
             }
             if let Some(live) = self.live.get_mut(&row.key) {
@@ -125,9 +126,9 @@ impl Plan {
         }
         let removed = self
             .live
-            .values()
-            .filter(|live| !live.is_saved && rules.other_key(live.is_held) == Some(Action::Remove));
-        Ok(bytes.saturating_sub(removed.map(|live| live.bytes).sum()))
+            .iter()
+            .filter(|(key, live)| !live.is_saved && rules.other_key(key, live.is_held) == Action::Remove);
+        Ok(bytes.saturating_sub(removed.map(|(_, live)| live.bytes).sum()))
     }
 
     fn state_of(&self, row: &wire::TableRow) -> KeyState {
@@ -145,12 +146,14 @@ impl Plan {
 
     /// Restores the keys. The changes that free room come first.
     pub async fn restore(self, job: &mut Job<'_, '_>, file: &mut BackupFile) -> Result<(), CliError> {
-        if !job.rules.both.is_same_cluster() {
+        // Clients come to rely on this cluster's locks once it has their keys or their tokens.
+        let moves_clients = job.flags.selects_some(Kind::Keys) || job.flags.selects_some(Kind::Tokens);
+        if moves_clients && !job.rules.both.is_same_cluster() {
             self.resume(job).await?;
         }
         let mut batch = Batch::default();
         for (key, live) in self.live.iter().filter(|(_, live)| !live.is_saved) {
-            let Some(action) = job.rules.other_key(live.is_held) else { continue };
+            let action = job.rules.other_key(key, live.is_held);
             job.report(&Record::new("key", key, ""), &action)?;
             if action == Action::Remove {
                 let mut row = wire::TableRow::default();
@@ -165,7 +168,7 @@ impl Plan {
                 if row.key.is_empty() || (size(&row) > self.live_bytes(&row)) != *grows {
                     continue;
                 }
-                let action = job.rules.key(self.state_of(&row));
+                let action = job.rules.key(&row.key, self.state_of(&row));
                 job.report(&Record::key(&row), &action)?;
                 if matches!(action, Action::Add | Action::Overwrite) {
                     batch.push(job, row).await?;

@@ -90,6 +90,8 @@ pub(super) struct Route {
     /// Whether a backup marks it as being on another service's host.
     pub is_shared: bool,
     pub policy: Option<String>,
+    /// Whether the balancer answers its requests itself, so that they reach no service.
+    pub is_closed: bool,
     pub hosts: Vec<String>,
     paths: Vec<String>,
 }
@@ -105,6 +107,7 @@ impl Route {
         Route {
             is_shared: value.starts_with(proto::backup::SHARED_ROUTE),
             policy: texts(&json["policy"]).pop(),
+            is_closed: !json["respond"].is_null() || !json["redirect"].is_null(),
             hosts: texts(&json["match"]["host"]),
             paths: texts(&json["match"]["path"]),
         }

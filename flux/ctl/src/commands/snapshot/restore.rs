@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use flux_client::{Code, Error};
+use flux_client::{Code, Error, Settings};
 use flux_records::Table;
+use proto::backup::Part;
 use proto::registry::v1::{self as wire, restore_request::Mode};
 use tokio::time::{Duration, Instant, sleep};
 
@@ -12,6 +13,7 @@ use super::flags::{Restore, Revert};
 use super::index::{Comparison, each_instance};
 use super::job::Job;
 use super::rules::Rules;
+use super::selection::{Kind, Selector};
 use super::{instances, keys, level, rows, settings, tokens};
 use crate::{CliError, Session, repeat};
 
@@ -40,7 +42,61 @@ fn stage(table: Table) -> Stage {
 
 pub(super) async fn run(session: &mut Session<'_>, flags: &Restore) -> Result<(), CliError> {
     let file = &mut BackupFile::open(&flags.file).await?;
-    Box::pin(restore(session, flags, file)).await
+    let mut flags = flags.clone();
+    flags.keep |= !flags.only.is_empty() && !flags.replace;
+    resolve_selectors(session, &mut flags, file)?;
+    Box::pin(restore(session, &flags, file)).await
+}
+
+/// Makes a prefix of the name of a key that the backup lacks. Fails if a value of `--only` selects nothing.
+fn resolve_selectors(
+    session: &Session<'_>,
+    flags: &mut Restore,
+    file: &mut BackupFile,
+) -> Result<(), CliError> {
+    let mut unmatched: Vec<&mut Selector> = flags.only.iter_mut().collect();
+    for is_last in [false, true] {
+        if unmatched.is_empty() {
+            break;
+        }
+        each_name(file, &mut |kind, name| unmatched.retain(|selector| !selector.matches(kind, name)))?;
+        if !is_last {
+            unmatched.iter_mut().for_each(|selector| selector.is_prefix |= selector.kind == Kind::Keys);
+        }
+    }
+    for selector in unmatched {
+        let what = format!("the backup has no {selector}");
+        // `--replace` may be meant to remove what the cluster has gained, but a mistyped prefix must not delete keys.
+        if selector.kind == Kind::Keys || !flags.replace {
+            let hint = "nothing was restored; `registryctl snapshot inspect` lists the records".to_owned();
+            return Err(CliError::NotFound { what, hint });
+        }
+        session.log(&format!("warning: {what}"));
+    }
+    Ok(())
+}
+
+/// Passes the kind and the name of each record of the backup to `each`.
+fn each_name(file: &mut BackupFile, each: &mut dyn FnMut(Kind, &str)) -> Result<(), CliError> {
+    file.extras.tokens.iter().flat_map(|token| &token.info).for_each(|info| each(Kind::Tokens, &info.name));
+    for service in Settings::new(0, file.extras.all_settings()).services.keys() {
+        each(Kind::Settings, service);
+        each(Kind::Shares, service);
+    }
+    for part in file.parts()? {
+        match part? {
+            Part::Instances(instances) => instances.iter().for_each(|it| each(Kind::Instances, &it.service)),
+            Part::Rows(saved) => {
+                let table = saved.table.parse::<Table>();
+                for row in saved.rows.iter().filter(|row| !row.key.is_empty()) {
+                    let (kind, name) =
+                        table.map_or((Kind::Keys, row.key.as_str()), |table| Kind::of_row(table, &row.key));
+                    each(kind, name);
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Fills the new cluster of `init --restore`. It can be repeated.
@@ -59,7 +115,7 @@ async fn restore(session: &mut Session<'_>, flags: &Restore, file: &mut BackupFi
     if flags.keep && flags.yes {
         session.log("warning: --yes has no effect with --keep");
     }
-    if flags.skip_tokens {
+    if flags.skip_tokens || !flags.selects_some(Kind::Tokens) {
         file.extras.tokens.clear();
     }
     if !file.extras.tokens.is_empty() {
@@ -70,17 +126,18 @@ async fn restore(session: &mut Session<'_>, flags: &Restore, file: &mut BackupFi
     let rules =
         Rules::new(flags, Box::pin(Comparison::read(session, file, has_level_4, flags.replace)).await?);
     rows::check_room(&rules, file)?;
+    settings::check_room(&rules)?;
+    Box::pin(tokens::check_room(session, &rules, &file.extras.tokens)).await?;
     let keys = Box::pin(keys::Plan::read(session, &rules, file)).await?;
     let (awaited, mut job) = (awaited_services(&rules), Job::begin(session, rules, revision)?);
     let (total, head) = (file.summary.records, &file.summary.head);
-    job.log(&format!(
-        "restoring {total} instances from cluster {} at revision {}",
-        head.cluster_id, head.revision
-    ));
+    let selected: Vec<String> = flags.only.iter().map(|selector| format!("the {selector}")).collect();
+    let what = if selected.is_empty() { format!("{total} instances") } else { selected.join(" and ") };
+    job.log(&format!("restoring {what} from cluster {} at revision {}", head.cluster_id, head.revision));
 
     // A client that gets its token back must find its keys, and must not get a lock too early.
     Box::pin(keys.restore(&mut job, file)).await?;
-    Box::pin(settings::restore(&mut job, &file.extras, has_level_4)).await?;
+    Box::pin(settings::restore(&mut job, has_level_4)).await?;
     restore_tables(&mut job, file, Stage::BeforeRoutes).await?;
     restore_tables(&mut job, file, Stage::Routes).await?;
     instances::restore(&mut job, file, &|service| !awaited.contains_key(service)).await?;
@@ -92,6 +149,9 @@ async fn restore(session: &mut Session<'_>, flags: &Restore, file: &mut BackupFi
     }
     restore_tables(&mut job, file, Stage::AfterInstances).await?;
     instances::remove_others(&mut job).await?;
+    if flags.rebuilds {
+        rows::record_source(&mut job).await?;
+    }
     job.finish()
 }
 
@@ -105,7 +165,7 @@ async fn check_catalog(session: &Session<'_>, flags: &Restore) -> Result<u64, Cl
         Err(error) if error.code() == Code::Precondition => Err(CliError::Call {
             what: "cannot restore".to_owned(),
             error,
-            hint: "use --keep to add only the missing records, or --replace --yes to make the catalog match the file".to_owned(),
+            hint: "use --keep to add only the missing records, --only to select some, or --replace --yes to make the catalog match the file".to_owned(),
         }),
         Err(error) => Err(CliError::call("cannot restore", error)),
     }
@@ -123,6 +183,7 @@ fn awaited_services(rules: &Rules<'_>) -> BTreeMap<String, u32> {
     let (Comparison { saved, live, followed, .. }, flags) = (&rules.both, rules.flags);
     let is_awaited = |service: &str| {
         !flags.reverts(Revert::Versions)
+            && flags.selects(Kind::Versions, service)
             && !live.has_instances(service)
             && saved.row(Table::Deploys, service).is_some()
             && (flags.replace || live.row(Table::Deploys, service).is_none())

@@ -9,7 +9,7 @@ use proto::registry::v1 as wire;
 
 use super::file::BackupFile;
 use super::flags::Revert;
-use super::index::Row;
+use super::index::{Row, SOURCE_KEY, Source};
 use super::job::{BATCH_BYTES, Job};
 use super::record::{Record, Route};
 use super::rules::{Action, Rules};
@@ -94,12 +94,13 @@ pub(super) async fn restore(
             match action {
                 Action::Add => added.push(job, row).await?,
                 Action::Overwrite => overwritten.push(job, row).await?,
-                Action::Keep | Action::Remove | Action::Skip(_) => {}
+                Action::Keep | Action::Remove | Action::Skip(_) | Action::Ignore => {}
             }
         }
         overwritten.send(job).await?;
         added.send(job).await?;
-        if *early && job.tally.skipped() > skipped && !job.flags.dry_run {
+        let may_lack_some = job.tally.skipped() > skipped || !job.flags.only.is_empty();
+        if *early && may_lack_some && !job.flags.dry_run {
             keep_skipped_policies(job, file).await?;
         }
     }
@@ -112,13 +113,26 @@ async fn keep_skipped_policies(job: &mut Job<'_, '_>, file: &mut BackupFile) -> 
     read.map_err(|error| job.failed("routes", error))?;
     for row in file.rows(Table::Routes)? {
         let (row, both) = (row?, &mut job.rules.both);
-        let is_wanted = job.flags.reverts(Revert::Routes) || !both.was_removed(Table::Routes, &row.key);
+        let is_wanted =
+            job.flags.reverts(Revert::RemovedRoutes) || !both.was_removed(Table::Routes, &row.key);
         let route = Route::read(&row.value);
         if is_wanted && !route.is_shared && both.live.row(Table::Routes, &row.key).is_none() {
             both.protect(&row.key, &route);
         }
     }
     Ok(())
+}
+
+/// Records the backup from which a new cluster is filled, so that an older one cannot undo the removals between them.
+pub(super) async fn record_source(job: &mut Job<'_, '_>) -> Result<(), CliError> {
+    let both = &job.rules.both;
+    let source = Source { cluster_id: both.saved.cluster_id.clone(), index: both.saved_index };
+    let mut row = wire::TableRow::default();
+    row.key = SOURCE_KEY.to_owned();
+    row.value = serde_json::to_vec(&source).expect("the source is valid JSON");
+    let mut batch = Batch::new(Table::Hosts, true);
+    batch.push(job, row).await?;
+    batch.send(job).await
 }
 
 async fn remove_others(job: &mut Job<'_, '_>, table: Table) -> Result<(), CliError> {

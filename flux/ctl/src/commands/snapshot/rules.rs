@@ -1,25 +1,36 @@
 //! Decides what a restore does with each record. Does no I/O. `docs/reference/backups.md` states the same rules.
 //!
 //! Hosts and balancers act on a restored record at once. So a rule skips what would change a running service, remove
-//! protection or undo a removal, unless the flags ask for it.
+//! protection or undo a removal, unless the flags ask for it. Only `--revert` can ask for a change that lets more
+//! requests reach a service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
 use flux_records::certificates::{ACCOUNT_PREFIX, STATUS_PREFIX};
 use flux_records::{KEY_SEPARATOR, Table};
+use flux_routes::tags::Format;
 use proto::registry::v1 as wire;
 
 use super::flags::{Restore, Revert};
 use super::index::{Comparison, Digest, Row, digest};
 use super::record::{Host, Route};
+use super::selection::Kind;
 use super::supervised::is_supervised;
+
+#[cfg(test)]
+mod tests;
 
 const CERTIFICATE_PREFIX: &str = "certificate/";
 
 const REMOVED: &str = "this cluster has removed it";
 const DIFFERS: &str = "this cluster has another record";
 const HELD: &str = "it is held as a lock";
+const NOW_INTERNAL: &str = "it would publish a service that has become internal";
+const STOPPED: &str = "this cluster has stopped the service";
+const CLOSED: &str = "this cluster's route keeps its requests from the service";
+pub(super) const TOKEN_TAKEN: &str = "this cluster has another token of that name";
+pub(super) const TOKEN_REVOKED: &str = "this cluster has revoked it";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -30,6 +41,8 @@ pub(super) enum Action {
     Remove,
     /// The cluster stays as it is, for this reason.
     Skip(String),
+    /// `--only` does not select the record.
+    Ignore,
 }
 
 /// What the cluster has for a key of the backup.
@@ -68,6 +81,9 @@ impl<'a> Rules<'a> {
     /// Decides on a row of the backup.
     #[deny(clippy::wildcard_enum_match_arm, reason = "a new table must get its own rule")]
     pub fn row(&self, table: Table, row: &wire::TableRow) -> Action {
+        if !self.selects_row(table, &row.key) {
+            return Action::Ignore;
+        }
         let (key, saved) = (row.key.as_str(), self.both.saved.row(table, &row.key));
         let live = self.both.live.row(table, key);
         if live.zip(saved).is_some_and(|(live, saved)| live.value == saved.value) {
@@ -76,7 +92,7 @@ impl<'a> Rules<'a> {
         let objection = match table {
             Table::Routes => self.route(key, &Route::read(&row.value), live),
             Table::Deploys => self.deploys(table.service_of(key).unwrap_or(key)),
-            Table::Pauses => self.pause(key),
+            Table::Pauses => self.pause(key, live),
             Table::Certificates => self.certificate(key),
             Table::Hosts => self.host(key),
             Table::Placements => self.placement(key),
@@ -86,37 +102,78 @@ impl<'a> Rules<'a> {
     }
 
     /// Decides on a key of the backup. Running programs act on a changed key at once.
-    pub fn key(&self, state: KeyState) -> Action {
+    pub fn key(&self, name: &str, state: KeyState) -> Action {
         match state {
+            _ if !self.flags.selects(Kind::Keys, name) => Action::Ignore,
             KeyState::Same => Action::Keep,
             KeyState::Held => Action::Skip(HELD.to_owned()),
-            KeyState::Differs => self
-                .unless(Revert::Keys, "this cluster has another value")
-                .map_or(Action::Overwrite, Action::Skip),
-            KeyState::Missing if self.both.is_same_cluster() => {
-                self.unless(Revert::Keys, REMOVED).map_or(Action::Add, Action::Skip)
+            KeyState::Differs if self.flags.reverts(Revert::Keys) => Action::Overwrite,
+            KeyState::Differs => Action::Skip(
+                "this cluster has another value; to overwrite it, add --revert keys --only keys:NAME_OR_PREFIX".to_owned(),
+            ),
+            KeyState::Missing
+                if self.both.is_own_past() && self.flags.only.is_empty() && !self.flags.reverts(Revert::Keys) =>
+            {
+                Action::Skip(format!("{REMOVED}; to bring it back and overwrite no key, add --only keys:NAME_OR_PREFIX"))
             }
             KeyState::Missing => Action::Add,
         }
     }
 
-    /// Decides on a key that only the cluster has, if the flags concern it.
-    pub fn other_key(&self, is_held: bool) -> Option<Action> {
-        let is_unwanted = self.flags.replace && self.flags.reverts(Revert::Keys);
-        is_unwanted.then(|| if is_held { Action::Skip(HELD.to_owned()) } else { Action::Remove })
+    /// Decides on a key that only the cluster has.
+    pub fn other_key(&self, name: &str, is_held: bool) -> Action {
+        if !(self.flags.replace && self.flags.reverts(Revert::Keys) && self.flags.selects(Kind::Keys, name)) {
+            Action::Ignore
+        } else if is_held {
+            Action::Skip(HELD.to_owned())
+        } else {
+            Action::Remove
+        }
+    }
+
+    /// Decides on a token of the backup. No flag replaces or revokes one, which could lock out the cluster's clients.
+    pub fn token(&self, saved: &wire::TokenInfo, live: Option<&wire::TokenInfo>, lacks_host: bool) -> Action {
+        let skip = |why: &str| Action::Skip(why.to_owned());
+        match live {
+            _ if !self.flags.selects(Kind::Tokens, &saved.name) => Action::Ignore,
+            Some(live) if live == saved => Action::Keep,
+            Some(_) => skip(TOKEN_TAKEN),
+            None if self.both.is_own_past() => skip(TOKEN_REVOKED),
+            None if lacks_host => skip("its host is not in this cluster"),
+            None => Action::Add,
+        }
     }
 
     /// Decides on a route or pause that `--replace` finds only in the cluster.
     pub fn other_row(&self, table: Table, key: &str) -> Action {
-        // Its requests could fall to a route without the policy.
-        let policy = self.both.live.row(table, key).and_then(|row| row.label.as_deref());
-        let objection = policy
-            .and_then(|_| self.unless(Revert::Policies, "it is not in the backup, but stays for its policy"));
+        let Some(live) = self.both.live.row(table, key).filter(|_| self.selects_row(table, key)) else {
+            return Action::Ignore;
+        };
+        let service = table.service_of(key).unwrap_or(key);
+        let stays =
+            |kind, why: &str| self.unless_named(kind, &format!("it is not in the backup, but stays {why}"));
+        let objection = if table == Table::Pauses {
+            let is_needed = live.is_closed && self.outlasts_replace(service);
+            is_needed.then(|| stays(Revert::Pauses, "because the service would be served again")).flatten()
+        } else if live.label.is_some() {
+            // Its requests could fall to a route without the policy.
+            stays(Revert::Policies, "for its policy")
+        } else if live.is_closed {
+            stays(Revert::Routes, "because its requests could reach a service")
+        } else if self.both.has_removed_route(service) {
+            // The service could be left without any route.
+            stays(Revert::RemovedRoutes, "because the backup's routes of the service were removed")
+        } else {
+            None
+        };
         objection.map_or(Action::Remove, Action::Skip)
     }
 
     /// Decides on an instance that `--replace` finds only in the cluster.
     pub fn other_instance(&self, id: &str, service: &str) -> Action {
+        if !self.flags.selects(Kind::Instances, service) {
+            return Action::Ignore;
+        }
         if self.both.supervised.contains(id) {
             Action::Skip("it is not in the backup, but stays because `registryctl run` keeps it".to_owned())
         } else if self.keeps_version(service) {
@@ -128,6 +185,12 @@ impl<'a> Rules<'a> {
 
     pub fn instance(&self, instance: &wire::Instance) -> Action {
         let (service, version, live) = (&instance.service, &instance.version, &self.both.live);
+        if !self.flags.selects(Kind::Instances, service) {
+            return Action::Ignore;
+        }
+        if let Some(why) = self.exposure(instance) {
+            return Action::Skip(why);
+        }
         let (replace, is_held) = (self.flags.replace, self.keeps_version(service));
         if live.instances.contains(&digest(&instance.id)) {
             let stays = is_held || self.both.supervised.contains(&instance.id);
@@ -183,8 +246,51 @@ impl<'a> Rules<'a> {
 
     /// Returns the hashes of the own tokens of the hosts that the cluster has after the restore.
     pub fn host_tokens(&self) -> BTreeSet<&str> {
-        let restored = self.both.saved.hosts.iter().filter(|(key, _)| self.host(key).is_none());
+        let is_restored = |key: &str| self.selects_row(Table::Hosts, key) && self.host(key).is_none();
+        let restored = self.both.saved.hosts.iter().filter(|(key, _)| is_restored(key));
         restored.chain(&self.both.live.hosts).map(|(_, host)| &*host.token).collect()
+    }
+
+    fn selects_row(&self, table: Table, key: &str) -> bool {
+        let (kind, name) = Kind::of_row(table, key);
+        self.flags.selects(kind, name)
+    }
+
+    /// Returns whether the service may still have instances or routes after `--replace`.
+    fn outlasts_replace(&self, service: &str) -> bool {
+        let Comparison { saved, supervised, .. } = &self.both;
+        saved.has_instances(service)
+            || saved.routed.contains(&digest(service))
+            || supervised.has_new(service)
+            || self.keeps_version(service)
+            || !self.flags.selects(Kind::Instances, service)
+    }
+
+    fn has_become_internal(&self, service: &str) -> bool {
+        self.both.live.is_internal(service) && !self.both.saved.is_internal(service)
+    }
+
+    /// Returns why writing an instance of the backup would publish an internal service.
+    fn exposure(&self, instance: &wire::Instance) -> Option<String> {
+        let (Comparison { saved, live, .. }, service) = (&self.both, &instance.service);
+        if !self.flags.replace && live.instances.contains(&digest(&instance.id)) {
+            None
+        } else if saved.is_internal(service)
+            && !live.is_internal(service)
+            && !live.has_instances(service)
+            && !self.flags.selects(Kind::Settings, service)
+        {
+            Some(format!("its service is internal in the backup; add --only settings:{service}"))
+        } else if self.has_become_internal(service)
+            && instance.tags.iter().any(|tag| Format::of(tag).is_some())
+        {
+            self.unless_named(
+                Revert::Routes,
+                "the routes in its tags would publish a service that has become internal",
+            )
+        } else {
+            None
+        }
     }
 
     fn route(&self, key: &str, saved: &Route, live: Option<&Row>) -> Option<String> {
@@ -209,9 +315,22 @@ impl<'a> Rules<'a> {
                     .find(is_other)
             }
         };
-        match policy {
-            Some(policy) => self.unless(Revert::Policies, &format!("it would bypass the policy {policy}")),
-            None => self.unless(Revert::Routes, self.change(Table::Routes, key)?),
+        if let Some(policy) = policy {
+            return self.unless(Revert::Policies, &format!("it would bypass the policy {policy}"));
+        }
+        let service = Table::Routes.service_of(key).unwrap_or(key);
+        match live {
+            Some(live) if live.is_closed && !saved.is_closed => self.unless_named(Revert::Routes, CLOSED),
+            Some(_) => self.unless(Revert::Routes, DIFFERS),
+            None if self.has_become_internal(service) => self.unless_named(Revert::Routes, NOW_INTERNAL),
+            None if self.both.was_removed(Table::Routes, key) => self.unless(Revert::RemovedRoutes, REMOVED),
+            None => {
+                let lacks_stop = self.both.saved.row(Table::Pauses, service).is_some_and(|it| it.is_closed)
+                    && self.change(Table::Pauses, service).is_none()
+                    && !self.flags.selects(Kind::Pauses, service);
+                lacks_stop
+                    .then(|| format!("its service is stopped in the backup; add --only pauses:{service}"))
+            }
         }
     }
 
@@ -237,7 +356,11 @@ impl<'a> Rules<'a> {
         self.unless(Revert::Versions, &why)
     }
 
-    fn pause(&self, service: &str) -> Option<String> {
+    fn pause(&self, service: &str, current: Option<&Row>) -> Option<String> {
+        // Another stop may let more clients pass.
+        if current.is_some_and(|pause| pause.is_closed) {
+            return self.unless_named(Revert::Pauses, STOPPED);
+        }
         let (Comparison { saved, live, .. }, name) = (&self.both, digest(service));
         // A service that gets its routes from this restore must not be published without its stop.
         let is_serving =
@@ -306,11 +429,17 @@ impl<'a> Rules<'a> {
 
     /// Returns the objection `why` with its remedy, unless the flags overrule it.
     fn unless(&self, kind: Revert, why: &str) -> Option<String> {
-        if self.flags.rebuilds {
-            return (!self.flags.reverts(kind)).then(|| why.to_owned());
+        self.unless_named(kind, why).filter(|_| !self.flags.reverts(kind))
+    }
+
+    /// Like [`Rules::unless`], for a change that `--replace` does not imply because it widens access.
+    fn unless_named(&self, kind: Revert, why: &str) -> Option<String> {
+        if self.flags.names(kind) {
+            return None;
+        } else if self.flags.rebuilds {
+            return Some(why.to_owned());
         }
         let value = kind.to_possible_value().expect("no kind is hidden");
-        (!self.flags.reverts(kind))
-            .then(|| format!("{why}; to follow the backup, add --revert {}", value.get_name()))
+        Some(format!("{why}; to follow the backup, add --revert {}", value.get_name()))
     }
 }

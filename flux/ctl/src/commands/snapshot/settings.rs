@@ -1,35 +1,48 @@
 //! Restores the service settings of a backup.
 
-use flux_client::{Code, ServiceSettings, Settings, SettingsChange};
-use proto::backup::Extras;
+use flux_client::{Code, ServiceSettings, SettingsChange};
 
 use super::job::Job;
 use super::record::Record;
-use super::rules::Action;
+use super::rules::{Action, Rules};
+use super::selection::Kind;
 use crate::CliError;
 
 const PART: &str = "service settings";
 
-/// `--keep` skips the services that have settings, so each service's are written in one call. `--replace` also resets
-/// the services that are not in the file.
-pub(super) async fn restore(
-    job: &mut Job<'_, '_>,
-    extras: &Extras,
-    has_level_4: bool,
-) -> Result<(), CliError> {
-    let settings = Settings::new(0, extras.all_settings()).services;
-    if settings.is_empty() && !job.flags.replace {
+/// The registry's limit on all settings, and what it counts for each name of a service or a version besides its length.
+const BYTES_MAX: usize = 2 << 20;
+const NAME_OVERHEAD_BYTES: usize = 16;
+
+/// Fails if the settings of the services that have none yet do not fit. `--replace` makes room first.
+pub(super) fn check_room(rules: &Rules<'_>) -> Result<(), CliError> {
+    let (saved, live) = (&rules.both.saved.settings, &rules.both.live.settings);
+    let size = |(service, settings): (&String, &ServiceSettings)| {
+        let versions = settings.previous_traffic.iter().chain([&settings.traffic]).flat_map(|it| it.keys());
+        versions.chain([service]).map(|name| name.len() + NAME_OVERHEAD_BYTES).sum::<usize>()
+    };
+    let is_added =
+        |service: &str| !live.contains_key(service) && rules.flags.selects(Kind::Settings, service);
+    let bytes: usize = saved.iter().filter(|(service, _)| is_added(service)).chain(live).map(size).sum();
+    if bytes <= BYTES_MAX || (rules.flags.replace && rules.flags.only.is_empty()) {
         return Ok(());
     }
-    let current = match job.session.client.settings().await {
-        Ok(answer) => answer.value.services,
-        Err(error) if error.code() == Code::Unimplemented && settings.is_empty() => return Ok(()),
-        Err(error) => return Err(job.failed(PART, error)),
-    };
+    Err(CliError::Refused {
+        what: format!("the restore would leave {bytes} bytes of service settings; the limit is {BYTES_MAX}"),
+        hint: "nothing was restored; select fewer with --only, or restore into an empty cluster".to_owned(),
+    })
+}
+
+/// `--keep` skips the services that have settings, so each service's are written in one call. `--replace` also resets
+/// the services that are not in the file.
+pub(super) async fn restore(job: &mut Job<'_, '_>, has_level_4: bool) -> Result<(), CliError> {
+    let settings = job.rules.both.saved.settings.clone();
+    let current = job.rules.both.live.settings.clone();
     let (defaults, replace) = (ServiceSettings::default(), job.flags.replace);
     let others = current.keys().filter(|service| replace && !settings.contains_key(*service));
     for (service, saved) in others.map(|service| (service, &defaults)).chain(&settings) {
-        let (mut change, shares) = plan(job, service, saved, current.get(service))?;
+        let mut change = plan_settings(job, service, saved, current.get(service))?;
+        let shares = plan_shares(job, service, saved, current.get(service), &mut change)?;
         if !has_level_4 {
             change.min_drain = None;
             if change.previous_traffic.take().is_some_and(|previous| !previous.is_empty()) {
@@ -43,13 +56,16 @@ pub(super) async fn restore(
     Ok(())
 }
 
-/// Reports what happens to a service's settings, and returns the change and what it does to the shares.
-fn plan(
+/// Reports what happens to a service's settings other than its shares, and returns that change.
+fn plan_settings(
     job: &mut Job<'_, '_>,
     service: &str,
     saved: &ServiceSettings,
     current: Option<&ServiceSettings>,
-) -> Result<(SettingsChange, Action), CliError> {
+) -> Result<SettingsChange, CliError> {
+    if !job.flags.selects(Kind::Settings, service) {
+        return Ok(SettingsChange::default());
+    }
     let (mut change, is_kept) = (SettingsChange::default(), job.flags.keep && current.is_some());
     let (was_internal, max_requests) = current.map_or((false, 0), |it| (it.internal, it.max_requests));
     // Even with `--keep`, restored instances must not become public.
@@ -76,6 +92,21 @@ fn plan(
         // Older clusters refuse the field.
         change.max_requests = Some(saved.max_requests).filter(|max| *max != max_requests);
     }
+    Ok(change)
+}
+
+/// Reports and returns what happens to a service's shares, and adds that to `change`.
+fn plan_shares(
+    job: &mut Job<'_, '_>,
+    service: &str,
+    saved: &ServiceSettings,
+    current: Option<&ServiceSettings>,
+    change: &mut SettingsChange,
+) -> Result<Action, CliError> {
+    if !job.flags.selects(Kind::Shares, service) {
+        return Ok(Action::Ignore);
+    }
+    let is_kept = job.flags.keep && current.is_some();
     let shares = current.map(|it| it.traffic.clone()).unwrap_or_default();
     let action = match job.rules.shares(service, &saved.traffic, &shares) {
         _ if shares == saved.traffic => Action::Keep,
@@ -91,7 +122,7 @@ fn plan(
         (change.traffic, change.previous_traffic) =
             (Some(saved.traffic.clone()), Some(saved.previous_traffic.clone()));
     }
-    Ok((change, action))
+    Ok(action)
 }
 
 async fn write(
@@ -113,6 +144,6 @@ async fn write(
     if *shares == Action::Keep {
         return Ok(());
     }
-    *job.tally.count("shares", shares) -= 1;
+    job.tally.subtract("shares", shares);
     job.report(&Record::new("shares", service, ""), &Action::Skip("a deploy owns them".to_owned()))
 }

@@ -37,6 +37,11 @@ impl Supervised {
         self.ids.contains(id)
     }
 
+    /// Returns whether the service has one that the backup lacks.
+    pub fn has_new(&self, service: &str) -> bool {
+        self.restarted.contains(service)
+    }
+
     /// Returns whether a newer instance has taken over from this one of the backup.
     pub fn has_successor(&self, saved: &wire::Instance) -> bool {
         if is_supervised(saved) {

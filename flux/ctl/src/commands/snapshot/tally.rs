@@ -25,13 +25,26 @@ impl Tally {
         self.0.entry(kind).or_default()
     }
 
-    pub fn count(&mut self, kind: &'static str, action: &Action) -> &mut u32 {
-        let counts = self.of(kind);
+    pub fn add(&mut self, kind: &'static str, action: &Action) {
+        if let Some(count) = self.count(kind, action) {
+            *count += 1;
+        }
+    }
+
+    /// Undoes [`Tally::add`].
+    pub fn subtract(&mut self, kind: &'static str, action: &Action) {
+        if let Some(count) = self.count(kind, action) {
+            *count -= 1;
+        }
+    }
+
+    fn count(&mut self, kind: &'static str, action: &Action) -> Option<&mut u32> {
         match action {
-            Action::Keep => &mut counts.kept,
-            Action::Add | Action::Overwrite => &mut counts.restored,
-            Action::Remove => &mut counts.removed,
-            Action::Skip(_) => &mut counts.skipped,
+            Action::Keep => Some(&mut self.of(kind).kept),
+            Action::Add | Action::Overwrite => Some(&mut self.of(kind).restored),
+            Action::Remove => Some(&mut self.of(kind).removed),
+            Action::Skip(_) => Some(&mut self.of(kind).skipped),
+            Action::Ignore => None,
         }
     }
 

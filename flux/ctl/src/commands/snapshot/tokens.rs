@@ -7,14 +7,15 @@ use proto::registry::v1 as wire;
 
 use super::job::Job;
 use super::record::Record;
-use super::rules::{Action, Rules};
+use super::rules::{Action, Rules, TOKEN_REVOKED, TOKEN_TAKEN};
 use crate::{CliError, Session};
 
 /// The number of tokens in one request. Each has at most 9 KiB.
 const BATCH_TOKENS: usize = 16;
 
-const TAKEN: &str = "this cluster has another token of that name";
-const REVOKED: &str = "this cluster has revoked it";
+/// The registry's limit on all tokens, and what it counts for each besides its name and grants.
+const BYTES_MAX: usize = 2 << 20;
+const OVERHEAD_BYTES: usize = 160;
 
 /// Fails, before anything is changed, if the cluster would refuse the tokens.
 pub(super) async fn require_authentication(session: &Session<'_>) -> Result<(), CliError> {
@@ -30,25 +31,57 @@ pub(super) async fn require_authentication(session: &Session<'_>) -> Result<(), 
     }
 }
 
-/// Adds the tokens. No mode replaces or revokes a token, because that could lock out the cluster's current clients.
+/// Fails if the cluster has no room for the tokens that the restore would add.
+pub(super) async fn check_room(
+    session: &Session<'_>,
+    rules: &Rules<'_>,
+    tokens: &[wire::StoredToken],
+) -> Result<(), CliError> {
+    if tokens.is_empty() {
+        return Ok(());
+    }
+    let listed = session.call(wire::ListTokensRequest::default()).await;
+    let listed = listed.map_err(|error| CliError::call("cannot restore", error))?.value.tokens;
+    let actions = decide_all(rules, tokens, &listed);
+    let added = tokens.iter().flat_map(|token| &token.info).filter(|info| actions[&info.name] == Action::Add);
+    let size = |info: &wire::TokenInfo| {
+        info.name.len() + info.grants.iter().map(String::len).sum::<usize>() + OVERHEAD_BYTES
+    };
+    let bytes: usize = added.chain(&listed).map(size).sum();
+    if bytes <= BYTES_MAX {
+        return Ok(());
+    }
+    Err(CliError::Refused {
+        what: format!("the restore would leave {bytes} bytes of tokens; the limit is {BYTES_MAX}"),
+        hint: "nothing was restored; revoke unused tokens, or add --skip-tokens".to_owned(),
+    })
+}
+
+/// Returns what happens to each of the backup's `tokens`, by name.
+fn decide_all(
+    rules: &Rules<'_>,
+    tokens: &[wire::StoredToken],
+    listed: &[wire::TokenInfo],
+) -> BTreeMap<String, Action> {
+    let current: BTreeMap<&str, &wire::TokenInfo> = listed.iter().map(|info| (&*info.name, info)).collect();
+    let lost = lost_hosts(rules, tokens);
+    let decide = |info: &wire::TokenInfo| {
+        let lacks_host = lost.contains(&*info.name) || lost.contains(&*info.created_by);
+        (info.name.clone(), rules.token(info, current.get(&*info.name).copied(), lacks_host))
+    };
+    tokens.iter().flat_map(|token| &token.info).map(decide).collect()
+}
+
+/// Adds the tokens that the cluster lacks.
 pub(super) async fn restore(job: &mut Job<'_, '_>, tokens: &[wire::StoredToken]) -> Result<(), CliError> {
     if tokens.is_empty() {
         return Ok(());
     }
     let listed = job.session.call(wire::ListTokensRequest::default()).await;
     let listed = listed.map_err(|error| job.failed("tokens", error))?.value.tokens;
-    let current: BTreeMap<&str, &wire::TokenInfo> = listed.iter().map(|info| (&*info.name, info)).collect();
-    let (lost, is_same_cluster) = (lost_hosts(&job.rules, tokens), job.rules.both.is_same_cluster());
+    let actions = decide_all(&job.rules, tokens, &listed);
+    let decide = |info: &wire::TokenInfo| actions[&info.name].clone();
     let skip = |why: &str| Action::Skip(why.to_owned());
-    let decide = |info: &wire::TokenInfo| match current.get(&*info.name) {
-        Some(current) if *current == info => Action::Keep,
-        Some(_) => skip(TAKEN),
-        None if is_same_cluster => skip(REVOKED),
-        None if lost.contains(&*info.name) || lost.contains(&*info.created_by) => {
-            skip("its host is not in this cluster")
-        }
-        None => Action::Add,
-    };
     let mut restored = 0;
     for batch in tokens.chunks(BATCH_TOKENS) {
         let is_new =
@@ -61,8 +94,8 @@ pub(super) async fn restore(job: &mut Job<'_, '_>, tokens: &[wire::StoredToken])
         };
         for info in batch.iter().flat_map(|token| &token.info) {
             let action = match &info.name {
-                name if reply.kept.contains(name) => skip(TAKEN),
-                name if reply.revoked.contains(name) => skip(REVOKED),
+                name if reply.kept.contains(name) => skip(TOKEN_TAKEN),
+                name if reply.revoked.contains(name) => skip(TOKEN_REVOKED),
                 _ => decide(info),
             };
             if let Action::Skip(_) = action {
