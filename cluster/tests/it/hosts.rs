@@ -12,6 +12,7 @@ mod monitoring;
 mod recovery;
 mod released;
 mod repeats;
+mod replacements;
 mod restores;
 mod revocation;
 mod services;

@@ -6857,6 +6857,10 @@ pub struct JoinHostRequest {
     /// The host's clock, as Unix time in milliseconds. It must be within 5 minutes of the node's.
     #[prost(uint64, tag = "7")]
     pub now_ms: u64,
+    /// The host whose backup this one restores. The new host gets only the `roles`, `services` and `routes` that both that
+    /// host and the invitation allow. The other fields are ignored.
+    #[prost(message, optional, tag = "8")]
+    pub former: ::core::option::Option<Host>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6894,6 +6898,9 @@ pub struct JoinHostResponse {
     /// Whether that node runs the health checks of Consul's clients.
     #[prost(bool, tag = "12")]
     pub run_checks: bool,
+    /// Whether the node has applied the request's `former`. An older node ignores that field.
+    #[prost(bool, tag = "13")]
+    pub is_narrowed: bool,
 }
 /// The contents of a node's `seedFile`: the records that a new cluster starts with.
 #[non_exhaustive]
@@ -6920,6 +6927,9 @@ pub struct ReportBackupRequest {
     /// Whether the backup succeeded. If it is absent, no result is recorded.
     #[prost(bool, optional, tag = "2")]
     pub succeeded: ::core::option::Option<bool>,
+    /// Adopt `public_key`, and retire the cluster's present key. A retired key is never adopted again.
+    #[prost(bool, tag = "3")]
+    pub rotates: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6929,6 +6939,12 @@ pub struct ReportBackupResponse {
     /// The cluster's key. Empty if it has none.
     #[prost(string, tag = "2")]
     pub public_key: ::prost::alloc::string::String,
+    /// The last 64 public keys that rotations have retired.
+    #[prost(string, repeated, tag = "3")]
+    pub retired_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The calling host, without `installed`.
+    #[prost(message, optional, tag = "4")]
+    pub host: ::core::option::Option<Host>,
 }
 /// Generated client implementations.
 pub mod hosts_client {

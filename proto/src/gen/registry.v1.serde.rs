@@ -14180,6 +14180,9 @@ impl serde::Serialize for JoinHostRequest {
         if self.now_ms != 0 {
             len += 1;
         }
+        if self.former.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.JoinHostRequest", len)?;
         if !self.secret.is_empty() {
             struct_ser.serialize_field("secret", &self.secret)?;
@@ -14204,6 +14207,9 @@ impl serde::Serialize for JoinHostRequest {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("nowMs", ToString::to_string(&self.now_ms).as_str())?;
         }
+        if let Some(v) = self.former.as_ref() {
+            struct_ser.serialize_field("former", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -14225,6 +14231,7 @@ impl<'de> serde::Deserialize<'de> for JoinHostRequest {
             "balancerTokenSha256",
             "now_ms",
             "nowMs",
+            "former",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -14236,6 +14243,7 @@ impl<'de> serde::Deserialize<'de> for JoinHostRequest {
             HostToken,
             BalancerTokenSha256,
             NowMs,
+            Former,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -14265,6 +14273,7 @@ impl<'de> serde::Deserialize<'de> for JoinHostRequest {
                             "hostToken" | "host_token" => Ok(GeneratedField::HostToken),
                             "balancerTokenSha256" | "balancer_token_sha256" => Ok(GeneratedField::BalancerTokenSha256),
                             "nowMs" | "now_ms" => Ok(GeneratedField::NowMs),
+                            "former" => Ok(GeneratedField::Former),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -14291,6 +14300,7 @@ impl<'de> serde::Deserialize<'de> for JoinHostRequest {
                 let mut host_token__ = None;
                 let mut balancer_token_sha256__ = None;
                 let mut now_ms__ = None;
+                let mut former__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Secret => {
@@ -14337,6 +14347,12 @@ impl<'de> serde::Deserialize<'de> for JoinHostRequest {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Former => {
+                            if former__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("former"));
+                            }
+                            former__ = map_.next_value()?;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -14350,6 +14366,7 @@ impl<'de> serde::Deserialize<'de> for JoinHostRequest {
                     host_token: host_token__.unwrap_or_default(),
                     balancer_token_sha256: balancer_token_sha256__.unwrap_or_default(),
                     now_ms: now_ms__.unwrap_or_default(),
+                    former: former__,
                 })
             }
         }
@@ -14400,6 +14417,9 @@ impl serde::Serialize for JoinHostResponse {
         if self.run_checks {
             len += 1;
         }
+        if self.is_narrowed {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.JoinHostResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
@@ -14439,6 +14459,9 @@ impl serde::Serialize for JoinHostResponse {
         if self.run_checks {
             struct_ser.serialize_field("runChecks", &self.run_checks)?;
         }
+        if self.is_narrowed {
+            struct_ser.serialize_field("isNarrowed", &self.is_narrowed)?;
+        }
         struct_ser.end()
     }
 }
@@ -14467,6 +14490,8 @@ impl<'de> serde::Deserialize<'de> for JoinHostResponse {
             "consulPort",
             "run_checks",
             "runChecks",
+            "is_narrowed",
+            "isNarrowed",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -14483,6 +14508,7 @@ impl<'de> serde::Deserialize<'de> for JoinHostResponse {
             Replaced,
             ConsulPort,
             RunChecks,
+            IsNarrowed,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -14517,6 +14543,7 @@ impl<'de> serde::Deserialize<'de> for JoinHostResponse {
                             "replaced" => Ok(GeneratedField::Replaced),
                             "consulPort" | "consul_port" => Ok(GeneratedField::ConsulPort),
                             "runChecks" | "run_checks" => Ok(GeneratedField::RunChecks),
+                            "isNarrowed" | "is_narrowed" => Ok(GeneratedField::IsNarrowed),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -14548,6 +14575,7 @@ impl<'de> serde::Deserialize<'de> for JoinHostResponse {
                 let mut replaced__ = None;
                 let mut consul_port__ = None;
                 let mut run_checks__ = None;
+                let mut is_narrowed__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -14626,6 +14654,12 @@ impl<'de> serde::Deserialize<'de> for JoinHostResponse {
                             }
                             run_checks__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::IsNarrowed => {
+                            if is_narrowed__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isNarrowed"));
+                            }
+                            is_narrowed__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -14644,6 +14678,7 @@ impl<'de> serde::Deserialize<'de> for JoinHostResponse {
                     replaced: replaced__.unwrap_or_default(),
                     consul_port: consul_port__.unwrap_or_default(),
                     run_checks: run_checks__.unwrap_or_default(),
+                    is_narrowed: is_narrowed__.unwrap_or_default(),
                 })
             }
         }
@@ -27341,12 +27376,18 @@ impl serde::Serialize for ReportBackupRequest {
         if self.succeeded.is_some() {
             len += 1;
         }
+        if self.rotates {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ReportBackupRequest", len)?;
         if !self.public_key.is_empty() {
             struct_ser.serialize_field("publicKey", &self.public_key)?;
         }
         if let Some(v) = self.succeeded.as_ref() {
             struct_ser.serialize_field("succeeded", v)?;
+        }
+        if self.rotates {
+            struct_ser.serialize_field("rotates", &self.rotates)?;
         }
         struct_ser.end()
     }
@@ -27361,12 +27402,14 @@ impl<'de> serde::Deserialize<'de> for ReportBackupRequest {
             "public_key",
             "publicKey",
             "succeeded",
+            "rotates",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             PublicKey,
             Succeeded,
+            Rotates,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -27391,6 +27434,7 @@ impl<'de> serde::Deserialize<'de> for ReportBackupRequest {
                         match value {
                             "publicKey" | "public_key" => Ok(GeneratedField::PublicKey),
                             "succeeded" => Ok(GeneratedField::Succeeded),
+                            "rotates" => Ok(GeneratedField::Rotates),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -27412,6 +27456,7 @@ impl<'de> serde::Deserialize<'de> for ReportBackupRequest {
             {
                 let mut public_key__ = None;
                 let mut succeeded__ = None;
+                let mut rotates__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::PublicKey => {
@@ -27426,6 +27471,12 @@ impl<'de> serde::Deserialize<'de> for ReportBackupRequest {
                             }
                             succeeded__ = map_.next_value()?;
                         }
+                        GeneratedField::Rotates => {
+                            if rotates__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("rotates"));
+                            }
+                            rotates__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -27434,6 +27485,7 @@ impl<'de> serde::Deserialize<'de> for ReportBackupRequest {
                 Ok(ReportBackupRequest {
                     public_key: public_key__.unwrap_or_default(),
                     succeeded: succeeded__,
+                    rotates: rotates__.unwrap_or_default(),
                 })
             }
         }
@@ -27454,12 +27506,24 @@ impl serde::Serialize for ReportBackupResponse {
         if !self.public_key.is_empty() {
             len += 1;
         }
+        if !self.retired_keys.is_empty() {
+            len += 1;
+        }
+        if self.host.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ReportBackupResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
         }
         if !self.public_key.is_empty() {
             struct_ser.serialize_field("publicKey", &self.public_key)?;
+        }
+        if !self.retired_keys.is_empty() {
+            struct_ser.serialize_field("retiredKeys", &self.retired_keys)?;
+        }
+        if let Some(v) = self.host.as_ref() {
+            struct_ser.serialize_field("host", v)?;
         }
         struct_ser.end()
     }
@@ -27474,12 +27538,17 @@ impl<'de> serde::Deserialize<'de> for ReportBackupResponse {
             "header",
             "public_key",
             "publicKey",
+            "retired_keys",
+            "retiredKeys",
+            "host",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             Header,
             PublicKey,
+            RetiredKeys,
+            Host,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -27504,6 +27573,8 @@ impl<'de> serde::Deserialize<'de> for ReportBackupResponse {
                         match value {
                             "header" => Ok(GeneratedField::Header),
                             "publicKey" | "public_key" => Ok(GeneratedField::PublicKey),
+                            "retiredKeys" | "retired_keys" => Ok(GeneratedField::RetiredKeys),
+                            "host" => Ok(GeneratedField::Host),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -27525,6 +27596,8 @@ impl<'de> serde::Deserialize<'de> for ReportBackupResponse {
             {
                 let mut header__ = None;
                 let mut public_key__ = None;
+                let mut retired_keys__ = None;
+                let mut host__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -27539,6 +27612,18 @@ impl<'de> serde::Deserialize<'de> for ReportBackupResponse {
                             }
                             public_key__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::RetiredKeys => {
+                            if retired_keys__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("retiredKeys"));
+                            }
+                            retired_keys__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Host => {
+                            if host__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("host"));
+                            }
+                            host__ = map_.next_value()?;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -27547,6 +27632,8 @@ impl<'de> serde::Deserialize<'de> for ReportBackupResponse {
                 Ok(ReportBackupResponse {
                     header: header__,
                     public_key: public_key__.unwrap_or_default(),
+                    retired_keys: retired_keys__.unwrap_or_default(),
+                    host: host__,
                 })
             }
         }

@@ -3,19 +3,25 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use serde_json::Value;
 use tokio::process::Command;
 
 use super::machine::{Machine, Outcome, files, get, text};
 use crate::support::{TIMEOUT, eventually, run};
 
-const KEY: &str = "etc/flux/registry/backup.key";
-const PUBLIC_KEY: &str = "etc/flux/backup.pub";
+pub const KEY: &str = "etc/flux/registry/backup.key";
+pub const PUBLIC_KEY: &str = "etc/flux/backup.pub";
 
-async fn back_up(machine: &Machine) -> PathBuf {
+pub async fn back_up(machine: &Machine) -> PathBuf {
     text(&machine.json("backup").await["file"]).into()
 }
 
-fn restore(machine: &Machine, verb: &str, file: &Path, key: &Path) -> Command {
+/// Returns the JSON output of a command that may have failed.
+fn printed(outcome: &Outcome) -> Value {
+    serde_json::from_str(&outcome.out).unwrap_or_else(|_| panic!("{outcome:#?}"))
+}
+
+pub fn restore(machine: &Machine, verb: &str, file: &Path, key: &Path) -> Command {
     let mut command =
         machine.command(&format!("-o json {verb} --name {} --address {}", machine.name, machine.address));
     command.arg("--restore").arg(file).arg("--backup-key").arg(key);
@@ -114,8 +120,17 @@ fn unusable_backup_changes_nothing() {
             Outcome::of(&mut restore(&new, "init", &damaged, &key)).await.fails(6, "truncated or altered");
         }
         assert!(!new.root.exists());
+        let zeros = fs::File::create(&damaged).expect("writable");
+        zeros.set_len(3 << 30).expect("the file is sparse");
+        Outcome::of(&mut restore(&new, "init", &damaged, &key)).await.fails(6, "does not come from");
+        fs::remove_file(&damaged).expect("the file exists");
+
         old.kill().await;
-        old.ctl("backup --timeout-s 1").await.fails(4, "a majority of the nodes runs");
+        let saved = old.ctl("-o json backup --timeout-s 1").await;
+        let file = PathBuf::from(text(&printed(&saved)["file"]));
+        saved.fails(1, "lacks the registry");
+        Outcome::of(&mut restore(&new, "init", &file, &key)).await.fails(6, "has no registry");
+        assert!(!new.root.exists());
     });
 }
 
@@ -161,5 +176,73 @@ fn daily_backups_are_pruned_copied_and_reported() {
         back_up(&host).await;
         later.join(&host.invite("--role services").await).await.ok();
         assert_eq!(later.read(PUBLIC_KEY), other.read(PUBLIC_KEY), "a new host gets the replaced key");
+    });
+}
+
+#[test]
+fn incomplete_backup_saves_the_rest_and_displaces_no_complete_one() {
+    run(async {
+        let (host, _) = Machine::first("incomplete", "").await;
+        host.ctl("kv put colour blue").await.ok();
+        let (complete, named) = (back_up(&host).await, host.home.join("named"));
+        let second = back_up(&host).await;
+        Outcome::of(host.command("backup").arg(&named)).await.ok();
+        let before = fs::read(&named).expect("readable");
+
+        let config = host.path("etc/flux/balancer.yaml");
+        let valid = host.read("etc/flux/balancer.yaml");
+        fs::write(&config, format!("{valid}policies: {{ staff: {{ basicAuth: {{ usersFile: gone }} }} }}\n"))
+            .expect("writable");
+        Outcome::of(host.command("backup --force").arg(&named)).await.fails(1, "gone");
+        assert_eq!(fs::read(&named).expect("readable"), before);
+        assert!(host.home.join("named.incomplete").exists());
+
+        fs::write(&config, format!("{valid}policies: [\n")).expect("writable");
+        fs::write(host.path("etc/flux/a.dump"), vec![0; 20 << 20]).expect("writable");
+        std::os::unix::fs::symlink(".", host.path("etc/flux/loop")).expect("writable");
+        fs::write(host.path("etc/flux/backup.yaml"), "copyCommand: echo \"$1\" >> ~/copied")
+            .expect("writable");
+        let mut last = PathBuf::new();
+        for _ in 0..9 {
+            let saved = host.ctl("-o json backup").await;
+            let result = printed(&saved);
+            assert!(result["has_registry"] == true && result["omissions"][2].is_string(), "{saved:#?}");
+            last = text(&result["file"]).into();
+            saved.fails(1, "a.dump");
+        }
+        assert!(complete.exists() && second.exists());
+        // Midnight may have passed.
+        assert!(fs::read_to_string(host.home.join("copied")).expect("one is copied").lines().count() <= 2);
+        assert!(host.ctl("doctor").await.out.contains("the last backup of first failed"));
+
+        let (mut new, key) = (Machine::new("incomplete", "new"), host.path(KEY));
+        let err = Outcome::of(&mut restore(&new, "init", &last, &key)).await.ok().err;
+        assert!(err.contains("a.dump") && err.contains("balancer.yaml.from-backup"), "{err}");
+        new.start_node();
+        new.await_voters(1).await;
+        Outcome::of(&mut restore(&new, "init", &last, &key)).await.ok();
+        assert_eq!(new.ctl("kv get colour").await.out.trim(), "blue");
+        assert!(new.read("etc/flux/balancer.yaml.from-backup").ends_with("policies: [\n"));
+    });
+}
+
+#[test]
+fn variables_are_saved_while_no_node_responds() {
+    run(async {
+        let ((mut first, _), host) = (Machine::first("outage", "").await, Machine::new("outage", "jobs"));
+        host.join(&first.invite("--service jobs").await).await.ok();
+        host.ctl("install jobs --port none --env SECRET=tea -- sleep 60").await.ok();
+        first.kill().await;
+        let saved = host.ctl("-o json backup --timeout-s 1").await;
+        let file = PathBuf::from(text(&printed(&saved)["file"]));
+        saved.fails(1, "--grant of the service jobs");
+
+        first.start_node();
+        first.await_voters(1).await;
+        let new = Machine::new("outage", "new");
+        let join = format!("join {}", first.invite("--roles services").await);
+        Outcome::of(&mut restore(&new, &join, &file, &first.path(KEY))).await.ok();
+        assert!(new.read("etc/flux/variables/jobs.env").contains("tea"));
+        new.ctl("install other -- true").await.fails(6, "may install only jobs");
     });
 }

@@ -228,7 +228,7 @@ fn found(
     (request.uses, request.ttl_ms) = (INVITATION_USES, INVITATION_TTL_MS);
     (seed.host, seed.invitation) = (Some(pending.request(&record, now_ms)), Some(request));
     seed.backup_public_key = match backup {
-        Some(backup) => backup.public_key(),
+        Some(backup) => backup.found_key(changes)?,
         None => key::found(layout, changes)?,
     };
     let cluster = Cluster {

@@ -112,6 +112,19 @@ impl Invitation {
             .is_ok_and(|json| json.len() + CHACHA20_POLY1305.tag_len() <= SEALED_BYTES_MAX)
     }
 
+    /// Leaves out parts of `shared` until an invitation can carry it. Returns whether the policies remain.
+    pub(super) fn make_room(shared: &mut Shared) -> bool {
+        if !Invitation::can_carry(shared) {
+            shared.exposure = None;
+        }
+        let fits = Invitation::can_carry(shared);
+        if !fits {
+            // A balancer refuses the requests of a route whose policy it lacks.
+            shared.policies.clear();
+        }
+        fits
+    }
+
     /// Returns the request that stores the invitation, without its roles and limits. Call it only once: the nonce is fixed.
     pub(super) fn request(&self, shared: Option<&Shared>) -> Result<wire::CreateInvitationRequest, CliError> {
         let mut request = wire::CreateInvitationRequest::default();

@@ -69,10 +69,8 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Invi
         if allows(BALANCER) && is_own_cluster(session, layout) { Shared::read(layout)? } else { None };
     let mut lost = if shared.is_some() { left_behind(layout) } else { Vec::new() };
     if let Some(shared) = &mut shared
-        && !Invitation::can_carry(shared)
+        && !Invitation::make_room(shared)
     {
-        // A balancer refuses the requests of a route whose policy it lacks.
-        shared.policies.clear();
         lost.push("policies (with their files, the settings exceed 24 KiB)".to_owned());
     }
     let mut invitation = Invitation::generate()?;

@@ -13,14 +13,14 @@ use flux_input::file::{self, Streams};
 use proto::registry::v1 as wire;
 use serde_json::json;
 
-use super::backup::key;
 use super::backup::restore::{self, Restore, RestoreFlags};
+use super::backup::{key, rights};
 use super::changes::Changes;
 use super::files::Files;
 use super::invitation::Invitation;
 use super::layout::{self, Layout, connect, failed};
 use super::pin::{Pinned, fetch_ca};
-use super::record::{BALANCER, Cluster, ConsulApi, HostFlags, NODE, Origin, Pending, Record};
+use super::record::{BALANCER, Cluster, ConsulApi, HostFlags, Limits, NODE, Origin, Pending, Record};
 use super::secret::sha256;
 use super::{checks, remove, start};
 use crate::output::{line, unix_ms};
@@ -69,6 +69,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Join
     let record = changes.end(session, result).await?;
     Box::pin(key::try_fetch(session, layout)).await;
     if let Some(backup) = &backup {
+        backup.warn_about_key(session, &record);
         Box::pin(backup.install_services(session, layout)).await?;
     }
     start::describe(session, layout, &record);
@@ -169,8 +170,7 @@ impl Joining<'_> {
             origin,
             self.backup.map(Restore::host),
         )?;
-        let checked =
-            self.call(session, &record, true).await?.map_err(|error| failed("cannot join", &error))?;
+        let checked = Box::pin(self.check(session, &record)).await?;
         record.roles = checked.host.unwrap_or_default().roles;
         let consul_port = u16::try_from(checked.consul_port).ok().filter(|port| *port != 0);
         record.consul = consul_port.map(|port| ConsulApi { port, run_checks: checked.run_checks });
@@ -205,6 +205,20 @@ impl Joining<'_> {
         Ok(record)
     }
 
+    /// Asks the registry what this host would get, without using the invitation.
+    async fn check(
+        &self,
+        session: &mut Session<'_>,
+        record: &Record,
+    ) -> Result<wire::JoinHostResponse, CliError> {
+        let refused = |error: Error| failed("cannot join", &error);
+        let offer = self.call(session, record, None, true).await?.map_err(refused)?;
+        let Some(old) = self.backup.map(Restore::host) else { return Ok(offer) };
+        let narrowed = self.call(session, record, Some(old), true).await?.map_err(refused)?;
+        rights::check(session, old, &offer.host.unwrap_or_default(), &narrowed)?;
+        Ok(narrowed)
+    }
+
     /// Uses the invitation for a pending record, writes the files and starts the units.
     async fn enter(
         &self,
@@ -212,13 +226,15 @@ impl Joining<'_> {
         changes: &mut Changes<'_>,
         mut record: Record,
     ) -> Result<Record, CliError> {
-        let response = self.call(session, &record, false).await?.map_err(|error| {
+        let former = self.backup.map(Restore::host);
+        let response = self.call(session, &record, former, false).await?.map_err(|error| {
             // The registry may have stored the host and not yet its tokens.
             changes.are_kept |= error.is_retryable() || !error.had_no_effect();
             failed("cannot join", &error)
         })?;
         let host = response.host.clone().unwrap_or_default();
         (record.roles, record.node_id) = (host.roles.clone(), host.node_id);
+        record.limits = Some(Limits::of(&host));
         for old in &response.replaced {
             session.log(&format!(
                 "removed the lost host {} at {}, which this one replaces",
@@ -321,11 +337,13 @@ impl Joining<'_> {
         &self,
         session: &mut Session<'_>,
         record: &Record,
+        former: Option<&Record>,
         check_only: bool,
     ) -> Result<Result<wire::JoinHostResponse, Error>, CliError> {
         self.connect(session, None)?;
         let mut request = pending(record).request(record, unix_ms(SystemTime::now()));
         (request.secret, request.check_only) = (self.invitation.secret(), check_only);
+        request.former = former.map(rights::former);
         Ok(session.call(request).await.map(|answer| answer.value))
     }
 

@@ -63,11 +63,27 @@ pub(super) struct Record {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) consul: Option<ConsulApi>,
     pub(super) roles: Vec<String>,
+    /// `None` on a host that an earlier release has set up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) limits: Option<Limits>,
     /// 0 without a node.
     pub(super) node_id: u64,
     pub(super) origin: Origin,
     /// Set until the command has succeeded.
     pub(super) pending: Option<Pending>,
+}
+
+/// The services that a host may install, and the host names that those may route. An empty list allows all.
+#[derive(Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub(super) struct Limits {
+    pub(super) services: Vec<String>,
+    pub(super) routes: Vec<String>,
+}
+
+impl Limits {
+    pub(super) fn of(host: &wire::Host) -> Limits {
+        Limits { services: host.services.clone(), routes: host.routes.clone() }
+    }
 }
 
 /// How the host's node serves Consul's API.
@@ -142,6 +158,7 @@ impl HostFlags {
             internal_port: self.internal_port.or(former.map_or(Some(INTERNAL_PORT), |it| it.internal_port)),
             consul: None,
             roles: Vec::new(),
+            limits: None,
             node_id: 0,
             origin,
             pending: Some(pending),

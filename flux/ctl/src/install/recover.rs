@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use flux_client::ErrorKind;
 use futures_util::future::join_all;
+use proto::registry::v1 as wire;
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
@@ -250,7 +251,7 @@ async fn await_election(session: &Session<'_>) -> Result<(), CliError> {
 
 /// Removes the hosts whose nodes are no members, unless it `keeps` them, and returns the names of those that it removed.
 async fn remove_lost_hosts(session: &mut Session<'_>, keeps: bool) -> Result<Vec<String>, CliError> {
-    let hosts = list::fetch(session).await?.hosts;
+    let wire::ListHostsResponse { hosts, mut invitations, .. } = list::fetch(session).await?;
     let members = cluster::members(session).await?.value;
     let mut removed = Vec::new();
     for host in hosts.into_iter().filter(|host| host.node_id != 0 && list::member(host, &members).is_none()) {
@@ -261,12 +262,14 @@ async fn remove_lost_hosts(session: &mut Session<'_>, keeps: bool) -> Result<Vec
             ));
             continue;
         }
-        Box::pin(remove::remove(session, &host, "its node was lost", false)).await?;
+        let revoked = Box::pin(remove::remove(session, &host, "its node was lost", false)).await?;
+        invitations.retain(|one| !revoked.revoked_invitations.contains(&one.id));
         session.log(&format!(
             "removed {}; take it out of DNS, and run `registryctl reset --force` on it if it returns",
             host.name
         ));
         remove::name_secrets(session, &host);
+        Box::pin(remove::name_remains(session, &host, invitations.iter().collect())).await;
         removed.push(host.name);
     }
     Ok(removed)

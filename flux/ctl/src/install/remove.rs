@@ -8,7 +8,7 @@ use proto::registry::v1 as wire;
 use serde_json::json;
 
 use super::list::{self, call_failed};
-use super::record::{BALANCER, NODE};
+use super::record::{BALANCER, NODE, SERVICES};
 use crate::commands::cluster;
 use crate::instance_flags::Reason;
 use crate::output::{line, table};
@@ -18,11 +18,20 @@ use crate::{CliError, Session};
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The role that gives a host a secret that cannot be revoked, the secret, and its section of the reference.
-const SECRETS: [(&str, &str, &str); 3] = [
-    (NODE, "the root token", "rotate-the-root-token"),
-    (NODE, "the CA's key", "rotate-the-ca"),
-    (BALANCER, "the sealing key and the certificates' private keys", "rotate-the-sealing-key"),
+const SECRETS: [(&str, &str, &str); 7] = [
+    (NODE, "the root token", "hosts.md#rotate-the-root-token"),
+    (NODE, "the CA's key", "hosts.md#rotate-the-ca"),
+    (
+        NODE,
+        "the private backup key, if `init` or a rotation wrote it there",
+        "backups.md#rotate-the-backup-key",
+    ),
+    (NODE, "the values in the key-value store", APPLICATION_SECRETS),
+    (BALANCER, "the sealing key and the certificates' private keys", "hosts.md#rotate-the-sealing-key"),
+    (BALANCER, "the password hashes of the policies", APPLICATION_SECRETS),
+    (SERVICES, "the variables of its services", APPLICATION_SECRETS),
 ];
+const APPLICATION_SECRETS: &str = "hosts.md#rotate-your-applications-secrets";
 
 #[derive(Debug, Args)]
 pub(crate) struct Remove {
@@ -79,10 +88,14 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Remove) -> Result<(),
 }
 
 /// Returns the secrets of a host that cannot be revoked, each with the place that describes its rotation.
-fn known_secrets(host: &wire::Host) -> impl Iterator<Item = (&'static str, String)> {
+fn known_secrets(host: &wire::Host) -> impl Iterator<Item = (String, String)> {
     let known = SECRETS.into_iter().filter(|(role, ..)| host.roles.iter().any(|own| own == role));
-    known.map(|(_, secret, section)| {
-        (secret, format!("/usr/share/doc/flux/docs/reference/hosts.md#{section}"))
+    known.map(|(role, secret, section)| {
+        let mut secret = secret.to_owned();
+        if role == SERVICES && !host.installed.is_empty() {
+            secret += &format!(" ({})", host.installed.join(", "));
+        }
+        (secret, format!("/usr/share/doc/flux/docs/reference/{section}"))
     })
 }
 
@@ -93,7 +106,7 @@ pub(super) fn name_secrets(session: &Session<'_>, host: &wire::Host) {
 }
 
 /// Names the `open` invitations, the tokens and the routes that a removed host may have used or created.
-async fn name_remains(session: &Session<'_>, host: &wire::Host, mut open: Vec<&wire::Invitation>) {
+pub(super) async fn name_remains(session: &Session<'_>, host: &wire::Host, mut open: Vec<&wire::Invitation>) {
     let name = |what: &str, names: Vec<String>, command: &str| {
         if !names.is_empty() {
             session.log(&format!("{what}: {}; see `registryctl {command}`", names.join(", ")));

@@ -1,17 +1,22 @@
 //! The settings that all balancers share: the sealing key, `acme`, `policies` and `trustedProxies`, with their files.
 
+use std::collections::BTreeMap;
 use std::fs;
 
 use flux_config::yaml::{self, Node};
 use flux_input::file;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
-use super::layout::{BALANCER_CONFIG, BALANCER_TOKEN, ETC, Layout, SEALING_KEY};
+use super::layout::{BALANCER_CONFIG, BALANCER_TOKEN, ETC, Layout, NODE_CONFIG, ROOT_TOKEN, SEALING_KEY};
+use super::secret;
 use crate::CliError;
 
 /// The key of `acme` that names the sealing key.
 pub(super) const SEALING_KEY_FILE: &str = "sealKeyFile";
+
+/// The keys of `registry-node.yaml` that decide which clients a node admits.
+pub(super) const NODE_ACCESS_KEYS: [&str; 4] = ["anonymous", "tlsMode", "peerTlsMode", "tlsClientCa"];
 
 /// It does not implement `Debug`, because it holds keys.
 #[derive(Clone, Default, Deserialize, Serialize)]
@@ -26,9 +31,78 @@ pub(super) struct Shared {
     pub(super) policies: Map<String, Value>,
     /// Without it, a policy's lists would apply to a proxy's address, and could admit all of that proxy's clients.
     pub(super) trusted_proxies: Option<Value>,
+    /// Only for comparing a restored host with the cluster. A new host takes nothing from it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) exposure: Option<Exposure>,
     /// The time of the backup that the registry comes from. Only the invitation of `init --restore` has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) rebuilt_from_ms: Option<u64>,
+}
+
+/// What a host's own files make reachable.
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Exposure {
+    /// The policy of each route and TCP listener in `balancer.yaml`, by the id of its [`FileRoute`].
+    pub(super) routes: BTreeMap<String, Option<String>>,
+    /// The values of [`NODE_ACCESS_KEYS`], if the host has a node.
+    pub(super) node: Option<Map<String, Value>>,
+}
+
+impl Exposure {
+    fn read(layout: &Layout, balancer: &Value) -> Exposure {
+        let mut balancer = balancer.clone();
+        let policy = |route: FileRoute<'_>| (route.id, route.keys["policy"].as_str().map(str::to_owned));
+        let routes = file_routes(&mut balancer).into_iter().map(policy).collect();
+        let text = layout.read(NODE_CONFIG).ok().flatten().filter(|_| layout.has(ROOT_TOKEN));
+        let node = text.and_then(|text| yaml::parse(&text).ok()?).as_ref().map(to_json);
+        let access = |node: Value| NODE_ACCESS_KEYS.map(|key| (key.to_owned(), node[key].clone()));
+        Exposure { routes, node: node.map(access).map(Map::from_iter) }
+    }
+}
+
+/// A route or a TCP listener in `balancer.yaml`.
+pub(super) struct FileRoute<'a> {
+    /// Identifies its requests or connections on any host.
+    pub(super) id: String,
+    /// Describes it in messages.
+    pub(super) label: String,
+    pub(super) keys: &'a mut Value,
+}
+
+/// Returns the parts of a balancer's `settings` that can name a policy.
+pub(super) fn file_routes(settings: &mut Value) -> Vec<FileRoute<'_>> {
+    /// A single value stands for a list of one.
+    fn maps(value: &mut Value) -> impl Iterator<Item = &mut Value> {
+        let items = match value {
+            Value::Array(items) => items.as_mut_slice(),
+            single => std::slice::from_mut(single),
+        };
+        items.iter_mut().filter(|item| item.is_object())
+    }
+    let id = |mut value: Value| {
+        value.sort_all_objects();
+        format!("{:.12}", secret::hash(&value.to_string()))
+    };
+    let mut found = Vec::new();
+    for (section, value) in settings.as_object_mut().into_iter().flatten() {
+        for entry in maps(value) {
+            if section == "routes" {
+                let label = format!("the route {}", entry.get("name").unwrap_or(&entry["match"]));
+                found.push(FileRoute { id: id(entry["match"].clone()), label, keys: entry });
+            } else if section == "listeners" {
+                let address = entry["address"].as_str().unwrap_or_default();
+                let port = address.rsplit(':').next().unwrap_or_default().to_owned();
+                let targets = entry.as_object_mut().into_iter().flatten();
+                let targets = targets.filter(|(key, _)| matches!(key.as_str(), "tcp" | "passthrough"));
+                for keys in targets.flat_map(|(_, value)| maps(value)) {
+                    let label = format!("the TCP route of port {port} to {}", keys["service"]);
+                    found.push(FileRoute { id: id(json!([port, keys["sni"]])), label, keys });
+                }
+            }
+        }
+    }
+    found
 }
 
 impl Shared {
@@ -43,6 +117,7 @@ impl Shared {
         let root = yaml::parse(&text).map_err(|problem| invalid(problem.message))?;
         let mut settings = root.as_ref().map_or(Value::Null, to_json);
         let trusted_proxies = settings.get("trustedProxies").filter(|value| !value.is_null()).cloned();
+        let exposure = Some(Exposure::read(layout, &settings));
         let mut section =
             |key: &str| settings.get_mut(key).and_then(Value::as_object_mut).map(std::mem::take);
         let (mut acme, mut policies) = (section("acme"), section("policies").unwrap_or_default());
@@ -62,6 +137,7 @@ impl Shared {
             acme,
             policies,
             trusted_proxies,
+            exposure,
             rebuilt_from_ms: None,
         }))
     }

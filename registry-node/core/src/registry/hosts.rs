@@ -5,6 +5,7 @@
 //! | `rows` | The records in the table `hosts` |
 //! | `tokens` | The tokens of a host, its balancer and its services |
 //! | `invitations`, `admission` | Creating invitations, and using them |
+//! | `narrowing` | The roles and limits of a host that restores a backup |
 //! | `nodes` | Which hosts count as nodes, and which are lost |
 //! | `backups` | The key and the results of the hosts' backups |
 //! | `removal` | Removing a host |
@@ -17,6 +18,7 @@ mod admission;
 mod backups;
 mod invitations;
 mod keeper;
+mod narrowing;
 mod nodes;
 mod removal;
 mod rows;

@@ -21,6 +21,8 @@ pub(super) const FORMAT: u64 = 1;
 pub(super) const FILES_MAX: usize = 10_000;
 pub(super) const FILES_BYTES_MAX: u64 = 16 << 20;
 const MANIFEST_BYTES_MAX: u64 = 16 << 20;
+/// The limit of the age header, which has room for 600 public keys. The library would read a header of any size.
+const HEADER_BYTES_MAX: u64 = 64 << 10;
 
 const MANIFEST: &str = "manifest.json";
 const FILES: &str = "files/";
@@ -38,6 +40,9 @@ pub(super) struct Manifest {
     pub services: Vec<SavedService>,
     /// By the path below the root.
     pub files: BTreeMap<String, Access>,
+    /// What the backup should have and lacks, each with the reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omissions: Vec<String>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -92,8 +97,9 @@ impl Archive {
         let damaged = || refused("is truncated or altered", "copy it again, or restore an older backup");
         let newer =
             || refused("has a newer format than this registryctl reads", "install the release that made it");
-        let input = flux_input::file::open(path).map_err(|error| unreadable(path, &error))?;
-        let decrypted = Decryptor::new_buffered(BufReader::new(input))
+        let mut input = flux_input::file::open(path).map_err(|error| unreadable(path, &error))?;
+        let decrypted = read_header(&mut input)
+            .and_then(|start| Decryptor::new_buffered(BufReader::new(io::Cursor::new(start).chain(input))))
             .and_then(|it| it.decrypt(keys.iter().map(|one| one as &dyn age::Identity)));
         let reader = decrypted.map_err(|error| match error {
             DecryptError::NoMatchingKeys => refused(
@@ -144,7 +150,9 @@ impl Archive {
         // Only the last chunk proves that the file is whole.
         io::copy(&mut archive.into_inner(), &mut io::sink())?;
         let manifest = manifest.ok_or_else(invalid)?;
-        if !manifest.files.keys().eq(contents.keys()) || manifest.host.has(NODE) != has_snapshot {
+        let may_lack_snapshot = !has_snapshot && !manifest.omissions.is_empty();
+        let has_right_parts = manifest.host.has(NODE) == has_snapshot || may_lack_snapshot;
+        if !manifest.files.keys().eq(contents.keys()) || !has_right_parts {
             return Err(invalid());
         }
         spool.rewind()?;
@@ -153,6 +161,19 @@ impl Archive {
 
     pub fn text(&self, path: &str) -> Option<String> {
         self.contents.get(path).map(|bytes| flux_input::file::text_lossy(bytes))
+    }
+}
+
+/// Reads the start of `input`, and fails unless the header or the input ends within it.
+fn read_header(input: impl Read) -> Result<Vec<u8>, DecryptError> {
+    let mut start = Vec::new();
+    input.take(HEADER_BYTES_MAX).read_to_end(&mut start).map_err(DecryptError::Io)?;
+    let is_last_line = |line: &[u8]| line.starts_with(b"--- ") && line.ends_with(b"\n");
+    let has_end = start.split_inclusive(|byte| *byte == b'\n').any(is_last_line);
+    if has_end || (start.len() as u64) < HEADER_BYTES_MAX {
+        Ok(start)
+    } else {
+        Err(DecryptError::InvalidHeader)
     }
 }
 

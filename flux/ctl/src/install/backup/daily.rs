@@ -25,6 +25,8 @@ const NEWEST_KEPT: usize = 7;
 /// The time in a file's name, with 0 for each digit. It has no colon, which `scp` and `tar` take for the end of a host name.
 const TIME_PATTERN: &str = "0000-00-00T000000.000Z";
 const ENDING: &str = ".tar.age";
+/// Precedes [`ENDING`] in the name of a backup that lacks something.
+pub(super) const INCOMPLETE: &str = ".incomplete";
 const COPY_TIMEOUT: Duration = Duration::from_mins(30);
 
 #[derive(Deserialize)]
@@ -39,19 +41,28 @@ pub(super) fn prefix(host: &str, key: &Recipient) -> String {
     format!("{host}-{}-", &key[key.len() - 6..])
 }
 
-/// Stores a backup, and then deletes those that are no longer kept.
+/// A stored backup.
+pub(super) struct Stored {
+    pub path: PathBuf,
+    /// Whether no other backup of its kind, complete or incomplete, has the same date.
+    pub is_first_of_day: bool,
+}
+
+/// Stores a backup, and then deletes those that are no longer kept. An incomplete one displaces only other incomplete ones.
 pub(super) fn store(
     layout: &Layout,
     changes: &mut Changes<'_>,
     prefix: &str,
     mut backup: File,
-) -> Result<PathBuf, CliError> {
+    is_complete: bool,
+) -> Result<Stored, CliError> {
     changes.directory(BACKUPS, 0o700, None, None)?;
     let (directory, now) = (
         layout.path(BACKUPS),
         humantime::format_rfc3339_millis(SystemTime::now()).to_string().replace(':', ""),
     );
-    let path = directory.join(format!("{prefix}{now}{ENDING}"));
+    let ending = if is_complete { ENDING.to_owned() } else { format!("{INCOMPLETE}{ENDING}") };
+    let path = directory.join(format!("{prefix}{now}{ending}"));
     let written = Replacement::prepare_exclusive(&path, 0o600).and_then(|mut new| {
         io::copy(&mut backup, new.file())?;
         failpoint::reach("backup-written");
@@ -64,18 +75,38 @@ pub(super) fn store(
         ))
     })?;
     failpoint::reach("backup-stored");
-    prune(&directory, prefix, &path).map_err(|error| {
+    let is_first_of_day = prune(&directory, prefix, &ending, &path).map_err(|error| {
         CliError::Other(format!("cannot delete old backups in {}: {error}", directory.display()))
     })?;
-    Ok(path)
+    Ok(Stored { path, is_first_of_day })
 }
 
-fn prune(directory: &Path, prefix: &str, newest: &Path) -> io::Result<()> {
+/// Deletes old files with this `ending`, and returns whether `newest` is the first of its day.
+fn prune(directory: &Path, prefix: &str, ending: &str, newest: &Path) -> io::Result<bool> {
+    let all = list(directory, prefix, ending)?;
+    let days = all.chunk_by(|a, b| a.0 == b.0).rev().take(DAYS_KEPT);
+    let daily: Vec<&(String, PathBuf)> = days.map(|day| &day[0]).collect();
+    for file in all.iter().rev().skip(NEWEST_KEPT) {
+        // The new file does not sort last if the clock was set back.
+        if file.1 != newest && !daily.contains(&file) {
+            fs::remove_file(&file.1)?;
+        }
+    }
+    if ending == ENDING && daily.len() == DAYS_KEPT {
+        let incomplete = list(directory, prefix, &format!("{INCOMPLETE}{ENDING}"))?;
+        let mut outdated = incomplete.iter().filter(|(day, _)| daily.iter().all(|kept| *day < kept.0));
+        outdated.try_for_each(|(_, path)| fs::remove_file(path))?;
+    }
+    Ok(daily.iter().any(|file| file.1 == newest))
+}
+
+/// Returns the date and the path of each file with this `ending`, the oldest first. It deletes those that a kill has left.
+fn list(directory: &Path, prefix: &str, ending: &str) -> io::Result<Vec<(String, PathBuf)>> {
     let mut all = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let parts = name.strip_prefix(prefix).and_then(|rest| rest.split_once(ENDING));
+        let parts = name.strip_prefix(prefix).and_then(|rest| rest.split_once(ending));
         match parts.filter(|(time, _)| time.replace(|c: char| c.is_ascii_digit(), "0") == TIME_PATTERN) {
             Some((time, "")) => all.push((format!("{time:.10}"), path)),
             Some((_, ".partial")) => fs::remove_file(path)?,
@@ -83,15 +114,7 @@ fn prune(directory: &Path, prefix: &str, newest: &Path) -> io::Result<()> {
         }
     }
     all.sort();
-    let days = all.chunk_by(|a, b| a.0 == b.0).rev().take(DAYS_KEPT);
-    let daily: Vec<&PathBuf> = days.map(|day| &day[0].1).collect();
-    for (_, path) in all.iter().rev().skip(NEWEST_KEPT) {
-        // The new file does not sort last if the clock was set back.
-        if path.as_path() != newest && !daily.contains(&path) {
-            fs::remove_file(path)?;
-        }
-    }
-    Ok(())
+    Ok(all)
 }
 
 /// Runs `copyCommand`, if it is set.

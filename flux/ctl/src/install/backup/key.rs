@@ -36,14 +36,14 @@ pub(super) async fn provide(session: &Session<'_>, layout: &Layout, record: &Rec
     }
     // The other nodes may not know the call yet.
     let (endpoints, mut request) = ([record.endpoint()], wire::ReportBackupRequest::default());
-    let mut public = call(session, layout, &endpoints, request.clone()).await?;
+    let mut public = call(session, layout, &endpoints, request.clone()).await?.public_key;
     let is_new = public.is_empty() && !layout.has(BACKUP_KEY);
     if is_new {
         write(layout, BACKUP_KEY, &generate(), 0o600)?;
     }
     if layout.has(BACKUP_KEY) {
         request.public_key = own_public(layout)?;
-        public = call(session, layout, &endpoints, request.clone()).await?;
+        public = call(session, layout, &endpoints, request.clone()).await?.public_key;
         if public == request.public_key {
             remind(session, layout);
         } else if is_new {
@@ -77,9 +77,7 @@ pub(in crate::install) async fn try_fetch(session: &Session<'_>, layout: &Layout
 /// Returns at least one public key.
 pub(super) async fn recipients(session: &Session<'_>, layout: &Layout) -> Result<Vec<Recipient>, CliError> {
     if !layout.has(BACKUP_RECIPIENTS) {
-        let public =
-            call(session, layout, &layout.endpoints()?, wire::ReportBackupRequest::default()).await?;
-        store_public(layout, &public)?;
+        store_public(layout, &ask(session, layout).await?.public_key)?;
     }
     parse(&layout.read(BACKUP_RECIPIENTS)?.unwrap_or_default()).ok_or_else(|| CliError::Refused {
         what: format!(
@@ -92,6 +90,10 @@ pub(super) async fn recipients(session: &Session<'_>, layout: &Layout) -> Result
 
 /// Returns at least one private key.
 pub(super) fn read_private(path: &Path) -> Result<Vec<Identity>, CliError> {
+    if path.to_string_lossy().contains("AGE-SECRET-KEY-") {
+        let hint = "give the name of a file that has the key, or - for standard input".to_owned();
+        return Err(CliError::Usage { what: "--backup-key does not take the key itself".to_owned(), hint });
+    }
     let bytes = file::read(path, 1, Streams::AllowSlow).map_err(|error| unreadable(path, &error))?;
     parse(&file::text_lossy(&bytes)).ok_or_else(|| CliError::Refused {
         what: format!("{} is not a backup key", path.display()),
@@ -112,13 +114,20 @@ pub(super) async fn report(session: &Session<'_>, layout: &Layout, record: &Reco
     }
 }
 
-/// Returns the cluster's public key, which is empty if it has none.
-async fn call(
+/// Returns the cluster's public keys, and what it knows of this host.
+pub(super) async fn ask(
+    session: &Session<'_>,
+    layout: &Layout,
+) -> Result<wire::ReportBackupResponse, CliError> {
+    call(session, layout, &layout.endpoints()?, wire::ReportBackupRequest::default()).await
+}
+
+pub(super) async fn call(
     session: &Session<'_>,
     layout: &Layout,
     endpoints: &[String],
     request: wire::ReportBackupRequest,
-) -> Result<String, CliError> {
+) -> Result<wire::ReportBackupResponse, CliError> {
     let token = Some(TokenSource::File(layout.path(layout::HOST_TOKEN)));
     let sources = Sources { token, ca_file: Some(layout.path(layout::CA)), certificate: None };
     let answer = async { internal::call(&client(endpoints, &sources, session.timeout)?, request).await };
@@ -130,7 +139,7 @@ async fn call(
         },
         _ => failed(what, &error),
     };
-    Ok(Box::pin(answer).await.map_err(explain)?.value.public_key)
+    Ok(Box::pin(answer).await.map_err(explain)?.value)
 }
 
 fn store_public(layout: &Layout, public: &str) -> Result<(), CliError> {
@@ -141,7 +150,7 @@ fn store_public(layout: &Layout, public: &str) -> Result<(), CliError> {
     write(layout, BACKUP_RECIPIENTS, &format!("{public}\n"), 0o600)
 }
 
-fn own_public(layout: &Layout) -> Result<String, CliError> {
+pub(super) fn own_public(layout: &Layout) -> Result<String, CliError> {
     Ok(read_private(&layout.path(BACKUP_KEY))?[0].to_public().to_string())
 }
 
@@ -150,19 +159,20 @@ pub(super) fn first_public(text: &str) -> String {
     parse::<Recipient>(text).map(|keys| keys[0].to_string()).unwrap_or_default()
 }
 
-fn generate() -> String {
+/// Returns the text of a file with a new private key.
+pub(super) fn generate() -> String {
     let key = Identity::generate();
     format!("# public key: {}\n{}\n", key.to_public(), key.to_string().expose_secret())
 }
 
 /// Returns `None` if there is no key, or an invalid one.
-fn parse<T: FromStr>(text: &str) -> Option<Vec<T>> {
+pub(super) fn parse<T: FromStr>(text: &str) -> Option<Vec<T>> {
     let lines =
         text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| line.parse().ok()).collect::<Option<Vec<T>>>().filter(|keys| !keys.is_empty())
 }
 
-fn write(layout: &Layout, path: &str, text: &str, mode: u32) -> Result<(), CliError> {
+pub(super) fn write(layout: &Layout, path: &str, text: &str, mode: u32) -> Result<(), CliError> {
     write_file(&layout.path(path), text.as_bytes(), mode, None)
         .map_err(|error| CliError::Other(format!("cannot write {}: {error}", layout.shown(path))))
 }

@@ -9,7 +9,7 @@ use flux_client::internal::TokenSource;
 use super::archive::{Archive, no_room};
 use super::key;
 use super::progress::{Progress, Step};
-use super::settings::Move;
+use super::settings::{Cluster, Move};
 use crate::commands::snapshot::{self, BackupFile};
 use crate::install::changes::Changes;
 use crate::install::files::Files;
@@ -36,25 +36,25 @@ pub(in crate::install) struct RestoreFlags {
 pub(in crate::install) struct Restore {
     archive: Box<Archive>,
     name: String,
+    /// Those of the private keys in `--backup-key`. A rotation puts the new key first.
+    public_keys: Vec<String>,
 }
 
 impl RestoreFlags {
     pub async fn open(&self) -> Result<Option<Restore>, CliError> {
         let Some((path, key)) = self.restore.clone().zip(self.backup_key.clone()) else { return Ok(None) };
-        if key.to_string_lossy().contains("AGE-SECRET-KEY-") {
-            let hint = "give the name of a file that has the key, or - for standard input".to_owned();
-            return Err(CliError::Usage {
-                what: "--backup-key does not take the key itself".to_owned(),
-                hint,
-            });
-        }
-        let archive = blocking(move || Archive::open(&path, &key::read_private(&key)?).map(Box::new)).await?;
+        let open = move || -> Result<_, CliError> {
+            let keys = key::read_private(&key)?;
+            let public_keys: Vec<String> = keys.iter().map(|key| key.to_public().to_string()).collect();
+            Ok((Box::new(Archive::open(&path, &keys)?), public_keys))
+        };
+        let (archive, public_keys) = blocking(open).await?;
         let name = format!(
             "the backup of {} from {}",
             archive.manifest.host.name,
             time(archive.manifest.created_at_ms)
         );
-        let restore = Restore { archive, name };
+        let restore = Restore { archive, name, public_keys };
         restore.snapshot()?;
         Ok(Some(restore))
     }
@@ -99,6 +99,9 @@ pub(in crate::install) fn write_files(
     failpoint::reach("restore-record");
     files.write(changes)?;
     session.log(&format!("restoring {}", restore.name));
+    for what in &restore.archive.manifest.omissions {
+        session.log(&format!("warning: this backup is incomplete, and lacks {what}"));
+    }
     if let Some(used_ms) = files.cluster.shared.as_ref().and_then(|shared| shared.rebuilt_from_ms)
         && restore.host().has(NODE)
         && restore.created_at_ms() > used_ms
@@ -110,7 +113,12 @@ pub(in crate::install) fn write_files(
             time(used_ms)
         ));
     }
-    Move { archive: &restore.archive, layout, record }.write(session, changes)?;
+    let cluster = if pending.founding.is_some() {
+        Cluster::New
+    } else {
+        Cluster::Running(files.cluster.shared.as_ref())
+    };
+    Move { archive: &restore.archive, layout, record, cluster }.write(session, changes)?;
     failpoint::reach("restore-settings");
     restore.advance(changes, if pending.founding.is_some() { Step::Registry } else { Step::Services })
 }
@@ -151,6 +159,12 @@ impl Restore {
 
     /// Returns the CA's certificate and key.
     pub fn authority(&self) -> Result<(String, String), CliError> {
+        if self.host().has(NODE) && self.archive.snapshot.is_none() {
+            return Err(CliError::Refused {
+                what: format!("{} is incomplete, and has no registry", self.name),
+                hint: "give `init` a complete backup of a node, and this one to `join --restore`".to_owned(),
+            });
+        }
         let both = self.archive.text(layout::CA).zip(self.archive.text(layout::CA_KEY));
         both.filter(|_| self.host().has(NODE)).ok_or_else(|| CliError::Refused {
             what: format!("{} has no registry, because that host was not a node", self.name),
@@ -158,7 +172,27 @@ impl Restore {
         })
     }
 
-    pub fn public_key(&self) -> String {
+    /// Writes and returns the public key of a rebuilt cluster. It is the backup's, unless the key file shows a later one.
+    pub fn found_key(&self, changes: &mut Changes<'_>) -> Result<String, CliError> {
+        let saved = self.saved_public_key();
+        let public = if self.public_keys.contains(&saved) { self.public_keys[0].clone() } else { saved };
+        if !public.is_empty() {
+            changes.write(layout::BACKUP_RECIPIENTS, &format!("{public}\n"), 0o600, None)?;
+        }
+        Ok(public)
+    }
+
+    /// Warns if a host without a node was given the key that also opens the nodes' backups.
+    pub fn warn_about_key(&self, session: &Session<'_>, record: &Record) {
+        if !record.has(NODE) && self.public_keys.contains(&self.saved_public_key()) {
+            session.log(
+                "warning: --backup-key also opens the nodes' backups, so delete it from this host. `registryctl backup \
+                 reencrypt` gives a backup a key of its own",
+            );
+        }
+    }
+
+    fn saved_public_key(&self) -> String {
         key::first_public(&self.archive.text(layout::BACKUP_RECIPIENTS).unwrap_or_default())
     }
 
@@ -198,7 +232,7 @@ impl Restore {
         failpoint::reach("restore-registry");
         session.log("users' tokens are valid again, so revoke any that you revoked after the backup; the root token is new");
         if self.archive.manifest.shared.is_none() {
-            session.log("warning: that host had no public balancer, so this one serves only plain HTTP; `join --restore` brings HTTPS back on the former balancers");
+            session.log("warning: the backup has no settings of a public balancer, so this one serves only plain HTTP; `join --restore` brings HTTPS back on the former balancers");
         }
         self.advance(changes, Step::Services)
     }
@@ -209,6 +243,9 @@ impl Restore {
         changes.lock(session).await?;
         if !is_next(layout, Step::Services)? && !is_next(layout, Step::Start)? {
             return Ok(());
+        }
+        if is_next(layout, Step::Services)? {
+            self.restore_recipients(session, layout, changes)?;
         }
         let mut failed = Vec::new();
         for saved in &self.archive.manifest.services {
@@ -229,6 +266,25 @@ impl Restore {
             )));
         }
         self.advance(changes, Step::Done)
+    }
+
+    /// Brings back the user's further public keys, unless the cluster's key has changed since the backup.
+    fn restore_recipients(
+        &self,
+        session: &Session<'_>,
+        layout: &Layout,
+        changes: &mut Changes<'_>,
+    ) -> Result<(), CliError> {
+        let saved = self.archive.text(layout::BACKUP_RECIPIENTS).unwrap_or_default();
+        let Some(own) = layout.read(layout::BACKUP_RECIPIENTS)? else { return Ok(()) };
+        if key::first_public(&own) == key::first_public(&saved) {
+            return changes.write(layout::BACKUP_RECIPIENTS, &saved, 0o600, None).map(drop);
+        }
+        session.log(&format!(
+            "later backups use only the key {}, which differs from the one in the backup",
+            key::first_public(&own)
+        ));
+        Ok(())
     }
 
     fn snapshot(&self) -> Result<Option<BackupFile>, CliError> {

@@ -3,6 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use serde_json::Value;
+
+use super::access::{self, Present};
 use super::archive::Archive;
 use crate::commands::prometheus::METRICS_PORT;
 use crate::install::changes::Changes;
@@ -12,6 +15,7 @@ use crate::install::layout::{self, Layout};
 use crate::install::record::{BALANCER, NODE, Record};
 use crate::install::refresh::with_line;
 use crate::install::service_files::env_value;
+use crate::install::shared::{NODE_ACCESS_KEYS, Shared};
 use crate::install::unit_syntax::assignments;
 use crate::supervisor::ADDRESS_VARIABLE;
 use crate::{CliError, Session};
@@ -27,11 +31,21 @@ pub(super) struct Move<'a> {
     pub layout: &'a Layout,
     /// The new host.
     pub record: &'a Record,
+    pub cluster: Cluster<'a>,
+}
+
+/// The cluster of the new host.
+#[derive(Clone, Copy)]
+pub(super) enum Cluster<'a> {
+    /// `init` makes it from this backup.
+    New,
+    /// It runs already, and the invitation may carry its settings.
+    Running(Option<&'a Shared>),
 }
 
 impl Move<'_> {
     pub fn write(&self, session: &Session<'_>, changes: &mut Changes<'_>) -> Result<(), CliError> {
-        let Move { archive, layout, record } = *self;
+        let Move { archive, layout, record, .. } = *self;
         let old = &archive.manifest.host;
         if old.has_balancer() && !self.keeps_balancer() {
             session
@@ -45,9 +59,19 @@ impl Move<'_> {
             let text = match path.as_str() {
                 // After a rebuild from a node without a balancer, the invitation's key has sealed nothing.
                 layout::SEALING_KEY if is_same_cluster && !has_acme => None,
-                layout::BACKUP_RECIPIENTS if !is_same_cluster => continue,
-                layout::BACKUP_RECIPIENTS => None,
-                layout::BALANCER_CONFIG => Some(self.balancer(&saved)?),
+                // The key may have been rotated since, which a later step finds out.
+                layout::BACKUP_RECIPIENTS => continue,
+                layout::BALANCER_CONFIG | layout::NODE_CONFIG if !parse(&saved).is_object() => {
+                    let aside = format!("{path}.from-backup");
+                    changes.write_bytes(&aside, &archive.contents[path], 0o600, None)?;
+                    session.log(&format!(
+                        "warning: the backup's {} is not valid YAML, so this host has a new one; copy your settings from {}",
+                        layout.shown(path),
+                        layout.shown(&aside)
+                    ));
+                    continue;
+                }
+                layout::BALANCER_CONFIG => Some(self.balancer(session, &saved)?),
                 layout::NODE_CONFIG => Some(self.node(session, &saved)?),
                 layout::CLIENT_ENV => Some(self.client(&saved)?),
                 _ if path.starts_with(layout::SERVICES) => Some(self.service(&saved)),
@@ -99,7 +123,7 @@ impl Move<'_> {
         }
     }
 
-    fn balancer(&self, saved: &str) -> Result<String, CliError> {
+    fn balancer(&self, session: &Session<'_>, saved: &str) -> Result<String, CliError> {
         let mut text = self.listeners(&self.paths(saved), |address| format!("\"{address}\""));
         for (key, value) in
             [("name: ", self.record.name.clone()), (REGISTRY_KEY, self.layout.endpoints()?.join(","))]
@@ -107,20 +131,63 @@ impl Move<'_> {
             let name = key.trim_end_matches(": ");
             let edited =
                 with_line(&text, key, &scalar(&value), true).filter(|edited| parse(edited)[name] == value);
-            // Any other layout is written anew, without its comments.
-            text = edited.unwrap_or_else(|| {
-                let mut all = parse(&text).as_object().cloned().unwrap_or_default();
-                all.insert(name.to_owned(), value.into());
-                all.iter().map(|(key, value)| format!("{key}: {value}\n")).collect()
-            });
+            text = edited.unwrap_or_else(|| with_section(&text, name, &value.into()));
         }
-        Ok(text)
+        let saved = parse(&text);
+        let shared = match self.cluster {
+            Cluster::Running(Some(shared)) => shared,
+            Cluster::Running(None) if self.record.has(BALANCER) => {
+                session.log(
+                    "warning: the policies, routes and trustedProxies in balancer.yaml are the backup's, because the \
+                     invitation has none to compare them with; compare them with those of another balancer",
+                );
+                return Ok(text);
+            }
+            Cluster::Running(None) | Cluster::New => return Ok(text),
+        };
+        let written = parse(&self.layout.read(layout::BALANCER_CONFIG)?.unwrap_or_default());
+        let saved_file = |name: &str| {
+            let path = self.layout.path(layout::ETC).join(name);
+            self.archive.text(path.strip_prefix(self.layout.path("")).ok()?.to_str()?)
+        };
+        let mut narrowed = saved.clone();
+        for note in access::narrow(&mut narrowed, &Present { shared, written: &written }, &saved_file) {
+            session.log(&format!("warning: {note}"));
+        }
+        let changed =
+            narrowed.as_object().into_iter().flatten().filter(|(key, value)| saved[*key] != **value);
+        Ok(changed.fold(text, |text, (key, value)| with_section(&text, key, value)))
     }
 
     /// Adds the user's keys to the new node's file.
     fn node(&self, session: &Session<'_>, saved: &str) -> Result<String, CliError> {
         let mut text = self.layout.read(layout::NODE_CONFIG)?.unwrap_or_default();
-        let (new, saved) = (parse(&text), parse(&self.paths(saved)));
+        let (new, mut saved) = (parse(&text), parse(&self.paths(saved)));
+        let path = self.layout.shown(layout::NODE_CONFIG);
+        for key in NODE_ACCESS_KEYS {
+            let Cluster::Running(shared) = self.cluster else { break };
+            // The cluster was just rebuilt from a backup of an earlier release, which does not record these keys.
+            if shared.is_some_and(|it| it.rebuilt_from_ms.is_some() && it.exposure.is_none()) {
+                break;
+            }
+            let present = shared.and_then(|shared| shared.exposure.as_ref()?.node.as_ref()?.get(key));
+            // A node without `tlsClientCa` admits more clients. A node without one of the other keys admits fewer.
+            let is_restriction = key == "tlsClientCa";
+            if is_restriction && saved[key].is_null() && present.is_some_and(|it| !it.is_null()) {
+                session.log(&format!(
+                    "warning: the inviting node has {key}, and the backup lacks it; add it to {path}"
+                ));
+            } else if !is_restriction
+                && present != Some(&saved[key])
+                && let Some(value) = saved.as_object_mut().and_then(|all| all.remove(key))
+            {
+                text += &format!("# {key}: {value}\n");
+                session.log(&format!(
+                    "warning: {key} is only a comment in {path}, because the invitation does not show that the other \
+                     nodes still have that value"
+                ));
+            }
+        }
         for (key, value) in saved.as_object().into_iter().flatten() {
             let is_of_old_node = matches!(key.as_str(), "id" | "name")
                 || ["join", "members", "seedFile", "advertise"].iter().any(|start| key.starts_with(start));
@@ -129,10 +196,7 @@ impl Move<'_> {
                 _ if is_of_old_node => {}
                 None => text += &format!("{key}: {moved}\n"),
                 Some(own) if own == moved => {}
-                Some(own) => session.log(&format!(
-                    "warning: {key} in {} is {own}, and was {value}",
-                    self.layout.shown(layout::NODE_CONFIG)
-                )),
+                Some(own) => session.log(&format!("warning: {key} in {path} is {own}, and was {value}")),
             }
         }
         Ok(text)
@@ -207,6 +271,35 @@ impl Move<'_> {
             text.replace(&format!("{root}{start}"), &self.layout.shown(start))
         })
     }
+}
+
+/// Returns the YAML `text` with another value for the top-level `key`.
+fn with_section(text: &str, key: &str, value: &Value) -> String {
+    let section = |key: &str, value: &Value| -> String {
+        let entries: Vec<String> = match value {
+            Value::Object(all) => {
+                all.iter().map(|(key, value)| format!("  {}: {value}\n", scalar(key))).collect()
+            }
+            Value::Array(all) => all.iter().map(|item| format!("  - {item}\n")).collect(),
+            _ => Vec::new(),
+        };
+        if entries.is_empty() { format!("{key}: {value}\n") } else { format!("{key}:\n{}", entries.concat()) }
+    };
+    let mut wanted = parse(text).as_object().cloned().unwrap_or_default();
+    wanted.insert(key.to_owned(), value.clone());
+    let mut is_inside = false;
+    let others = text.split_inclusive('\n').filter(|line| {
+        if line.starts_with(char::is_alphabetic) {
+            is_inside = line.split(':').next() == Some(key);
+        }
+        !is_inside || line.starts_with('#')
+    });
+    let edited = format!("{}\n{}", others.collect::<String>().trim_end(), section(key, value));
+    if parse(&edited).as_object() == Some(&wanted) {
+        return edited;
+    }
+    // Any other layout is written anew, without its comments.
+    wanted.iter().map(|(key, value)| section(key, value)).collect()
 }
 
 /// Replaces `from` where it is not a part of a longer address.

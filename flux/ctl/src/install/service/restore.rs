@@ -33,10 +33,13 @@ pub(in crate::install) struct SavedService {
     container_user: Option<(String, String)>,
 }
 
-/// Returns the services of this host, in the order of their installation.
+/// Returns the services of this host, in the order of their installation. It adds those whose grants it cannot read to
+/// `omissions`. With `outage`, which says why the registry does not respond, it does not ask for them.
 pub(in crate::install) async fn installed(
     session: &Session<'_>,
     layout: &Layout,
+    mut outage: Option<String>,
+    omissions: &mut Vec<String>,
 ) -> Result<Vec<SavedService>, CliError> {
     let (mut files, mut all) = (layout.file_names(layout::SERVICES)?, Vec::new());
     files.sort_by_cached_key(|file| {
@@ -46,23 +49,42 @@ pub(in crate::install) async fn installed(
         let Some(Ok(service)) = file.strip_suffix(".token").map(|name| Service::new(layout, name)) else {
             continue;
         };
-        let client = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
-        let mut grants = match Box::pin(client.whoami()).await {
-            Ok(answer) => answer.value.grants,
-            Err(error) if error.kind() == ErrorKind::Unauthenticated => Vec::new(),
-            Err(error) => return Err(failed(&format!("cannot read the grants of {}", service.name), &error)),
+        let grants = match &outage {
+            Some(why) => Err(why.clone()),
+            None => Box::pin(further_grants(session, &service)).await.map_err(|error| {
+                let is_outage = matches!(error, CliError::TimedOut { .. });
+                let why = error.explain(&[]).1;
+                outage = is_outage.then(|| why.clone());
+                why
+            }),
         };
-        grants.retain(|grant| !grant.starts_with("register:") && !grant.starts_with("route"));
+        let grants = grants.unwrap_or_else(|why| {
+            omissions.push(format!("any --grant of the service {}: {why}", service.name));
+            Vec::new()
+        });
         let is_enabled = !matches!(service.property("UnitFileState").await.as_str(), "disabled" | "masked");
         all.push(SavedService {
             name: service.name.to_owned(),
             grants,
             is_enabled,
             volume_group: volume_group(),
-            container_user: container_user(&layout.read(&service.env)?.unwrap_or_default()),
+            container_user: container_user(&layout.read(&service.env).ok().flatten().unwrap_or_default()),
         });
     }
     Ok(all)
+}
+
+/// Returns the grants that a service has from `--grant`.
+async fn further_grants(session: &Session<'_>, service: &Service<'_>) -> Result<Vec<String>, CliError> {
+    let token = service.layout.read(&service.token)?.unwrap_or_default();
+    let client = service.layout.client(session, token.trim())?;
+    let mut grants = match Box::pin(client.whoami()).await {
+        Ok(answer) => answer.value.grants,
+        Err(error) if error.kind() == ErrorKind::Unauthenticated => Vec::new(),
+        Err(error) => return Err(failed("cannot ask the registry", &error)),
+    };
+    grants.retain(|grant| !grant.starts_with("register:") && !grant.starts_with("route"));
+    Ok(grants)
 }
 
 /// Gives a service whose files are in place its token, user and paths, and starts it. It can be repeated.

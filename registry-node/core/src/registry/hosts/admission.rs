@@ -12,6 +12,7 @@ use tracing::info;
 use super::{
     HostFiles,
     invitations::{HOST_NAME_BYTES_MAX, confine, id_of, invitation_writes, new_invitation},
+    narrowing::narrow,
     nodes::Nodes,
     not_initialised, refused,
     rows::{
@@ -73,7 +74,7 @@ impl Gate {
         let caller = Caller { by: format!("host {}", request.name), ..Caller::default() };
         let plan = |catalog: &Catalog| {
             is_invited(catalog)?;
-            admit(catalog, &nodes, &sha256, new.clone(), access::now_ms())
+            admit(catalog, &nodes, &sha256, new.clone(), request.former.as_ref(), access::now_ms())
         };
         if !request.check_only {
             let replaced = core.watchable.read(plan)?.replaced;
@@ -111,6 +112,7 @@ impl Gate {
         let cluster = core.watchable.read(|catalog| rows::get::<ClusterRow>(catalog, CLUSTER));
         response.automatic_certificates = cluster.is_some_and(|(cluster, _)| cluster.automatic_certificates);
         response.host = Some(row.host);
+        response.is_narrowed = request.former.is_some();
         Ok(core.answer(response))
     }
 
@@ -199,12 +201,13 @@ fn invitation(
     }
 }
 
-/// Decides the roles and the node id of `new`.
+/// Decides the roles and the node id of `new`, which gets no more than the `former` host whose backup it restores.
 pub(super) fn admit(
     catalog: &Catalog,
     nodes: &Nodes,
     sha256: &str,
     mut new: HostRow,
+    former: Option<&pb::Host>,
     now_ms: u64,
 ) -> Result<Admission, Error> {
     let (mut used, used_rev) = invitation(catalog, sha256, &new, now_ms)?;
@@ -256,6 +259,11 @@ pub(super) fn admit(
         let roles = ROLES.into_iter().filter(|role| *role != NODE || needs_node);
         host.roles = roles.map(str::to_owned).collect();
     }
+    host.services.clone_from(&invitation.services);
+    host.routes.clone_from(&invitation.routes);
+    if let Some(former) = former {
+        narrow(host, former)?;
+    }
     if has(&host.roles, NODE) {
         host.node_id = ids.fold(cluster.last_node_id, u64::max).saturating_add(1);
         while catalog.retired_node(host.node_id).is_some() && host.node_id < u64::MAX {
@@ -263,7 +271,6 @@ pub(super) fn admit(
         }
         cluster.last_node_id = host.node_id;
     }
-    (host.services, host.routes) = (invitation.services.clone(), invitation.routes.clone());
     (host.invitation, host.joined_at_ms) = (invitation.id.clone(), now_ms);
     invitation.used += 1;
     cluster.joins += 1;

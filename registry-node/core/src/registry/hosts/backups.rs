@@ -5,7 +5,7 @@ use registry_catalog::{Catalog, Invalid};
 
 use super::{
     refused,
-    rows::{self, BACKUP, BACKUP_KEY, BackupRow, HOST, HostRow, NODE, has},
+    rows::{self, BACKUP, BACKUP_KEY, BackupRow, HOST, HostRow, NODE, RETIRED_BACKUP_KEYS, has},
 };
 use crate::{
     access::{self, Need},
@@ -14,10 +14,12 @@ use crate::{
 
 /// The length of an X25519 recipient in the age format.
 const KEY_BYTES: usize = 62;
+/// The number of retired keys that the cluster remembers.
+const RETIRED_KEYS_MAX: usize = 64;
 
 impl Registry {
     /// Records the result of the calling host's backup, and returns the public key. The first key that a node offers stays
-    /// until a node has made a backup with another.
+    /// until a node rotates it, or has made a backup with another that is not retired.
     pub async fn report_backup(
         &self,
         request: &pb::ReportBackupRequest,
@@ -31,14 +33,22 @@ impl Registry {
         let is_key = offered.len() == KEY_BYTES
             && offered.starts_with("age1")
             && offered.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        if !offered.is_empty() && !is_key {
+        if (request.rotates || !offered.is_empty()) && !is_key {
             return Err(Invalid::new("public_key", "is not a public key in the age format").into());
         }
         let (name, now_ms) = (format!("{BACKUP}{}", host.name), access::now_ms());
         let decide = |catalog: &Catalog| {
             let (mut key, key_rev) = rows::get::<String>(catalog, BACKUP_KEY).unwrap_or_default();
             let mut writes = Vec::new();
-            if !offered.is_empty() && *offered != key && (key.is_empty() || request.succeeded == Some(true)) {
+            let (mut retired, retired_rev) =
+                rows::get::<Vec<String>>(catalog, RETIRED_BACKUP_KEYS).unwrap_or_default();
+            let is_new = !offered.is_empty() && *offered != key && !retired.contains(offered);
+            if is_new && request.rotates && !key.is_empty() {
+                retired.push(key.clone());
+                retired.drain(..retired.len().saturating_sub(RETIRED_KEYS_MAX));
+                writes.push(rows::put(RETIRED_BACKUP_KEYS, &retired, retired_rev));
+            }
+            if is_new && (key.is_empty() || request.rotates || request.succeeded == Some(true)) {
                 writes.push(rows::put(BACKUP_KEY, offered, key_rev));
                 key.clone_from(offered);
             }
@@ -51,10 +61,13 @@ impl Registry {
                     mod_rev,
                 ));
             }
-            Ok((key, writes))
+            Ok(((key, retired), writes))
         };
         let mut response = pb::ReportBackupResponse::default();
-        response.public_key = self.update_hosts(core, "report_backup", &caller, decide).await?;
+        let (key, retired) = self.update_hosts(core, "report_backup", &caller, decide).await?;
+        response.public_key = key;
+        response.retired_keys = retired;
+        response.host = Some(host.clone());
         Ok(core.answer(response))
     }
 

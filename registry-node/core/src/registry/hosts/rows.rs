@@ -17,6 +17,8 @@ pub const INVITATION: &str = "invitation/";
 pub const SEALED: &str = "sealed/";
 /// The key of the public key for backups, which is a string.
 pub const BACKUP_KEY: &str = "backup-key";
+/// The key of the public keys that rotations have retired, which are a list of strings with the oldest first.
+pub const RETIRED_BACKUP_KEYS: &str = "backup-key/retired";
 /// The prefix of a [`BackupRow`], which the host's name follows.
 pub const BACKUP: &str = "backup/";
 

@@ -10,6 +10,7 @@ use super::{
     admission::{Admission, admit, check_clock, new_host},
     invitations::{invitation_writes, new_invitation},
     keeper::promotions,
+    narrowing::narrow,
     nodes::Nodes,
     rows::{self, CLUSTER, ClusterRow, HostRow},
     tokens::service_token,
@@ -51,7 +52,7 @@ fn nodes() -> Nodes {
 
 fn join(catalog: &mut Catalog, sha256: &str, new: HostRow, now_ms: u64) -> Result<pb::Host, String> {
     let Admission { row, writes, .. } =
-        admit(catalog, &nodes(), sha256, new, now_ms).map_err(|error| error.to_string())?;
+        admit(catalog, &nodes(), sha256, new, None, now_ms).map_err(|error| error.to_string())?;
     assert!(writes.is_empty() || write(catalog, writes));
     Ok(row.host)
 }
@@ -75,7 +76,7 @@ fn host_whose_node_is_no_member_counts_only_while_it_starts() {
         join(&mut catalog, &sha256, host(number), 0).unwrap();
     }
     let id = |catalog: &Catalog, nodes, now_ms| {
-        admit(catalog, &nodes, &sha256, host(4), now_ms).unwrap().row.host.node_id
+        admit(catalog, &nodes, &sha256, host(4), None, now_ms).unwrap().row.host.node_id
     };
     assert_eq!(id(&catalog, nodes(), 0), 0);
     assert_eq!(id(&catalog, nodes(), HOUR_MS / 2), 4);
@@ -103,7 +104,7 @@ fn only_the_same_host_can_repeat_a_used_or_expired_invitation() {
 fn concurrent_joins_cannot_both_commit() {
     let (mut catalog, sha256) = invited(&[], 2);
     let [first, second] =
-        [2, 3].map(|number| admit(&catalog, &nodes(), &sha256, host(number), 0).unwrap().writes);
+        [2, 3].map(|number| admit(&catalog, &nodes(), &sha256, host(number), None, 0).unwrap().writes);
     assert!(write(&mut catalog, first));
     assert!(!write(&mut catalog, second));
 }
@@ -147,4 +148,36 @@ fn promotions_make_the_number_of_voters_odd() {
 fn wrong_clock_is_refused() {
     assert!(check_clock(HOUR_MS + 60_000, HOUR_MS).is_ok());
     assert!(check_clock(0, HOUR_MS).unwrap_err().to_string().contains("3600 s behind"));
+}
+
+#[test]
+fn restored_host_gets_what_both_its_invitation_and_its_backup_allow() {
+    // A host is written as its roles, services and routes, with `|` between them.
+    let parse = |text: &str| {
+        let mut lists = text.split('|').map(|list| list.split_whitespace().map(str::to_owned).collect());
+        let mut host = pb::Host::default();
+        host.roles = lists.next().unwrap_or_default();
+        host.services = lists.next().unwrap_or_default();
+        host.routes = lists.next().unwrap_or_default();
+        host
+    };
+    for (invited, former, expected) in [
+        ("node balancer services", "services|blog|blog.test", Some("services|blog|blog.test")),
+        ("node balancer services", "node services|blog", Some("node services")),
+        ("services|blog", "node balancer services", Some("services|blog")),
+        ("balancer services", "services internal", Some("internal services")),
+        ("internal", "balancer", Some("internal")),
+        (
+            "services|shop-* blog|*.a.test",
+            "services|shop-1 b*|x.a.test b.test",
+            Some("services|blog shop-1|x.a.test"),
+        ),
+        ("services|shop", "services|blog", None),
+        ("services||a.test", "services||b.test", None),
+        ("node", "balancer", None),
+    ] {
+        let mut host = parse(invited);
+        let result = narrow(&mut host, &parse(former)).ok().map(|()| host);
+        assert_eq!(result, expected.map(parse), "{invited} after {former}");
+    }
 }
