@@ -32,7 +32,8 @@ const test = base.extend({
     });
     // SIGTERM also takes it off the cluster's roster.
     const stop = () => child.kill() && exited;
-    await use({ http, admin, adminTokenFile, stop });
+    // The internal listener is the second.
+    await use({ http: http.split(",")[0], admin, adminTokenFile, stop });
     await stop();
   },
 });
