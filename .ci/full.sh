@@ -161,6 +161,8 @@ for release in "${releases_with_hosts[@]}"; do
         ignored_tests "mixed_versions::from_${release}_"
     step "upgrade of three hosts from the package of $release" cluster/tests/acceptance/run.sh "$logs/package" --upgrade-from "$release"
 done
+RELEASED_PACKAGES=$cache/flux-package-789f6c7 step "volumes and addresses through an upgrade from 789f6c7" \
+    cluster/tests/install/systemd.sh "$logs/package" state.py
 # These check figures or allow no failed request, so they have the machine to themselves.
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
 step "backup and rebuild with 100,000 instances" cluster/tests/acceptance/run.sh "$logs/package" backups.large_catalog

@@ -13,6 +13,7 @@ suites_of_path() {
         Cargo.* | */Cargo.toml) echo "${slow[@]}" ;;
         # That suite takes configurations from these pages.
         docs/reference/dns.md | docs/reference/routes.md) echo clients ;;
+        docs/guides/state.md) echo systemd ;;
         docs/* | README.md | */README.md | LICENSE) ;;
         # The linters, the quick tests and the release suite cover these.
         balancer/fuzz/* | registry-node/fuzz/* | flux/tests/* | proto/tests/* | cluster/bench/*) ;;
