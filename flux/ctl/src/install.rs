@@ -59,9 +59,9 @@ mod upgrade;
 
 use clap::Subcommand;
 
-pub(crate) use self::differences::examine;
 pub(crate) use self::layout::Layout;
 pub(crate) use self::pin::{fetch_ca, parse_hash};
+use crate::commands::doctor::HostFinding;
 use crate::{CliError, Session};
 
 #[derive(Debug, Subcommand)]
@@ -142,6 +142,13 @@ impl Command {
                 }
         )
     }
+}
+
+/// Returns what `doctor` reports about this host.
+pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
+    let outdated = differences::outdated(layout).await.into_iter();
+    let of_host = outdated.map(|(message, remedy)| HostFinding::warning(message, remedy));
+    of_host.chain(Box::pin(service::findings::examine(layout)).await).collect()
 }
 
 pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {

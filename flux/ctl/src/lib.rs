@@ -476,8 +476,8 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Doctor(what) => doctor::run(session, what, Vec::new()).await,
         #[cfg(target_os = "linux")]
         Command::Doctor(what) => {
-            let outdated = Box::pin(install::examine(&install::Layout::new(session.root)?)).await;
-            doctor::run(session, what, outdated).await
+            let of_host = Box::pin(install::examine(&install::Layout::new(session.root)?)).await;
+            doctor::run(session, what, of_host).await
         }
         Command::Token(command) => tokens::run(session, command).await,
         Command::Prometheus(flags) => Box::pin(prometheus::run(session, flags)).await,

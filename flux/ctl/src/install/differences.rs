@@ -10,8 +10,7 @@ use super::files::{ROUTES_SECTION, listeners_section};
 use super::layout::{BALANCER_CONFIG, CLIENT_ENV, Layout};
 use super::record::Record;
 use super::shared::to_json;
-use super::{service, units};
-use crate::commands::doctor::HostFinding;
+use super::units;
 use crate::internal_listener::{NOT_LISTENING_REMEDY, is_listening, parse_url, url_in};
 use crate::supervisor::is_own;
 
@@ -59,15 +58,8 @@ pub(super) fn left_behind(layout: &Layout) -> Vec<String> {
     keys
 }
 
-/// Returns what `doctor` reports about this host.
-pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
-    let of_host =
-        outdated(layout).await.into_iter().map(|(message, remedy)| HostFinding::warning(message, remedy));
-    of_host.chain(Box::pin(service::findings::examine(layout)).await).collect()
-}
-
 /// Describes what an earlier release has left on this host, and a missing internal listener, each with its remedy.
-async fn outdated(layout: &Layout) -> Vec<(String, String)> {
+pub(super) async fn outdated(layout: &Layout) -> Vec<(String, String)> {
     let mut found = Vec::new();
     if layout.is_system
         && let Ok(Some(Record { address, .. })) = Record::read(layout)

@@ -1,7 +1,6 @@
 //! The command line of `run`.
 
 use std::ffi::OsString;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,7 +10,6 @@ use flux_records::follow::Profile;
 use flux_records::plan::Settings;
 use nix::sys::signal::Signal;
 
-use super::host_address::is_private;
 use crate::CliError;
 use crate::instance_flags::InstanceFlags;
 use crate::values::duration;
@@ -172,11 +170,6 @@ impl Run {
     pub(super) fn port(&self) -> Option<Port> {
         let is_auto = (self.follow || self.image.is_some()) && self.instance.url.is_none();
         self.port.or(is_auto.then_some(Port::Auto))
-    }
-
-    /// Returns whether an `address` of the instance that this machine lacks belongs to a NAT gateway, or else is late.
-    pub(crate) fn is_behind_nat(&self, address: IpAddr) -> bool {
-        self.nat || !self.no_nat && !is_private(address)
     }
 
     pub(crate) fn is_worker(&self) -> bool {

@@ -33,6 +33,13 @@ pub(crate) enum Named {
     Foreign(IpAddr),
 }
 
+impl Run {
+    /// Returns whether an `address` of the instance that this machine lacks belongs to a NAT gateway, or else is late.
+    pub(crate) fn is_behind_nat(&self, address: IpAddr) -> bool {
+        self.nat || !self.no_nat && !is_private(address)
+    }
+}
+
 /// Returns the name under which a supervisor reports, which is the key of its placement.
 pub(crate) async fn host_name(flags: &InstanceFlags, endpoints: &[String]) -> Option<String> {
     match given_host(flags) {
