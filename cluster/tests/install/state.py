@@ -5,6 +5,7 @@ Usage: state.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY [PACKAGE_DIRECTORY_
 With the last argument, it instead upgrades a host whose supervisors delete volumes and have published a port too widely.
 """
 
+import itertools
 import json
 import re
 import shutil
@@ -80,7 +81,7 @@ def keeps_writes(host: Host, port: int, *actions: str | Callable[[], None]) -> l
             host.run(action) if isinstance(action, str) else action()
             wait_for_writes()
             seen = counts()
-            assert all(a < b for a, b in zip(seen, seen[1:], strict=False)), f"{action} has lost writes: {seen}"
+            assert all(a < b for a, b in itertools.pairwise(seen)), f"{action} has lost writes: {seen}"
     finally:
         (host.root / "root/stop").touch()
         client.wait(60)
