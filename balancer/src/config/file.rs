@@ -99,7 +99,7 @@ pub struct File {
     pub upgrade_timeout: Option<GoDuration>,
     /// Time for open requests to finish at shutdown. Default: `10s`.
     pub drain_grace: Option<GoDuration>,
-    /// Client connections, divided equally among workers and capped by the [open file limit](balancer.md#resources).
+    /// Client connections, divided equally among the worker threads and capped by the [open file limit](balancer.md#resources).
     /// Further connections wait in the kernel. Default: `16384`.
     pub max_connections: Option<usize>,
     /// `off`, `stdout`, `stderr` or a file path. `false`, `no` and `none` mean `off`; `true`, `on` and `-` mean

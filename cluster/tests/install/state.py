@@ -100,7 +100,11 @@ def volumes(host: Host) -> None:
     output = host.run(f"{install} 2>&1")
     assert "keeps its data in the volumes flux.cache.1.data; that implies --stop-first" in output, output
     listen(host, "cache", 6379)
+    # Another service that reads the volume must not block its owner.
+    reader = "--port none --ready-after 1s --image localhost/redis:7.2 -- --volume flux.cache.1.data:/backup:ro --tmpfs /data"
+    host.run(f"registryctl install reader {reader}")
     last = keeps_writes(host, 6379, *replacements("cache"), f"{install} --env CHANGED=1")[-1]
+    host.run("registryctl uninstall reader")
 
     assert "the volumes flux.cache.1.data stay" in host.run("registryctl uninstall cache 2>&1")
     host.run(install)
@@ -151,7 +155,7 @@ def late_address(host: Host) -> None:
 
 def upgrade(host: Host, packages: str) -> None:
     install = block("sh", "registryctl install cache")
-    host.run(install)
+    host.run(f"{install} -- --rm")
     host.run(f"{install.replace('cache', 'named')} -- --volume mine:/data")
     address(host, "add", "10.0.0.77")
     host.run(f"{install.replace('cache', 'late')} --host 10.0.0.77")

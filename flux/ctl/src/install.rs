@@ -126,7 +126,7 @@ pub(crate) enum HostsCommand {
         /// The unit's main process.
         pid: u32,
     },
-    /// Give this host's balancer an internal listener for --uses, unless it has one.
+    /// Add an internal listener to this host's balancer, through which its services call other services.
     Internal(internal::Internal),
 }
 

@@ -119,7 +119,9 @@ fn writable_volume_implies_stop_first() {
             ("-- --volumes-from db", true),
             ("--overlap -- -v data:/data", false),
             ("-- -v data:/data:ro -v /etc/passwd:/etc/passwd", false),
-            ("--writable /srv/uploads", false),
+            ("-- --volume=/srv/absent:/srv/absent", true),
+            // This is how `--writable` is stored.
+            ("-- --group-add=999 --volume=/srv/uploads:/srv/uploads", false),
             // A fixed port is never replaced while it runs.
             ("--port 8000 -- -v data:/data", false),
         ] {

@@ -20,6 +20,9 @@ const FLAGS_OF_0_1_2: &str = "any-listener container-port deadline directory dra
 const DIRECTORY_HELP: &str = "The program's working directory, such as `.` for the current one. Symbolic links in the path are \
     resolved again for each new copy [default: /var/lib/flux-run/SERVICE]";
 
+const RESTART_HELP: &str = "Whether the supervisor starts the program again after an exit that was not requested: `always` or \
+    `no` [default: always]";
+
 const PORT_HELP: &str = "The port that the program listens on, `auto` to pick a free one for each copy, or `none` for a \
     worker [default: that of --url, otherwise auto]";
 
@@ -36,6 +39,7 @@ impl Args for RunFlags {
         Run::augment_args(command)
             .mut_arg("directory", |arg| arg.help(DIRECTORY_HELP))
             .mut_arg("port", |arg| arg.help(PORT_HELP))
+            .mut_arg("restart", |arg| arg.help(RESTART_HELP))
     }
 
     fn augment_args_for_update(command: Command) -> Command {

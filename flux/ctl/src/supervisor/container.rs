@@ -79,9 +79,10 @@ impl Container {
     ) -> Result<Container, CliError> {
         let engine = &image.engine;
         let all = engine.containers().await?;
-        let leftovers: Vec<&str> = all.split_whitespace().filter(|name| claim(name).is_ok()).collect();
+        let leftovers: Vec<_> =
+            all.split_whitespace().filter(|name| claim(name).is_ok()).map(|it| (it, None)).collect();
         Box::pin(volumes::adopt(engine, &leftovers)).await?;
-        for name in leftovers {
+        for (name, _) in leftovers {
             session.log(&match engine.call(image.removal(name), CALL_TIMEOUT).await {
                 Ok(_) => format!("removed the container {name}, which an earlier run left behind"),
                 Err(error) => format!("warning: cannot remove the leftover container {name}: {error}"),
@@ -254,7 +255,7 @@ pub(crate) fn engine_of(flags: &Run) -> OsString {
 }
 
 /// Adopts the anonymous volumes of the `containers` that a handover is about to pass on.
-pub(super) async fn adopt_volumes(image: &Image, containers: &[&str]) -> Result<(), CliError> {
+pub(super) async fn adopt_volumes(image: &Image, containers: &[(&str, Option<u32>)]) -> Result<(), CliError> {
     Box::pin(volumes::adopt(&image.engine, containers)).await.map(drop)
 }
 

@@ -81,8 +81,10 @@ pub(crate) async fn check(session: &mut Session<'_>, flags: &Run) -> Result<(), 
         let is_anonymous =
             saved.is_wanted && saved.image.as_ref().is_some_and(|it| it.volume_targets.is_none());
         if let Some(image) = release.image.as_ref().filter(|_| is_anonymous) {
-            let containers =
-                saved.copies.iter().filter_map(|copy| Some(copy.container.as_ref()?.name.as_str()));
+            let containers = saved
+                .copies
+                .iter()
+                .filter_map(|copy| Some((copy.container.as_ref()?.name.as_str(), Some(copy.slot))));
             container::adopt_volumes(image, &containers.collect::<Vec<_>>()).await?;
         }
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flux_client::{Code, Error, FOLLOWER_KEY, ServiceSettings, Settings};
 use flux_records::{KEY_SEPARATOR, Pause, Table, recorded_version};
+use flux_routes::tags::Format;
 use proto::backup::{KEYS_TABLE, Part, REMOVED_ROUTE};
 use proto::registry::v1 as wire;
 use ring::digest::SHA256;
@@ -43,6 +44,8 @@ pub(super) struct Row {
     pub label: Option<Box<str>>,
     /// Whether it keeps requests from a service, as a stop does, or a route with a fixed response.
     pub is_closed: bool,
+    /// The conditions of a route.
+    pub conditions: Option<Digest>,
 }
 
 impl Row {
@@ -64,7 +67,14 @@ impl Row {
             Table::Pauses => matches!(serde_json::from_slice::<Pause>(value), Ok(Pause::Stopped { .. })),
             _ => false,
         };
-        Row { value: digest(value), bytes: (row.key.len() + value.len()) as u32, label, is_closed }
+        let conditions = (table == Table::Routes).then(|| digest(Route::read(&row.value).conditions));
+        Row {
+            value: digest(value),
+            bytes: (row.key.len() + value.len()) as u32,
+            label,
+            is_closed,
+            conditions,
+        }
     }
 }
 
@@ -73,6 +83,8 @@ impl Row {
 pub(super) struct Index {
     pub cluster_id: String,
     pub instances: BTreeSet<Digest>,
+    /// The [`route_tags`] of each instance that has any, by its id.
+    route_tags: BTreeMap<Digest, Digest>,
     /// The services that have stored routes.
     pub routed: BTreeSet<Digest>,
     pub settings: BTreeMap<String, ServiceSettings>,
@@ -113,8 +125,14 @@ impl Index {
         self.settings.get(service).is_some_and(|settings| settings.internal)
     }
 
+    /// Returns whether the instance with this id declares the same routes in its tags here.
+    pub fn has_route_tags_of(&self, instance: &wire::Instance) -> bool {
+        self.route_tags.get(&digest(&instance.id)).copied() == route_tags(instance)
+    }
+
     pub fn add_instance(&mut self, instance: &wire::Instance) {
         self.instances.insert(digest(&instance.id));
+        self.route_tags.extend(route_tags(instance).map(|tags| (digest(&instance.id), tags)));
         self.versions.insert((digest(&instance.service), instance.version.as_str().into()));
     }
 
@@ -127,6 +145,13 @@ impl Index {
             self.hosts.insert(row.key.clone(), Host::read(&row.value));
         }
     }
+}
+
+/// Returns a digest of the tags that declare routes, if there are any.
+fn route_tags(instance: &wire::Instance) -> Option<Digest> {
+    let tags = instance.tags.iter().map(String::as_str).filter(|tag| Format::of(tag).is_some());
+    let tags = Vec::from_iter(tags.collect::<BTreeSet<_>>());
+    (!tags.is_empty()).then(|| digest(tags.join("\n")))
 }
 
 /// The backup beside the cluster, as it was before the restore.

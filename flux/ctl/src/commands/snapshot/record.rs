@@ -7,7 +7,7 @@ use proto::registry::v1 as wire;
 use serde::Serialize;
 use serde_json::Value;
 
-/// Starts the key of a host's row.
+/// The prefix of the key of a host's row.
 pub(super) const HOST: &str = "host/";
 
 /// A record as users see it.
@@ -92,6 +92,8 @@ pub(super) struct Route {
     pub policy: Option<String>,
     /// Whether the balancer answers its requests itself, so that they reach no service.
     pub is_closed: bool,
+    /// Its conditions, as JSON.
+    pub conditions: String,
     pub hosts: Vec<String>,
     paths: Vec<String>,
 }
@@ -108,6 +110,7 @@ impl Route {
             is_shared: value.starts_with(proto::backup::SHARED_ROUTE),
             policy: texts(&json["policy"]).pop(),
             is_closed: !json["respond"].is_null() || !json["redirect"].is_null(),
+            conditions: json["match"].to_string(),
             hosts: texts(&json["match"]["host"]),
             paths: texts(&json["match"]["path"]),
         }

@@ -194,7 +194,13 @@ impl<'a> Rules<'a> {
         let (replace, is_held) = (self.flags.replace, self.keeps_version(service));
         if live.instances.contains(&digest(&instance.id)) {
             let stays = is_held || self.both.supervised.contains(&instance.id);
-            return if replace && !stays { Action::Overwrite } else { Action::Keep };
+            if !replace || stays {
+                return Action::Keep;
+            }
+            let why = "the routes in its tags have changed, and the backup's may admit more requests";
+            let objection =
+                self.unless_named(Revert::Routes, why).filter(|_| !live.has_route_tags_of(instance));
+            return objection.map_or(Action::Overwrite, Action::Skip);
         }
         if self.both.supervised.has_successor(instance) {
             return Action::Skip("`registryctl run` has registered a newer one".to_owned());
@@ -321,6 +327,10 @@ impl<'a> Rules<'a> {
         let service = Table::Routes.service_of(key).unwrap_or(key);
         match live {
             Some(live) if live.is_closed && !saved.is_closed => self.unless_named(Revert::Routes, CLOSED),
+            Some(live) if live.conditions != Some(digest(&saved.conditions)) => self.unless_named(
+                Revert::Routes,
+                "its conditions have changed, and the backup's may match more requests",
+            ),
             Some(_) => self.unless(Revert::Routes, DIFFERS),
             None if self.has_become_internal(service) => self.unless_named(Revert::Routes, NOW_INTERNAL),
             None if self.both.was_removed(Table::Routes, key) => self.unless(Revert::RemovedRoutes, REMOVED),

@@ -2,11 +2,12 @@
 
 use std::net::IpAddr;
 
-use super::Service;
+use super::{Service, recorded_address};
 use crate::install::changes::Changes;
+use crate::install::record::Record;
 use crate::install::run_flags::RunFlags;
 use crate::install::service_files::with_option;
-use crate::supervisor::{Named, Run, is_private, named};
+use crate::supervisor::{Named, Run, Words, is_private, named};
 use crate::{CliError, Session};
 
 impl Service<'_> {
@@ -45,34 +46,46 @@ impl Service<'_> {
         Ok(())
     }
 
-    /// Makes that decision for a service that an earlier release has installed.
-    pub(super) async fn record_nat(
-        &self,
-        session: &Session<'_>,
-        changes: &mut Changes<'_>,
-    ) -> Result<(), CliError> {
+    /// Makes that decision for a service that an earlier release has installed, or whose address has changed. The running
+    /// supervisor may not know the flag, so call it just before that is replaced.
+    pub(super) async fn record_nat(&self, session: &Session<'_>) -> Result<(), CliError> {
         let Some(run) = self.flags().filter(|run| !run.nat && !run.no_nat && !run.is_worker()) else {
             return Ok(());
         };
+        let of_host =
+            [Record::read(self.layout)?.map(|record| record.address), recorded_address(self.layout)];
         let flag = match named(&run.instance).await {
             Some(Named::Own(address)) if is_public(address) => "--no-nat",
-            Some(Named::Foreign(address)) if !is_public(address) && self.serves_at_open_port(&run).await => {
-                session.log(&format!(
-                    "added --nat to {}, which serves although this host lacks {address}",
-                    self.name
-                ));
+            Some(Named::Foreign(address)) if is_public(address) && of_host.contains(&Some(address)) => {
+                "--no-nat"
+            }
+            Some(Named::Foreign(address)) if !is_public(address) && !of_host.contains(&Some(address)) => {
+                let name = self.name;
+                if !self.serves_without_address(&run).await {
+                    session.log(&format!(
+                        "warning: {name} will wait for {address}; if that belongs to a NAT gateway, repeat `install` with --nat"
+                    ));
+                    return Ok(());
+                }
+                session
+                    .log(&format!("added --nat to {name}, which serves although this host lacks {address}"));
                 "--nat"
             }
             _ => return Ok(()),
         };
         match self.layout.read(&self.env)?.and_then(|text| with_option(&text, flag)) {
-            Some(text) => changes.edit(&self.env, &text).map(drop),
+            Some(text) => Changes::new(self.layout).edit(&self.env, &text).map(drop),
             None => Ok(()),
         }
     }
 
-    async fn serves_at_open_port(&self, run: &Run) -> bool {
-        self.problem().await.is_none() && self.open_port(run).await.is_some()
+    /// Returns whether the service is ready, and has no port that was published on the address while the host had it.
+    async fn serves_without_address(&self, run: &Run) -> bool {
+        let publishes =
+            run.image.is_some() && !Words::of(run, "").is_ok_and(|words| words.has_host_network());
+        self.property("ActiveState").await == "active"
+            && self.problem().await.is_none()
+            && (!publishes || self.open_port(run).await.is_some())
     }
 
     /// Returns the port of a container that is published on all addresses, although the service has an address of its

@@ -86,6 +86,7 @@ impl Restarts<'_> {
     pub async fn upgrade(&self, session: &Session<'_>, name: &str) -> Result<State, CliError> {
         let service = Service::new(self.layout, name)?;
         let state = running::state(session, &service.unit, PROGRAM, self.turns.limit).await?;
+        Box::pin(service.record_nat(session)).await?;
         if state != State::Outdated {
             if let Some(problem) = service.problem().await.filter(|_| state == State::Current) {
                 session.log(&format!("warning: {}: {problem}", service.unit));

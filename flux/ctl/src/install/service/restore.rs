@@ -139,6 +139,7 @@ pub(in crate::install) async fn reinstall(
     }
     start::reload_units().await?;
     Box::pin(service.restore_access(session, changes, saved, &words(command))).await?;
+    Box::pin(service.record_nat(session)).await?;
     if !saved.is_enabled {
         session.log(&format!("{} is not started, because it was disabled", service.unit));
         return Ok(());

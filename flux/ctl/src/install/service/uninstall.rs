@@ -75,8 +75,9 @@ impl Service<'_> {
             self.end_placement(session, &host).await?;
         }
         let revoked = self.revoke_tokens(session, changes, "").await?;
-        if self.layout.is_system || flags.delete_volumes {
-            Box::pin(self.leave_volumes(session, flags.delete_volumes)).await?;
+        match flags.delete_volumes {
+            true => Box::pin(self.delete_volumes(session)).await?,
+            false => Box::pin(self.mention_kept_volumes(session)).await,
         }
         self.remove_files(session, changes, &own_lines, flags.delete_variables)?;
         if !is_installed && revoked == 0 {

@@ -119,10 +119,8 @@ impl Service<'_> {
             && matches!(running::look(&self.unit, "registryctl").await, Ok(State::Outdated));
         // A supervisor that waits for its address takes no requests.
         let changes_nat = self.flags().is_some_and(|old| old.nat != flags.has("nat"));
-        Ok(flags.is_replaceable()
-            && !has_adopted
-            && !changes_nat
-            && !(is_outdated && flags.is_newer_than_0_1_3()))
+        let needs_restart = has_adopted || changes_nat || is_outdated && flags.is_newer_than_0_1_3();
+        Ok(flags.is_replaceable() && !needs_restart)
     }
 
     /// Returns what applies `files` to the running unit, or `None` if it has them.

@@ -37,7 +37,6 @@ pub(in crate::install) async fn convert(
     record_address(session, layout, changes, record).await?;
     for name in installed(layout)? {
         let service = Service::new(layout, &name)?;
-        Box::pin(service.record_nat(session, changes)).await?;
         // A failure is reported when it is the service's turn.
         if let Some(paths) = Box::pin(service.keep_volumes()).await.ok().filter(|paths| !paths.is_empty()) {
             session.log(&format!(
@@ -106,6 +105,7 @@ pub(in crate::install) async fn renumber(
         all.into_iter().partition(|it| it.host == host || old.contains(&&it.host));
     if layout.is_system {
         Box::pin(service.keep_volumes()).await?;
+        Box::pin(service.record_nat(session)).await?;
         let as_service = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
         let mut notice = None;
         if let Some(copy) = own.iter().filter(|it| it.status == Status::Up).max_by_key(|it| it.reg_rev) {

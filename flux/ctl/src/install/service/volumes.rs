@@ -3,6 +3,7 @@
 use super::Service;
 use crate::install::run_flags::{RunFlags, of_unit};
 use crate::install::running::{self, State};
+use crate::install::units;
 use crate::supervisor::{Containers, Run, shared_volumes};
 use crate::{CliError, Session};
 
@@ -79,29 +80,40 @@ impl Service<'_> {
         }
     }
 
-    /// Deletes the volumes of a service that has stopped, or says that they stay.
-    pub(super) async fn leave_volumes(&self, session: &Session<'_>, deletes: bool) -> Result<(), CliError> {
-        let run = match self.flags().filter(|run| run.image.is_some()) {
-            Some(run) => run,
-            // An earlier `uninstall` has removed the flags.
-            None if deletes => {
-                Box::new(of_unit(self.name, &[("OPTIONS".into(), "--image none".into())].into())?)
-            }
-            None => return Ok(()),
+    /// Says which volumes stay after the service is removed.
+    pub(super) async fn mention_kept_volumes(&self, session: &Session<'_>) {
+        let Some(run) = self.flags().filter(|run| run.image.is_some() && self.layout.is_system) else {
+            return;
         };
-        let containers = self.containers(&run).await?;
-        if deletes {
-            containers
-                .delete_volumes()
-                .await?
-                .iter()
-                .for_each(|it| session.log(&format!("deleted the volume {it}")));
-        } else if let Some(names) = containers.volumes().await.ok().filter(|names| !names.is_empty()) {
+        let Ok(containers) = self.containers(&run).await else { return };
+        if let Some(names) = containers.volumes().await.ok().filter(|names| !names.is_empty()) {
             session.log(&format!(
                 "the volumes {} stay, and a later `install` uses them; to delete them, repeat this with --delete-volumes",
                 names.join(", ")
             ));
         }
+    }
+
+    /// Deletes the volumes of a service that has stopped.
+    pub(super) async fn delete_volumes(&self, session: &Session<'_>) -> Result<(), CliError> {
+        let mut all = Vec::from_iter(self.flags().filter(|run| run.image.is_some()));
+        // An earlier `uninstall` may have removed the flags, which name the engine.
+        if all.is_empty() {
+            for engine in ["docker", "podman"] {
+                if !units::query(engine, &["--version"]).await.is_empty() {
+                    let options = ("OPTIONS".to_owned(), format!("--image none --engine {engine}"));
+                    all.push(Box::new(of_unit(self.name, &[options].into())?));
+                }
+            }
+        }
+        let mut deleted = Vec::new();
+        for run in all {
+            deleted.extend(self.containers(&run).await?.delete_volumes().await?);
+        }
+        session.log(&match deleted.is_empty() {
+            true => format!("found no volume of {} to delete", self.name),
+            false => format!("deleted the volumes {}", deleted.join(", ")),
+        });
         Ok(())
     }
 }

@@ -27,7 +27,11 @@ impl Containers {
     /// Keeps a supervisor of 0.1.3 or earlier from deleting its containers' anonymous volumes, and returns their paths.
     pub async fn adopt_volumes(&self) -> Result<BTreeSet<String>, CliError> {
         let names = self.0.containers().await?;
-        Box::pin(volumes::adopt(&self.0, &names.split_whitespace().collect::<Vec<_>>())).await
+        Box::pin(volumes::adopt(
+            &self.0,
+            &names.split_whitespace().map(|name| (name, None)).collect::<Vec<_>>(),
+        ))
+        .await
     }
 
     /// Returns the names of the volumes that the service keeps for its image's paths.

@@ -40,6 +40,11 @@ impl Engine {
         Engine { program: program(launch), launch: launch.clone(), service, label, family: family.clone() }
     }
 
+    /// Returns whether a container with this value of the label `flux.run` is the service's.
+    pub fn owns(&self, value: Option<&str>) -> bool {
+        self.label.split_once('=').map(|(_, own)| own) == value
+    }
+
     /// Returns the names of the containers with the label, one on each line.
     pub async fn containers(&self) -> Result<String, CliError> {
         let (filter, program) = (format!("label={}", self.label), self.program.display());

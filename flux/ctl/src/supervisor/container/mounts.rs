@@ -101,12 +101,17 @@ impl Words {
 pub(crate) fn shared_volumes(run: &Run) -> Vec<String> {
     let words = Words::of(run, &run.instance.version).ok().filter(|_| run.image.is_some() && !run.overlap);
     let Some(words) = words else { return Vec::new() };
-    // `install --writable` means a shared directory. It stores this spelling, before the user's flags.
+    // `install --writable` means a shared directory. It stores this spelling after the id of a group, before the user's flags.
     let is_added = |word: &&str| {
         ["--group-add=", "--user=", "--memory=", "--volume="].iter().any(|it| word.starts_with(it))
     };
     let added: Vec<&str> = words.flags.iter().filter_map(|word| word.to_str()).take_while(is_added).collect();
-    let is_writable_flag = |source: &str| added.contains(&format!("--volume={source}:{source}").as_str());
+    let has_group = added
+        .first()
+        .and_then(|it| it.strip_prefix("--group-add="))
+        .is_some_and(|id| id.parse::<u32>().is_ok());
+    let is_writable_flag =
+        |source: &str| has_group && added.contains(&format!("--volume={source}:{source}").as_str());
     // A socket or a configuration file is often mounted without `:ro`.
     let is_file =
         |source: &str| source.contains('/') && std::fs::metadata(source).is_ok_and(|it| !it.is_dir());

@@ -79,7 +79,7 @@ pub(super) async fn require_unused(engine: &Engine, name: &str) -> Result<(), Cl
     let format = "{{.Names}}";
     let users = engine.require(["ps", "--filter", &format!("volume={name}"), "--format", format]).await?;
     let users = Inspected::all(engine, &users.split_whitespace().collect::<Vec<_>>()).await?;
-    match users.iter().find(|it| it.label("flux.run").is_some() && it.label(USER_LABEL) != Some(COMMAND)) {
+    match users.iter().find(|it| engine.owns(it.label("flux.run")) && it.label(USER_LABEL) != Some(COMMAND)) {
         Some(user) => Err(CliError::Refused {
             what: format!("the container {} is using the volume {name}", user.name()),
             hint: "stop it first, or use --copies; --overlap shares the volume, and --discard-volumes gives each container \
@@ -91,15 +91,21 @@ pub(super) async fn require_unused(engine: &Engine, name: &str) -> Result<(), Cl
 }
 
 /// Adopts the anonymous volumes of those `containers` that an earlier release has started. Returns their paths.
-pub(super) async fn adopt(engine: &Engine, containers: &[&str]) -> Result<BTreeSet<String>, CliError> {
+/// Each container comes with its slot, if that is known.
+pub(super) async fn adopt(
+    engine: &Engine,
+    containers: &[(&str, Option<u32>)],
+) -> Result<BTreeSet<String>, CliError> {
     let (launch, mut targets) = (&engine.launch, BTreeSet::new());
     if launch.flags.discard_volumes {
         return Ok(targets);
     }
     let words = Words::of(&launch.flags, "")?;
     let is_given = |name: &str| words.mounts().iter().any(|it| it.source == Source::Lasting(name.to_owned()));
-    let mut old = Inspected::all(engine, containers).await?;
-    old.retain(|it| it.label(USER_LABEL).is_none() && !it.host_config.auto_remove);
+    let mut old = Inspected::all(engine, &Vec::from_iter(containers.iter().map(|(name, _)| *name))).await?;
+    // The container of `exec` has --rm, and the service's own only if the user has given it.
+    let has_rm = words.flags.iter().any(|word| word.to_string_lossy().starts_with("--rm"));
+    old.retain(|it| it.label(USER_LABEL).is_none() && (has_rm || !it.host_config.auto_remove));
     for container in &mut old {
         container.mounts.retain(|mount| mount.is_anonymous() && !is_given(&mount.name));
     }
@@ -108,11 +114,13 @@ pub(super) async fn adopt(engine: &Engine, containers: &[&str]) -> Result<BTreeS
         return Ok(targets);
     }
     let mut adopted = read(launch)?;
-    for (slot, container) in assign_slots(old, &memory::last_ports(launch), launch.flags.copies) {
+    for (slot, container) in
+        assign_slots(old, containers, &memory::last_ports(launch), &adopted, launch.flags.copies)
+    {
         Box::pin(keep(engine, &container)).await?;
         for mount in container.mounts {
             let target = normalised(&mount.destination);
-            adopted.retain(|it| it.slot != slot || it.target != target);
+            adopted.retain(|it| it.name != mount.name && (it.slot != slot || it.target != target));
             targets.insert(target.clone());
             adopted.push(Adopted { slot, target, name: mount.name });
         }
@@ -123,16 +131,31 @@ pub(super) async fn adopt(engine: &Engine, containers: &[&str]) -> Result<BTreeS
     Ok(targets)
 }
 
-/// Gives each slot the container that has its port, or else the newest. Any others are on trial or on standby.
-fn assign_slots(mut containers: Vec<Inspected>, ports: &[Option<u16>], copies: u32) -> Vec<(u32, Inspected)> {
+/// Gives each slot the container that is `known` to have it, that has its port, that has its `adopted` volumes, or else
+/// the newest. Any others are on trial or on standby.
+fn assign_slots(
+    mut containers: Vec<Inspected>,
+    known: &[(&str, Option<u32>)],
+    ports: &[Option<u16>],
+    adopted: &[Adopted],
+    copies: u32,
+) -> Vec<(u32, Inspected)> {
+    type Fits<'a> = &'a dyn Fn(u32, &Inspected) -> bool;
+    let evidence: [Fits<'_>; 3] = [
+        &|slot, it| known.contains(&(it.name(), Some(slot))),
+        &|slot, it| ports.get(slot as usize).copied().flatten().is_some_and(|port| it.has_port(port)),
+        &|slot, it| {
+            adopted.iter().any(|one| one.slot == slot && it.mounts.iter().any(|it| it.name == one.name))
+        },
+    ];
     containers.sort_by(|a, b| a.created.cmp(&b.created));
-    let (mut assigned, mut open) = (Vec::new(), Vec::new());
-    for slot in 0..copies {
-        let port = ports.get(slot as usize).copied().flatten();
-        match containers.iter().rposition(|it| port.is_some_and(|port| it.has_port(port))) {
-            Some(at) => assigned.push((slot, containers.remove(at))),
-            None => open.push(slot),
-        }
+    let (mut assigned, mut open) = (Vec::new(), Vec::from_iter(0..copies));
+    for fits in evidence {
+        open.retain(|&slot| {
+            let found = containers.iter().rposition(|it| fits(slot, it));
+            assigned.extend(found.map(|at| (slot, containers.remove(at))));
+            found.is_none()
+        });
     }
     let newest = containers.split_off(containers.len().saturating_sub(open.len()));
     assigned.extend(open.into_iter().zip(newest));
@@ -171,7 +194,7 @@ pub(super) async fn delete(engine: &Engine) -> Result<Vec<String>, CliError> {
     for name in &names {
         engine.require(["volume", "rm", name]).await?;
     }
-    if let Some(path) = memory::path(&engine.launch, "volumes") {
+    if let Some(path) = memory::path(&engine.launch, "volumes").filter(|_| !names.is_empty()) {
         let _ = fs::remove_file(path); // most services have none
     }
     Ok(names)
@@ -210,4 +233,36 @@ fn escaped(text: &str) -> String {
         false => format!("_{byte:02x}"),
     };
     text.bytes().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn container_keeps_its_slot() {
+        // The container `a` is the older. Each has a volume of its own name, and `b` has port 8000.
+        let container = |name: &str| {
+            let ports = json!({"80/tcp": [{"HostPort": if name == "b" { "8000" } else { "9000" }}]});
+            let text = json!({"Name": name, "Created": name, "Mounts": [{"Name": name}], "HostConfig": {"PortBindings": ports}});
+            Inspected::deserialize(text).unwrap()
+        };
+        let recorded = [Adopted { slot: 1, target: "/data".to_owned(), name: "b".to_owned() }];
+        for (names, known, ports, adopted, copies, expected) in [
+            ("a b", None, None, &[][..], 2, "0=a 1=b"),
+            ("a b", None, None, &[], 1, "0=b"),
+            ("a b", None, Some(9000), &[], 1, "0=a"),
+            ("a b", None, Some(8000), &[], 2, "0=b 1=a"),
+            ("b", None, None, &recorded, 2, "1=b"),
+            ("a b", Some(0), None, &recorded, 2, "0=b 1=a"),
+        ] {
+            let containers = names.split(' ').map(container).collect();
+            let assigned = assign_slots(containers, &[("b", known)], &[ports], adopted, copies);
+            let found: BTreeSet<_> =
+                assigned.iter().map(|(slot, it)| format!("{slot}={}", it.name())).collect();
+            assert_eq!(Vec::from_iter(found).join(" "), expected);
+        }
+    }
 }

@@ -9,6 +9,7 @@ use crate::commands::snapshot::index::{Comparison, Index, Source};
 
 const OPEN: &str = r#"{"match":{"host":"a.test"}}"#;
 const SLOW: &str = r#"{"match":{"host":"a.test"},"timeouts":{"total":"9s"}}"#;
+const NARROW: &str = r#"{"match":{"host":"a.test","path":"/public"}}"#;
 const PROTECTED: &str = r#"{"match":{"host":"a.test"},"policy":"office"}"#;
 const HIDDEN: &str = r#"{"match":{"host":"a.test"},"respond":{"status":404}}"#;
 const STOP: &str = r#"{"state":"stopped"}"#;
@@ -90,6 +91,8 @@ fn rows_of_the_backup() {
         (ThisCluster, Routes, ROUTE, OPEN, None, "--revert routes --only route:we*", "Add"),
         (ThisCluster, Routes, ROUTE, OPEN, Some(SLOW), "--revert removed-routes", "--revert routes"),
         (ThisCluster, Routes, ROUTE, OPEN, Some(SLOW), "--replace", "Overwrite"),
+        (ThisCluster, Routes, ROUTE, OPEN, Some(NARROW), "--replace", "--revert routes"),
+        (ThisCluster, Routes, ROUTE, OPEN, Some(NARROW), "--revert routes", "Overwrite"),
         (ThisCluster, Routes, ROUTE, OPEN, Some(HIDDEN), "--replace", "--revert routes"),
         (ThisCluster, Routes, ROUTE, OPEN, Some(HIDDEN), "--revert routes", "Overwrite"),
         (ThisCluster, Routes, ROUTE, OPEN, Some(PROTECTED), "--replace --revert routes", "--revert policies"),
@@ -138,6 +141,22 @@ fn rows_of_the_backup() {
             both.live.add_row(table, &row(key, live));
         }
         check(both, flags, expected, |rules| rules.row(table, &row(key, saved)));
+    }
+}
+
+#[test]
+fn routes_in_tags_are_overwritten_only_on_request() {
+    let (open, narrow) = ("urlprefix-a.test/", "urlprefix-a.test/ allow=ip:10.0.0.0/8");
+    for (live, flags, expected) in [
+        (&[open, "new"][..], "--replace", "Overwrite"),
+        (&[narrow], "--replace", "--revert routes"),
+        (&[], "--replace", "--revert routes"),
+        (&[narrow], "--replace --revert routes", "Overwrite"),
+    ] {
+        let mut both = comparison(ThisCluster);
+        both.saved.add_instance(&instance(&[open]));
+        both.add_live(&instance(live));
+        check(both, flags, expected, |rules| rules.instance(&instance(&[open])));
     }
 }
 
