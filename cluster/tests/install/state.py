@@ -103,7 +103,13 @@ def volumes(host: Host) -> None:
     # Another service that reads the volume must not block its owner.
     reader = "--port none --ready-after 1s --image localhost/redis:7.2 -- --volume flux.cache.1.data:/backup:ro --tmpfs /data"
     host.run(f"registryctl install reader {reader}")
-    last = keeps_writes(host, 6379, *replacements("cache"), f"{install} --env CHANGED=1")[-1]
+
+    def kill_supervisor() -> None:
+        old = host.run("docker ps --quiet --filter name=flux-cache")
+        host.run("systemctl kill --signal KILL --kill-whom main flux-run@cache")
+        eventually("a new container", lambda: host.output("docker ps --quiet --filter name=flux-cache") not in ("", old))
+
+    last = keeps_writes(host, 6379, *replacements("cache"), f"{install} --env CHANGED=1", kill_supervisor)[-1]
     host.run("registryctl uninstall reader")
 
     assert "the volumes flux.cache.1.data stay" in host.run("registryctl uninstall cache 2>&1")

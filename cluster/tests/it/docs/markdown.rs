@@ -50,7 +50,6 @@ pub fn is_markdown(path: &Path) -> bool {
 pub struct Page {
     /// Relative to the root of the repository.
     pub path: PathBuf,
-    pub text: String,
     /// The lines outside of fenced code blocks.
     prose: String,
     blocks: Vec<Block>,
@@ -70,10 +69,10 @@ impl Page {
         let path = path.into();
         let text = fs::read_to_string(root().join(&path));
         let text = text.unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()));
-        Page::parse(path, text)
+        Page::parse(path, &text)
     }
 
-    fn parse(path: PathBuf, text: String) -> Page {
+    fn parse(path: PathBuf, text: &str) -> Page {
         let (mut prose, mut blocks) = (String::new(), Vec::new());
         let mut lines = text.lines().zip(1..);
         while let Some((line, number)) = lines.next() {
@@ -86,7 +85,7 @@ impl Page {
             let text = body.flat_map(|line| [line.strip_prefix(indent).unwrap_or(line), "\n"]).collect();
             blocks.push(Block { line: number, language: language.to_owned(), text });
         }
-        Page { path, text, prose, blocks }
+        Page { path, prose, blocks }
     }
 
     pub fn blocks(&self, language: &str) -> impl Iterator<Item = &Block> {
@@ -141,7 +140,7 @@ impl Block {
 #[test]
 fn page_yields_blocks_links_and_anchors() {
     let text = "# A `b.c`\n[`x`](x.md#y) `[no](link)` [web](https://example.com)\n## A bc\n  ```console\n  $ ls \\\n  -l\n  # file\n  ```\n";
-    let page = Page::parse(PathBuf::new(), text.to_owned());
+    let page = Page::parse(PathBuf::new(), text);
     assert_eq!(page.links(), ["x.md#y"]);
     assert_eq!(Vec::from_iter(page.anchors()), ["a-bc", "a-bc-1"]);
     let steps: Vec<_> = page.blocks("console").flat_map(Block::transcript).collect();

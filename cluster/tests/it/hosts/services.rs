@@ -137,5 +137,11 @@ fn writable_volume_implies_stop_first() {
         fs::write(machine.path(UNIT_FILE), released).expect("the directory is writable");
         let report = machine.ctl("doctor").await.out;
         assert!(report.contains("two copies write to data"), "{report}");
+
+        machine.ctl("install twin --image shop -- -v data:/data").await.ok();
+        let report = machine.ctl("doctor").await.out;
+        assert!(report.contains("twin and web both write to data"), "{report}");
+        let err = install("").await.ok().err;
+        assert!(err.contains("will no longer have the data in data"), "{err}");
     });
 }

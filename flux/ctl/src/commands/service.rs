@@ -206,7 +206,11 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
 
 /// Names the routes by which the public still reaches an internal service.
 pub(crate) async fn warn_if_public(session: &Session<'_>, service: &str) {
-    let routes = session.client.routes(Some(service)).await.map(|list| list.value.routes).unwrap_or_default();
+    let mut routes =
+        session.client.routes(Some(service)).await.map(|list| list.value.routes).unwrap_or_default();
+    // A TCP listener is named after its address.
+    let address = |name: &str| name.strip_prefix("tcp://")?.parse::<std::net::SocketAddr>().ok();
+    routes.retain(|route| !address(&route.name).is_some_and(|it| it.ip().is_loopback()));
     if !routes.is_empty() {
         let names = routes::some_of(routes.iter().map(|route| &route.name));
         session.log(&format!(

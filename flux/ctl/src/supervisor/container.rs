@@ -83,6 +83,9 @@ impl Container {
             all.split_whitespace().filter(|name| claim(name).is_ok()).map(|it| (it, None)).collect();
         Box::pin(volumes::adopt(engine, &leftovers)).await?;
         for (name, _) in leftovers {
+            if image.holds_data() {
+                let _ = image.stop(name).await; // the removal reports a failure of the engine
+            }
             session.log(&match engine.call(image.removal(name), CALL_TIMEOUT).await {
                 Ok(_) => format!("removed the container {name}, which an earlier run left behind"),
                 Err(error) => format!("warning: cannot remove the leftover container {name}: {error}"),
@@ -187,9 +190,13 @@ impl Container {
         self.environment.exported.iter().map(|(name, value)| (name.as_str(), value.into())).collect()
     }
 
-    /// Returns the command that kills and removes the container.
+    /// Returns the command that ends the container if this process is killed. One that holds data is only stopped, and
+    /// the next start removes it.
     pub fn removal(&self) -> Vec<OsString> {
-        self.line(&self.image.removal(&self.name))
+        match self.image.holds_data() {
+            true => self.line(&self.image.stopping(&self.name).each_ref().map(String::as_str)),
+            false => self.line(&self.image.removal(&self.name)),
+        }
     }
 
     /// Returns the command that passes on the output and the exit code of the running container.
@@ -237,15 +244,22 @@ impl Container {
         processes::find(|all| all.into_iter().filter(is_inside).min_by_key(|it| (it.started, it.pid))).await
     }
 
-    /// Has the engine send the stop signal, and SIGKILL after `grace`. Fails if the container does not exist yet.
-    pub async fn stop(&self, grace: Duration) -> io::Result<()> {
-        let seconds = grace.as_millis().div_ceil(1_000).to_string();
-        self.image.engine.call(["stop", "-t", &seconds, &self.name], grace + CALL_TIMEOUT).await.map(drop)
+    /// Has the engine send the stop signal, and SIGKILL after `--grace`. Fails if the container does not exist yet.
+    pub async fn stop(&self) -> io::Result<()> {
+        self.image.stop(&self.name).await
+    }
+
+    /// Removes a container whose engine command has ended, although the container may still run.
+    pub async fn clean_up(&self) {
+        if self.image.holds_data() {
+            let _ = self.stop().await; // the next start repeats it
+        }
+        self.remove().await;
     }
 
     /// Removes the container. If that fails, the next start does it.
     pub async fn remove(&self) {
-        let _ = self.image.engine.call(&self.removal()[1..], CALL_TIMEOUT).await;
+        let _ = self.image.engine.call(self.image.removal(&self.name), CALL_TIMEOUT).await;
     }
 }
 

@@ -105,6 +105,12 @@ impl Release {
         })
     }
 
+    /// Describes a volume of this release that the `next` would not mount.
+    pub fn volume_dropped_by(&self, next: &Release) -> Option<String> {
+        let target = self.image.as_ref()?.volumes_dropped_by(next.image.as_ref()?).next()?;
+        Some(format!("the new copies do not get the volume at {target}, whose data stays unused"))
+    }
+
     pub fn has_same_image(&self, other: &Release) -> bool {
         self.image.as_ref().map(|image| image.id()) == other.image.as_ref().map(|image| image.id())
     }

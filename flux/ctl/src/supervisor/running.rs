@@ -194,7 +194,7 @@ impl Running {
         let flags = &self.origin.release.launch.flags;
         self.child().stop(flags.stop_signal(), flags.grace, Vec::new).await;
         if let Some(container) = &self.container {
-            Box::pin(container.remove()).await;
+            Box::pin(container.clean_up()).await;
         }
     }
 
@@ -205,7 +205,7 @@ impl Running {
         let stop_processes = || child.stop(signal, grace, &listeners);
         let Some(container) = &self.container else { return stop_processes().await };
         let started = Instant::now();
-        if container.stop(grace).await.is_ok() {
+        if container.stop().await.is_ok() {
             let _ = timeout(ENGINE_EXIT_WAIT, child.wait()).await;
         } else if let Some(process) = container.process().await {
             // The engine is down. If this user may not send the signal, the next start removes the container.

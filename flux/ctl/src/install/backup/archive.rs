@@ -104,7 +104,7 @@ impl Archive {
         let reader = decrypted.map_err(|error| match error {
             DecryptError::NoMatchingKeys => refused(
                 "was not encrypted for this --backup-key",
-                "give the backup.key of the cluster that made it",
+                "give the backup.key of the cluster that made it, or for a copy from `backup reencrypt`, the key beside it",
             ),
             DecryptError::UnknownFormat => newer(),
             DecryptError::InvalidHeader => refused(

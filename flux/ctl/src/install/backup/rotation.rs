@@ -131,9 +131,15 @@ async fn reencrypt(
     let public = key::parse::<Identity>(&private).expect("a new key is valid")[0].to_public();
     let (file, old_key) = (file.to_owned(), old_key.to_owned());
     let encrypted = blocking(move || {
-        Archive::open(&file, &key::read_private(&old_key)?)?.encrypt(&[public]).map_err(no_room)
+        let archive = Archive::open(&file, &key::read_private(&old_key)?)?;
+        let host = archive.manifest.host.clone();
+        Ok((archive.encrypt(&[public]).map_err(no_room)?, host))
     });
-    let encrypted = encrypted.await?;
+    let (encrypted, host) = encrypted.await?;
+    session.log(&format!("this is the backup of {}, with the roles {}", host.name, host.roles.join(", ")));
+    if host.has(NODE) {
+        session.log("warning: a node's backup contains the CA's key, so give the copy only to a host that will be a node");
+    }
     let failed = |path: &Path, error: std::io::Error| {
         CliError::Other(format!("cannot write {}: {error}", path.display()))
     };

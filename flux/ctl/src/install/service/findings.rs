@@ -2,6 +2,7 @@
 
 use super::Service;
 use super::upkeep::installed;
+use super::volumes::CONFLICT_REMEDY;
 use crate::commands::doctor::HostFinding;
 use crate::install::layout::Layout;
 use crate::supervisor::{missing, shared_volumes};
@@ -18,6 +19,9 @@ pub(in crate::install) async fn examine(layout: &Layout) -> Vec<HostFinding> {
                 format!("repeat `registryctl install {name}`, which adds --stop-first, or add --overlap if that is safe"),
             ));
         }
+        found.extend(
+            service.volume_conflict(&run).map(|it| HostFinding::warning(it, CONFLICT_REMEDY.to_owned())),
+        );
         if !layout.is_system {
             continue;
         }

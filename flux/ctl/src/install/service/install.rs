@@ -227,7 +227,8 @@ impl Service<'_> {
         if let Some(reason) = self.property("StatusText").await.strip_prefix(NOT_READY) {
             return Err(CliError::TimedOut {
                 what: format!("{} is installed and keeps trying, but is not ready: {reason}", self.name),
-                hint: "check that the registry is available, and that every balancer reaches this host"
+                hint: "check that this host has the service's address, that the registry is available, and that every \
+                       balancer reaches this host"
                     .to_owned(),
             });
         }

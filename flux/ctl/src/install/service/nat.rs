@@ -92,6 +92,7 @@ impl Service<'_> {
     /// own. A supervisor of 0.1.3 or earlier does that if the address is late.
     pub(super) async fn exposed_port(&self, run: &Run) -> Option<u16> {
         match named(&run.instance).await {
+            _ if run.nat => None,
             Some(Named::Foreign(address)) if run.is_behind_nat(address) => None,
             Some(Named::Own(address)) if address.is_unspecified() => None,
             _ => self.open_port(run).await,

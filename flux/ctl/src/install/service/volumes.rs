@@ -3,9 +3,12 @@
 use super::Service;
 use crate::install::run_flags::{RunFlags, of_unit};
 use crate::install::running::{self, State};
-use crate::install::units;
+use crate::install::{layout, units};
 use crate::supervisor::{Containers, Run, shared_volumes};
 use crate::{CliError, Session};
+
+pub(super) const CONFLICT_REMEDY: &str =
+    "mount it with `:ro` in one of them, or add --overlap if that is safe";
 
 /// Adds `--stop-first` if the copies would otherwise share a volume. `old` has the flags of the present installation.
 pub(super) fn decide_overlap(
@@ -14,6 +17,13 @@ pub(super) fn decide_overlap(
     old: Option<&Run>,
 ) -> Result<(), CliError> {
     let run = Box::new(flags.check()?);
+    let is_dropped = |volume: &String| !flags.command.iter().any(|word| word.contains(volume.as_str()));
+    let written = old.map(shared_volumes).unwrap_or_default();
+    if let Some(volume) = written.into_iter().find(|it| !it.contains(' ') && is_dropped(it)) {
+        session.log(&format!(
+            "warning: the service will no longer have the data in {volume}, which the command omits"
+        ));
+    }
     let Some(volume) = shared_volumes(&run).into_iter().next() else { return Ok(()) };
     if run.copies > 1 {
         let what = format!("the {} copies would all write to {volume}", run.copies);
@@ -43,6 +53,21 @@ impl Service<'_> {
         )
     }
 
+    /// Describes a volume in which both this service and another of this host can write, unless one has `--overlap`.
+    pub(super) fn volume_conflict(&self, run: &Run) -> Option<String> {
+        let own = shared_volumes(run);
+        let files = self.layout.file_names(layout::SERVICES).ok()?;
+        let mut others =
+            files.iter().filter_map(|file| file.strip_suffix(".env")).filter(|name| *name != self.name);
+        others.find_map(|name| {
+            let other = Service::new(self.layout, name).ok()?.flags().filter(|it| !it.overlap)?;
+            let theirs = shared_volumes(&other);
+            let volume =
+                own.iter().find(|it| theirs.contains(it) || it.starts_with(&format!("flux.{name}.")))?;
+            Some(format!("{} and {name} both write to {volume}", self.name))
+        })
+    }
+
     /// Adopts the anonymous volumes that the running supervisor would delete, and returns their paths in the container.
     pub(super) async fn keep_volumes(&self) -> Result<Vec<String>, CliError> {
         let Some(run) = self.flags().filter(|run| run.image.is_some() && self.layout.is_system) else {
@@ -68,6 +93,9 @@ impl Service<'_> {
     /// Says so if the service has volumes for the paths that its image declares.
     pub(super) async fn mention_volumes(&self, session: &Session<'_>) {
         let Some(run) = self.flags().filter(|run| run.image.is_some()) else { return };
+        if let Some(conflict) = self.volume_conflict(&run) {
+            session.log(&format!("warning: {conflict}; {CONFLICT_REMEDY}"));
+        }
         let Ok(containers) = self.containers(&run).await else { return };
         if let Ok(true) = containers.use_volumes().await
             && let Ok(names) = containers.volumes().await
@@ -77,6 +105,11 @@ impl Service<'_> {
                 false => "",
             };
             session.log(&format!("{} keeps its data in the volumes {}{order}", self.name, names.join(", ")));
+            if run.copies > 1 {
+                session.log(
+                    "warning: each copy has its own volumes, so the copies do not see each other's data",
+                );
+            }
         }
     }
 

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::engine::{CALL_TIMEOUT, Engine};
 use super::ledger::{Entry, Ledger};
+use super::mounts::{Mount, Source};
 use super::volumes;
 use super::words::Words;
 use crate::internal_listener::Bridge;
@@ -152,6 +153,30 @@ impl Image {
 
     pub fn has_volumes(&self) -> bool {
         !self.volume_targets.is_empty()
+    }
+
+    /// Returns the paths at which this image's containers have volumes of the service, and those of `next` have none.
+    pub fn volumes_dropped_by<'a>(&'a self, next: &'a Image) -> impl Iterator<Item = &'a String> {
+        self.volume_targets.iter().filter(|target| !next.volume_targets.contains(target))
+    }
+
+    /// Returns whether its containers write to a volume, and so must get the time to save their data before a removal.
+    pub(super) fn holds_data(&self) -> bool {
+        let is_written = |mount: &Mount| matches!(mount.source, Source::Lasting(_)) && !mount.is_read_only;
+        self.has_volumes()
+            || self.words.mounts().iter().any(is_written)
+            || self.words.volumes_from().next().is_some()
+    }
+
+    /// Returns the engine's arguments that send a container the stop signal, and SIGKILL after `--grace`.
+    pub(super) fn stopping(&self, name: &str) -> [String; 4] {
+        let seconds = self.engine.launch.flags.grace.as_millis().div_ceil(1_000).to_string();
+        ["stop", "-t", &seconds, name].map(String::from)
+    }
+
+    /// Stops the container `name`. Fails if it does not exist.
+    pub(super) async fn stop(&self, name: &str) -> io::Result<()> {
+        self.engine.call(self.stopping(name), self.engine.launch.flags.grace + CALL_TIMEOUT).await.map(drop)
     }
 
     /// Returns the engine's arguments that kill and remove a container.

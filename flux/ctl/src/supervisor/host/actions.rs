@@ -175,11 +175,12 @@ impl<'a, 's> Host<'a, 's> {
     pub(super) fn handle(&mut self, id: u64, event: Event) {
         match (event, self.copies.get_mut(&id)) {
             (Event::Loaded(release), _) => {
-                for note in &release.notes {
+                let wanted = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref());
+                let dropped = wanted.and_then(|wanted| wanted.volume_dropped_by(&release));
+                for note in release.notes.iter().chain(&dropped) {
                     self.context.session.log(&format!("warning: {note}"));
                     self.plan.note(note.clone());
                 }
-                let wanted = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref());
                 self.plan.finished(id, wanted.is_some_and(|wanted| release.has_same_image(wanted)));
                 self.releases.entry(id).or_default().release = Some(release);
             }
