@@ -39,7 +39,8 @@ pub(crate) enum Command {
     Create(Create),
     /// List the tokens, without their secrets.
     List,
-    /// Revoke a token and its invitations, and end its open streams and its sessions. Exits with 3 if there is no such token.
+    /// Revoke a token, together with the invitations and the lock sessions that were created with it. Its open watches
+    /// end too. Exits with 3 if there is no such token.
     Revoke(revoke::Revoke),
 }
 
