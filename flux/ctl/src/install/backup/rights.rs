@@ -29,7 +29,7 @@ pub(in crate::install) fn check(
     let granted = response.host.clone().unwrap_or_default();
     let has_unknown_limits = old.limits.is_none() && old.has(SERVICES) && !old.has(NODE);
     let may_lose_limits = has_unknown_limits && Limits::of(offered) == Limits::default();
-    // An invitation with further roles was not made for this host, so nobody has chosen to leave out its limits.
+    // An invitation with further roles was not made for this host, so it does not show a decision to lift its limits.
     if may_lose_limits && has_further_role(offered, old) {
         return Err(CliError::Refused {
             what: format!(

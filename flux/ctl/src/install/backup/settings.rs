@@ -17,7 +17,6 @@ use crate::install::refresh::with_line;
 use crate::install::service_files::env_value;
 use crate::install::shared::{NODE_ACCESS_KEYS, Shared};
 use crate::install::unit_syntax::assignments;
-use crate::supervisor::ADDRESS_VARIABLE;
 use crate::{CliError, Session};
 
 /// A line with one of these has an address that the balancer listens on.
@@ -206,10 +205,8 @@ impl Move<'_> {
     fn client(&self, saved: &str) -> Result<String, CliError> {
         let mut text = self.layout.read(layout::CLIENT_ENV)?.unwrap_or_default();
         let new = assignments(&text);
-        let [from, to] = [&self.archive.manifest.host, self.record].map(|host| host.address.to_string());
         for one in assignments(saved).iter().filter(|one| new.iter().all(|it| it.name != one.name)) {
-            let value = if one.name == ADDRESS_VARIABLE && one.value == from { &to } else { &one.value };
-            text += &format!("{}={}\n", one.name, env_value(value));
+            text += &format!("{}={}\n", one.name, env_value(&one.value));
         }
         Ok(text)
     }
