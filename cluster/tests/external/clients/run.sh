@@ -17,8 +17,8 @@ case ${1:-} in
   "") set -- test_discovery.py test_dnsmasq.py test_traefik_routes.py ;;
   --all) set -- . "${@:2}" ;;
 esac
-selected() { [[ $target == . || $target == "$1"* ]]; }
-target=$1
+selected() { [[ $arguments == " . "* || $arguments == *" $1"* ]]; }
+arguments=" $* "
 
 need python3:python3-venv dig:bind9-dnsutils
 if selected test_discovery.py; then
