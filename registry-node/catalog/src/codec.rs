@@ -37,7 +37,7 @@ const VERSION: u16 = 8;
 /// differently, needs the next level. It must not be replicated until
 /// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
 /// supports it.
-pub const FEATURE_LEVEL: u32 = 7;
+pub const FEATURE_LEVEL: u32 = 8;
 
 /// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
 pub const DEPLOYS_LEVEL: u32 = 1;
@@ -62,6 +62,9 @@ pub const LEVEL_6: u32 = 6;
 
 /// The feature level that adds the [`keys`](super::keys) and the grants for them.
 pub const LEVEL_7: u32 = 7;
+
+/// The feature level of history ids, the rollback alarm and the remaining times of sessions and lock delays.
+pub const LEVEL_8: u32 = 8;
 
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
