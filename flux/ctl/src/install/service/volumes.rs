@@ -4,7 +4,7 @@ use super::Service;
 use crate::install::run_flags::{RunFlags, of_unit};
 use crate::install::running::{self, State};
 use crate::install::{layout, units};
-use crate::supervisor::{Containers, Run, shared_volumes};
+use crate::supervisor::{Containers, Run, SharedVolume, shared_volumes, volume_prefix};
 use crate::{CliError, Session};
 
 pub(super) const CONFLICT_REMEDY: &str =
@@ -17,9 +17,9 @@ pub(super) fn decide_overlap(
     old: Option<&Run>,
 ) -> Result<(), CliError> {
     let run = Box::new(flags.check()?);
-    let is_dropped = |volume: &String| !flags.command.iter().any(|word| word.contains(volume.as_str()));
+    let is_dropped = |volume: &SharedVolume| matches!(volume, SharedVolume::Named(name) if !flags.command.iter().any(|word| word.contains(name.as_str())));
     let written = old.map(shared_volumes).unwrap_or_default();
-    if let Some(volume) = written.into_iter().find(|it| !it.contains(' ') && is_dropped(it)) {
+    if let Some(volume) = written.into_iter().find(is_dropped) {
         session.log(&format!(
             "warning: the service will no longer have the data in {volume}, which the command omits"
         ));
@@ -62,8 +62,11 @@ impl Service<'_> {
         others.find_map(|name| {
             let other = Service::new(self.layout, name).ok()?.flags().filter(|it| !it.overlap)?;
             let theirs = shared_volumes(&other);
-            let volume =
-                own.iter().find(|it| theirs.contains(it) || it.starts_with(&format!("flux.{name}.")))?;
+            let prefix = volume_prefix(name);
+            let volume = own.iter().find(|it| {
+                theirs.contains(it)
+                    || matches!(it, SharedVolume::Named(volume) if volume.starts_with(&prefix))
+            })?;
             Some(format!("{} and {name} both write to {volume}", self.name))
         })
     }

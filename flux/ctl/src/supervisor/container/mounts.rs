@@ -1,6 +1,7 @@
 //! The mounts that the engine's flags give a container.
 
 use std::ffi::OsString;
+use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
 use super::words::Words;
@@ -97,8 +98,26 @@ impl Words {
     }
 }
 
+/// Storage in which every copy of a service can write.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum SharedVolume {
+    /// A named volume, or a directory of the host.
+    Named(String),
+    /// The volumes of another container, from `--volumes-from`.
+    OfContainer(String),
+}
+
+impl fmt::Display for SharedVolume {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SharedVolume::Named(name) => f.write_str(name),
+            SharedVolume::OfContainer(container) => write!(f, "the volumes of {container}"),
+        }
+    }
+}
+
 /// Returns the named volumes and the host's directories in which every copy can write, unless `--overlap` allows that.
-pub(crate) fn shared_volumes(run: &Run) -> Vec<String> {
+pub(crate) fn shared_volumes(run: &Run) -> Vec<SharedVolume> {
     let words = Words::of(run, &run.instance.version).ok().filter(|_| run.image.is_some() && !run.overlap);
     let Some(words) = words else { return Vec::new() };
     // `install --writable` means a shared directory. It stores this spelling after the id of a group, before the user's flags.
@@ -121,7 +140,8 @@ pub(crate) fn shared_volumes(run: &Run) -> Vec<String> {
     });
     let others = words.volumes_from().filter(|(_, is_read_only)| !is_read_only);
     let own = sources.filter(|source| !is_writable_flag(source) && !is_file(source));
-    own.chain(others.map(|(container, _)| format!("the volumes of {container}"))).collect()
+    let others = others.map(|(container, _)| SharedVolume::OfContainer(container.to_owned()));
+    own.map(SharedVolume::Named).chain(others).collect()
 }
 
 /// Returns an absolute path without `.`, repeated slashes and a final slash. The engines compare targets in that form.

@@ -222,8 +222,12 @@ fn write(launch: &Launch, adopted: &[Adopted]) -> io::Result<()> {
 }
 
 /// Returns the start of the names of a service's volumes. No other service's names have it.
+pub(crate) fn volume_prefix(service: &str) -> String {
+    format!("flux.{}.", escaped(service))
+}
+
 fn prefix(launch: &Launch) -> String {
-    format!("flux.{}.", escaped(&launch.flags.instance.service))
+    volume_prefix(&launch.flags.instance.service)
 }
 
 /// Returns `text` in the characters that a volume's name may have, without a dot. Different texts stay different.
