@@ -71,9 +71,15 @@ impl Upgrade {
         self.restart("node-1", New).await?;
         self.transfer_to(1).await?;
         self.restart("node-2", Old).await?;
+        // A new leader crashes among old nodes, and an old leader among both kinds.
+        self.crash_leader(1).await?;
+        self.crash_leader(3).await?;
         self.transfer_to(2).await?;
         // An old leader hands over at shutdown, and then the last old node leads two new ones.
         self.restart("node-2", New).await?;
+        // An old leader crashes among new nodes, and a new leader among both kinds.
+        self.crash_leader(3).await?;
+        self.crash_leader(1).await?;
         self.transfer_to(3).await?;
         self.restart("node-3", New).await?;
         // Old clients with new nodes, both those that kept running and those that start now.
@@ -106,6 +112,17 @@ impl Upgrade {
         self.cluster.wait_ready().await?;
         drop(withheld);
         self.load.await_progress(10).await
+    }
+
+    /// Makes node `id` the leader and kills it. Starts it again once the other nodes have resumed the writes.
+    async fn crash_leader(&self, id: u64) -> Result<()> {
+        self.transfer_to(id).await?;
+        let name = format!("node-{id}");
+        println!("killing the leader {name}");
+        self.cluster.kill(&name).await?;
+        self.load.await_progress(10).await?;
+        self.cluster.start(&name).await?;
+        Ok(self.cluster.wait_ready().await?)
     }
 
     /// Makes node `id` the leader.

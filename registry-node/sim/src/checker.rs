@@ -42,6 +42,8 @@ struct State {
     quarantined: BTreeMap<u64, (usize, u64)>,
     /// Voters from this index on.
     members: BTreeMap<u64, Vec<BTreeSet<u64>>>,
+    /// The nodes whose removal a leader may have begun, once for each open call.
+    removals: Vec<u64>,
     reference: Catalog,
     /// The reference state at each revision.
     states: Vec<RevisionState>,
@@ -149,6 +151,7 @@ impl Checker {
             nodes: BTreeSet::new(),
             quarantined: BTreeMap::new(),
             members: BTreeMap::from([(0, vec![voters])]),
+            removals: Vec::new(),
             reference: Catalog::default(),
             states,
             catalogs: Vec::new(),
@@ -244,6 +247,17 @@ impl Checker {
     /// Adds the disk of a new node.
     pub fn add_disk(&self, id: u64, disk: SimDisk) {
         self.state().disks.insert(id, disk);
+    }
+
+    /// Runs `call`, which asks a node to remove the member `id`.
+    pub async fn during_removal<T>(&self, id: u64, call: impl Future<Output = T>) -> T {
+        self.state().removals.push(id);
+        let result = call.await;
+        let removals = &mut self.state().removals;
+        if let Some(at) = removals.iter().position(|open| *open == id) {
+            removals.remove(at);
+        }
+        result
     }
 
     /// Reads the reference catalog, which has what was committed at the last tick.
@@ -415,6 +429,11 @@ impl State {
         let ends: Vec<_> =
             configs.iter().filter(|sets| sets.len() == 2).map(|sets| sets[1..].to_vec()).collect();
         configs.extend(ends);
+        // A leader removes one voter in a single step, and uses the new set before that entry reaches any disk. This is
+        // safe because every majority of the new set overlaps every majority of the old one.
+        let current = self.members.values().next_back().and_then(|sets| sets.last());
+        let without = |id: &u64| current.map(|voters| vec![voters - &BTreeSet::from([*id])]);
+        configs.extend(self.removals.iter().filter_map(without));
         configs
     }
 

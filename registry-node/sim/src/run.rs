@@ -304,7 +304,8 @@ impl World {
             self.everywhere(move |process| {
                 let cluster = cluster.clone();
                 async move {
-                    if process.registry.remove_member(id).await.is_ok() {
+                    if cluster.checker().during_removal(id, process.registry.remove_member(id)).await.is_ok()
+                    {
                         // The node may still be the leader or be unaware of its removal, so stop it after a delay.
                         tokio::spawn(async move {
                             sleep(Duration::from_millis(200)).await;
@@ -492,7 +493,7 @@ impl World {
         if !self.wait(RECOVERY, settled).await {
             return;
         }
-        let Some((leader, term)) = self.leader() else { return };
+        let Some((leader, _)) = self.leader() else { return };
         let registered = Arc::new(AtomicBool::new(false));
         let client = self.client(400);
         tokio::spawn(client.abandon(leader.clone(), registered.clone()));
@@ -519,8 +520,8 @@ impl World {
         self.wait_until(granted + TTL + ms(250)).await;
         let asked = leader.clone();
         tokio::spawn(async move { asked.clone().call(asked.registry.transfer(None)).await });
-        let leads = |process: &Process| matches!(process.consensus.leader_state(), LeaderState::Here { term: now } if now == term);
-        self.wait(RECOVERY, |_| !leads(&leader)).await;
+        // The transfer fails after a second, and the leader then campaigns again.
+        self.wait_until(Instant::now() + ms(1_000)).await;
         // The other nodes cannot win an election, because the old leader's log is longer.
         ids.iter().filter(|id| **id != leader.id).for_each(|id| self.net.heal_among(&[leader.id, *id]));
         self.wait(RECOVERY, |world| world.leader().is_some()).await;

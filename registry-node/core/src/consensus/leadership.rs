@@ -13,14 +13,10 @@ use std::{
     time::Duration,
 };
 
-use openraft::{async_runtime::watch::WatchReceiver, raft::VoteRequest, vote::RaftLeaderId};
+use openraft::async_runtime::watch::WatchReceiver;
 
 use self::{early_election::Elections, leader_lease::LeaderLease};
-use super::{
-    error::Error,
-    node::Node,
-    types::{LeaderState, LogId, Vote},
-};
+use super::{error::Error, node::Node, types::LeaderState};
 
 /// How long a leader that stops waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,9 +31,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// `restarted` says whether this node had voted before this process started.
-    pub fn new(node: Arc<Node>, restarted: bool) -> Arc<Self> {
-        let (lease, elections) = (LeaderLease::new(node.clone()), Elections::new(node.clone(), restarted));
+    pub fn new(node: Arc<Node>) -> Arc<Self> {
+        let (lease, elections) = (LeaderLease::new(node.clone()), Elections::new(node.clone()));
         Arc::new(Self { node, lease, elections, heard_ms: AtomicU64::new(0) })
     }
 
@@ -59,11 +54,10 @@ impl Leadership {
     async fn transfer_in(&self, term: u64, to: Option<u64>) -> Result<(), Error> {
         let transfer_target = self.transfer_target(to)?;
         let (node, lease) = (self.node.clone(), self.lease.clone());
-        // Spawned so that it continues if the caller is cancelled. A leader without its lease must step down.
+        // Spawned so that it continues if the caller is cancelled. A leader without its lease must hand over.
         let handed_over = self.node.spawn(async move {
             lease.give_up(term);
-            let triggered = node.raft().trigger().transfer_leader(transfer_target).await;
-            triggered.is_ok() && await_successor(&node, term, transfer_target).await
+            hand_over(&node, term, transfer_target).await
         });
         match handed_over.await {
             Ok(true) => Ok(()),
@@ -144,28 +138,18 @@ impl Leadership {
     }
 }
 
-/// Waits until this node is no longer the leader of `term`, and returns false on timeout.
+/// Asks node `target` to take over. Returns whether this node has ceased to be the leader of `term` within the timeout.
 ///
-/// During a transfer, openraft's leader proposes nothing and sends no heartbeats, indefinitely if the target cannot
-/// take over. If its log is the longest, it also blocks the election of other nodes. On timeout it therefore steps
-/// down by voting for the target in the next term, as if the target had requested it, and takes part in elections
-/// again.
-async fn await_successor(node: &Node, term: u64, transfer_target: u64) -> bool {
+/// From the start of a transfer, openraft's leader proposes nothing and sends no heartbeats. It would campaign again
+/// after one election timeout, and so compete with a target that has a slow disk. It therefore abstains while it waits.
+async fn hand_over(node: &Node, term: u64, target: u64) -> bool {
+    node.raft().runtime_config().elect(false);
     let mut lead = node.lead().clone();
-    let gone = lead.wait_for(|lead| *lead != LeaderState::Here { term });
-    if tokio::time::timeout(TRANSFER_TIMEOUT, gone).await.is_ok() {
-        return true;
-    }
-    let last = node.raft().metrics().borrow_watched().last_log_index.unwrap_or(0);
-    // A leader's last entry is of its own term.
-    let last = LogId { leader_id: RaftLeaderId::new(term, node.id()), index: last };
-    let vote = VoteRequest {
-        vote: Vote::new(term + 1, transfer_target),
-        last_log_id: Some(last),
-        leadership_transfer: true,
+    let replaced = async {
+        node.raft().trigger().transfer_leader(target).await.is_ok()
+            && lead.wait_for(|lead| *lead != LeaderState::Here { term }).await.is_ok()
     };
-    if let Err(error) = node.raft().vote(vote).await {
-        tracing::warn!(%error, "failed to step down after the leadership transfer timed out");
-    }
-    false
+    let is_replaced = tokio::time::timeout(TRANSFER_TIMEOUT, replaced).await.unwrap_or(false);
+    node.raft().runtime_config().elect(!node.quarantine().is_on());
+    is_replaced
 }

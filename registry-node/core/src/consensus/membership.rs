@@ -23,7 +23,7 @@ use super::{
     member::Member,
     node::Node,
     reads::{READ_INDEX_TIMEOUT, Reads},
-    types::Address,
+    types::{Address, LeaderState},
 };
 use crate::config::MEMBERS_MAX;
 
@@ -104,6 +104,12 @@ impl Members {
 
     /// Submits a membership change to Raft and maps its error.
     async fn change(&self, in_two_steps: bool, change: ChangeMembers<u64, Address>) -> Result<(), Error> {
+        // Raft refuses a change until a new leader has committed its first entry.
+        if let LeaderState::Here { term } = self.node.leader_state()
+            && self.node.applied().borrow().is_none_or(|id| id.leader_id.term < term)
+        {
+            self.reads.wait_for_read_index(Instant::now() + READ_INDEX_TIMEOUT).await?;
+        }
         // A removed leader stays the leader briefly.
         if !self.node.voters().contains(&self.node.id()) {
             return Err(Error::NoLeader);
@@ -128,9 +134,9 @@ impl Members {
         })
     }
 
-    /// Completes abandoned voter changes until this node stops. Voters change in two steps, and the joint configuration
-    /// between them needs a majority of both the old and the new voters. It would persist forever if the leader crashed
-    /// between the steps.
+    /// Completes abandoned voter changes until this node stops. A change of several voters takes two steps, as does
+    /// every change by an earlier release. The joint configuration between them needs a majority of both the old and
+    /// the new voters. It would persist forever if the leader crashed between the steps.
     pub async fn complete_changes(self: Arc<Self>) {
         let mut before = None;
         while !self.node.stopped() {

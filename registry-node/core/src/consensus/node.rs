@@ -142,10 +142,6 @@ impl Node {
         &self.quarantine
     }
 
-    pub fn started(&self) -> Instant {
-        self.started
-    }
-
     pub fn uptime(&self) -> Duration {
         self.started.elapsed()
     }

@@ -4,7 +4,6 @@
 
 mod auth;
 mod deploy_calls;
-pub mod heartbeat;
 mod port;
 mod service;
 pub mod snapshot_receiver;
@@ -20,7 +19,7 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use openraft::{async_runtime::watch::WatchReceiver, raft::AppendEntriesResponse};
+use openraft::{async_runtime::watch::WatchReceiver, raft::AppendError};
 use proto::raft::v1::{self as pb, raft_server};
 use registry_catalog::{HASH_VERSION, InstanceId, encode_outcome};
 use registry_storage::{Slot, Store};
@@ -30,7 +29,6 @@ use tonic::{Request, Response, Status, Streaming};
 pub use self::service::PeerService;
 use self::{
     auth::{KnownNodes, Sender},
-    heartbeat::DiskWait,
     snapshot_receiver::{holds, receive},
 };
 use super::{
@@ -74,7 +72,6 @@ struct Inner {
     /// What the node is doing or waiting for until consensus has started.
     startup_phase: RwLock<String>,
     known: KnownNodes,
-    disk_wait: DiskWait,
     consensus: OnceLock<Consensus>,
     renew: OnceLock<Renew>,
     deploys: OnceLock<ServeDeploy>,
@@ -91,7 +88,6 @@ impl PeerServer {
             initialised,
             startup_phase: RwLock::new("contacting the other nodes".into()),
             known: KnownNodes::new(config),
-            disk_wait: DiskWait::default(),
             consensus: OnceLock::new(),
             renew: OnceLock::new(),
             deploys: OnceLock::new(),
@@ -227,20 +223,17 @@ impl PeerServer {
         consensus.0.leadership.elections().record_contact(append.vote, lease).await;
         // A request without entries always follows an entry that this node has acknowledged to that leader.
         let (leader, acknowledged) = (append.vote, append.prev_log_id.filter(|_| append.entries.is_empty()));
-        let answer = self.0.disk_wait.append(&consensus.0.node, append).await.map_err(stopped)?;
+        let answer = consensus.0.node.raft().append_entries(append).await.map_err(stopped)?;
         use pb::append_response::{Conflict, Result as Answer, Success};
         let result = match answer {
-            AppendEntriesResponse::Success => Answer::Success(Success {}),
-            AppendEntriesResponse::PartialSuccess(id) => {
-                Answer::Partial(id.as_ref().map(to_log_id).unwrap_or_default())
-            }
-            AppendEntriesResponse::Conflict => {
+            Ok(_) => Answer::Success(Success {}),
+            Err(AppendError::Conflict { .. }) => {
                 if let Some(lost) = acknowledged {
                     consensus.0.integrity.note_rollback(&leader, lost);
                 }
                 Answer::Conflict(Conflict { log_lost: consensus.0.node.quarantine().is_for_damage() })
             }
-            AppendEntriesResponse::HigherVote(vote) => Answer::HigherVote(to_vote(&vote)),
+            Err(AppendError::HigherVote(vote)) => Answer::HigherVote(to_vote(&vote)),
         };
         if !matches!(result, Answer::HigherVote(_)) {
             consensus.0.leadership.record_leader_contact();

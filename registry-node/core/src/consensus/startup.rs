@@ -106,7 +106,7 @@ impl Consensus {
         let quarantine = Quarantine::found(recovered.quarantine.as_ref());
         let node =
             Node::start(settings, raft.clone(), peers, watchable, applied, quarantine, tracker.clone());
-        let leadership = Leadership::new(node.clone(), recovered.vote.is_some());
+        let leadership = Leadership::new(node.clone());
         let proposer = Proposer::start(raft.clone(), store.space().clone(), network, tracker);
         let writes = Writes::new(node.clone(), proposer, Forwarder::start(node.clone()));
         let level = FeatureLevel::new(node.clone(), leadership.clone(), writes.clone(), is_new);

@@ -3,5 +3,4 @@
 pub mod hash_checkpoints;
 pub mod log_store;
 pub mod snapshot_spacing;
-pub mod stale_stream;
 pub mod state_machine;

@@ -25,7 +25,7 @@ use openraft::{
 use proto::raft::v1 as pb;
 use tokio::{
     sync::Mutex,
-    time::{Instant, sleep_until, timeout, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 use tracing::info;
 
@@ -50,8 +50,6 @@ const ROUND_DELAY_MIN: Duration = Duration::from_millis(2);
 /// Handles vote requests and starts early elections.
 pub struct Elections {
     node: Arc<Node>,
-    /// Whether this node had voted before this process started.
-    restarted: bool,
     /// The last request from a leader.
     ///
     /// An early vote holds the lock until Raft has received it. Otherwise Raft could acknowledge an append, and so renew
@@ -70,8 +68,8 @@ struct Contact {
 }
 
 impl Elections {
-    pub fn new(node: Arc<Node>, restarted: bool) -> Arc<Self> {
-        Arc::new(Self { node, restarted, contact: Mutex::default() })
+    pub fn new(node: Arc<Node>) -> Arc<Self> {
+        Arc::new(Self { node, contact: Mutex::default() })
     }
 
     /// Records a request from the leader with `vote`. Must be called before Raft receives the request.
@@ -102,27 +100,16 @@ impl Elections {
         &self,
         mut request: VoteRequest<Types>,
     ) -> Result<VoteResponse<Types>, RaftError<Types>> {
-        if !request.leadership_transfer {
-            self.outlast_lease_before_restart().await;
-        }
         let mut contact = self.contact.lock().await;
         if !self.is_down(*contact) {
             drop(contact);
             return self.node.raft().vote(request).await;
         }
-        // The flag's only effect is that openraft does not wait for the election timeout.
-        request.leadership_transfer = true;
+        // openraft then does not wait for the election timeout, provided that this node still follows that leader.
+        request.leadership_transfer_from = contact.map(|contact| contact.vote);
         let response = self.node.raft().vote(request).await?;
         contact.take_if(|_| response.vote_granted);
         Ok(response)
-    }
-
-    /// Waits until any lease that this node acknowledged before its restart has ended.
-    async fn outlast_lease_before_restart(&self) {
-        let end = self.node.started() + self.node.timers().election_min;
-        if self.restarted && Instant::now() < end {
-            sleep_until(end).await;
-        }
     }
 
     /// Probes a silent leader and campaigns if it is down, until the node stops.

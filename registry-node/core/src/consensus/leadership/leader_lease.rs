@@ -4,7 +4,8 @@
 //! is elected meanwhile, because of these rules:
 //!
 //! - A follower grants no vote before the lease has ended. See `early_election` for the earliest case.
-//! - A node that has restarted does not know when it last acknowledged a leader, so it delays its votes.
+//! - A node that has restarted does not know when it last acknowledged a leader, so openraft lets it vote for no
+//!   other node for the maximum election timeout.
 //! - A leadership transfer lets the followers vote at once, so the leader gives up its lease first.
 
 use std::{

@@ -7,8 +7,8 @@
 use bytes::Bytes;
 use openraft::{
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, VoteRequest,
-        VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        VoteRequest, VoteResponse,
     },
     vote::RaftLeaderId,
 };
@@ -57,22 +57,24 @@ pub fn append(request: &pb::AppendRequest) -> Result<AppendEntriesRequest<Types>
 pub fn appended(
     sent: &AppendEntriesRequest<Types>,
     answer: &pb::AppendResponse,
-) -> Result<AppendEntriesResponse<Types>, Status> {
+) -> Result<AppendResult<Types>, Status> {
     match answer.result.as_ref().ok_or_else(|| missing("result"))? {
-        Answer::Success(_) => Ok(AppendEntriesResponse::Success),
+        Answer::Success(_) => Ok(Ok(sent.last_log_id())),
         Answer::Partial(id) => {
             let mut known = sent.entries.iter().map(|entry| entry.log_id).chain(sent.prev_log_id);
             let taken = known.find(|known| to_log_id(known) == *id);
             let taken = taken.ok_or_else(|| {
                 malformed_message("the last accepted entry", "the request did not contain this entry")
             })?;
-            Ok(AppendEntriesResponse::PartialSuccess(Some(taken)))
+            Ok(Ok(Some(taken)))
         }
-        Answer::Conflict(_) if sent.prev_log_id.is_none() => {
-            Err(malformed_message("a conflict", "the request had no previous entry to conflict with"))
-        }
-        Answer::Conflict(_) => Ok(AppendEntriesResponse::Conflict),
-        Answer::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(parse_vote(Some(vote))?)),
+        Answer::Conflict(_) => match sent.prev_log_id {
+            Some(log_id) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            None => {
+                Err(malformed_message("a conflict", "the request had no previous entry to conflict with"))
+            }
+        },
+        Answer::HigherVote(vote) => Ok(Err(AppendError::HigherVote(parse_vote(Some(vote))?))),
     }
 }
 
@@ -84,7 +86,12 @@ pub fn vote(request: &pb::VoteRequest) -> Result<VoteRequest<Types>, Status> {
     }
     let last_log_id = log_id("the last entry", request.last_log.as_ref())?;
     check_not_newer_than_vote(&vote, last_log_id)?;
-    Ok(VoteRequest { vote, last_log_id, leadership_transfer: request.leadership_transfer })
+    // The protocol does not name the leader that has handed over. Its successor campaigns in the next term, and only
+    // after it has stored that leader's whole log, which ends with an entry of that leader.
+    let leadership_transfer_from = last_log_id
+        .filter(|last| request.leadership_transfer && last.leader_id.term + 1 == vote.leader_id.term)
+        .map(|last| Vote { leader_id: last.leader_id, committed: true });
+    Ok(VoteRequest { vote, last_log_id, leadership_transfer_from })
 }
 
 /// Parses a vote response.

@@ -2,11 +2,10 @@
 
 use std::{
     sync::{Arc, OnceLock, Weak},
-    task::Poll,
     time::Duration,
 };
 
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::Stream;
 use openraft::{
     ErrorSubject, ErrorVerb, OptionalSend, Raft, RaftNetworkFactory, RaftNetworkV2, StorageError,
     async_runtime::watch::WatchReceiver,
@@ -14,8 +13,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use proto::raft::v1::{self as pb, append_response::Result as Answer, raft_client::RaftClient};
@@ -39,7 +38,7 @@ use crate::{
     consensus::{
         codec,
         error::Error,
-        store::{stale_stream::StaleFlag, state_machine::StateMachine},
+        store::state_machine::StateMachine,
         types::{Address, Chunks, LogId, Payload, Snapshot, Types, Vote, quorum_silence},
     },
 };
@@ -159,7 +158,7 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 /// The results of a stream of appends, in order.
-type Appended<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+type Appended<'s> = BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>;
 
 /// openraft's client of one peer for one purpose.
 pub struct Link {
@@ -213,21 +212,14 @@ impl Link {
             header: self.header.clone(),
             vote: Some(to_vote(&request.vote)),
             last_log: request.last_log_id.as_ref().map(to_log_id),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
         };
         let timeout = self.timeout(&option);
         let answer = match pre {
             true => within(timeout, self.client.pre_vote(request)).await?,
             false => within(timeout, self.client.vote(request)).await?,
         };
-        let mut answer = message::voted(&answer).map_err(malformed_response)?;
-        if pre && !answer.vote_granted {
-            // openraft treats the committed vote of a rejecting leader as newer than its own vote for that leader, and
-            // aborts the round before the other nodes respond. A leader that always responds first would prevent
-            // elections.
-            answer.vote.committed = false;
-        }
-        Ok(answer)
+        message::voted(&answer).map_err(malformed_response)
     }
 }
 
@@ -238,12 +230,7 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        // openraft reads the commit index after it has checked its vote, so the index can be that of a later term. The
-        // follower would apply entries that have been overwritten since. See openraft's issue 2245.
-        if request.leader_commit.is_some_and(|commit| commit.leader_id > request.vote.leader_id) {
-            return Err(unreachable("the request is from an earlier term"));
-        }
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let (timeout, replicates) = (self.timeout(&option), !request.entries.is_empty());
         let is_silent = self.answered.elapsed() >= self.network.0.timers.election_max;
         if is_silent && self.purpose == Purpose::Log {
@@ -295,15 +282,7 @@ impl RaftNetworkV2<Types> for Link {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let stale = StaleFlag::default();
-        let results = stream_append_sequential(self, coalesce_commits(stale.clone().guard(appends)), option);
-        // After a clean end, openraft would resume the stream at the same entry.
-        let failure = stream::poll_fn(move |_| {
-            let error =
-                || RPCError::Network(NetworkError::from_string("the next entry is no longer in the log"));
-            Poll::Ready(stale.is_set().then(|| Err(error())))
-        });
-        Box::pin(async move { Ok(results.await?.chain(failure.take(1)).boxed()) })
+        stream_append_sequential(self, coalesce_commits(appends), option)
     }
 
     async fn vote(

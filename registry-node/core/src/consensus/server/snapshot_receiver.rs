@@ -1,7 +1,7 @@
 //! Receives a snapshot from the leader, unless this node already has its entries.
 
 use futures_util::{Stream, TryStreamExt};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use proto::raft::v1 as pb;
 use registry_catalog::Restoring;
 use tonic::Status;
@@ -16,15 +16,14 @@ use crate::consensus::{
 const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
 
 /// Returns this node's vote if it does not need a snapshot up to `last`. Either its log already contains `last`,
-/// which is then marked as committed, or the sender is deposed. Installing the snapshot would move openraft's log
-/// position back to `last`. A debug build would panic, and a release build would wait for entries that it already
-/// has.
+/// which is then marked as committed, or the sender is deposed. The snapshot is then neither transferred nor
+/// installed.
 pub async fn holds(node: &Node, vote: Vote, last: Option<LogId>) -> Result<Option<Vote>, Status> {
     let told = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
     Ok(match node.raft().append_entries(told).await.map_err(stopped)? {
-        AppendEntriesResponse::Success => Some(vote),
-        AppendEntriesResponse::HigherVote(higher) => Some(higher),
-        AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => None,
+        Ok(_) => Some(vote),
+        Err(AppendError::HigherVote(higher)) => Some(higher),
+        Err(AppendError::Conflict { .. }) => None,
     })
 }
 

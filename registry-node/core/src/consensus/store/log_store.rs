@@ -16,7 +16,6 @@ use openraft::{
 };
 use registry_storage::{Purged, Recovered, Slot, Store};
 
-use super::stale_stream;
 use crate::consensus::{
     codec,
     types::{Entry, LogId, Types, Vote},
@@ -158,16 +157,6 @@ impl RaftLogReader<Types> for LogStore {
             entries = older;
         }
         Ok(entries)
-    }
-
-    /// Returns the entries from `start`, at least one unless the range is empty. See [`stale_stream`] for a `start`
-    /// that has been purged or truncated.
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let entries = self.try_get_log_entries(start..end).await?;
-        if start >= end || entries.first().is_some_and(|entry| entry.log_id.index == start) {
-            return Ok(entries);
-        }
-        Err(stale_stream::entry_missing(start).await)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

@@ -3,12 +3,17 @@
 use std::{slice, sync::Arc, time::Duration};
 
 use openraft::raft::VoteRequest;
-use registry_catalog::{FEATURE_LEVEL, InstanceId};
-use registry_storage::memory::Memory;
+use proto::raft::v1::{self as pb, raft_client::RaftClient};
+use registry_catalog::InstanceId;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    super::{Error, types::Vote},
+    super::{
+        Error,
+        peer::message::{to_log_id, to_vote},
+        types::{LogId, Vote},
+    },
+    id,
     trio::{Node, TEST_TIMEOUT, Trio, until},
 };
 use crate::{lease::LeaseKeeper, metrics::Metrics};
@@ -134,11 +139,57 @@ async fn heartbeats_wait_for_a_slow_quorum() {
 /// The node may have acknowledged a leader just before it was killed.
 #[tokio::test(start_paused = true)]
 async fn restarted_node_delays_its_vote() {
-    let before = Node::alone(FEATURE_LEVEL, Memory::default()).await;
-    before.register("before").await.expect("it leads");
+    let mut trio = Trio::start().await;
+    let leader = settled_leader(&trio).await;
+    let (vote, last) = next_vote(&trio, leader);
+    let voter = trio.others(leader.id).last().expect("a follower").id;
+    trio.hang(voter);
     let killed = Instant::now();
-    let after = Node::alone(FEATURE_LEVEL, before.disk.killed()).await;
-    let elections = after.consensus.0.leadership.elections();
-    elections.vote(VoteRequest::new(Vote::new(100, 2), None)).await.expect("Raft is running");
+    trio.restart(voter, trio.node(voter).disk.killed()).await;
+    let elections = trio.node(voter).consensus.0.leadership.elections();
+    while !elections.vote(VoteRequest::new(vote, Some(last))).await.expect("Raft is running").vote_granted {
+        assert!(killed.elapsed() < TEST_TIMEOUT, "the vote was never granted");
+        sleep(Duration::from_millis(10)).await;
+    }
     assert!(killed.elapsed() >= ELECTION_MIN);
+}
+
+/// Returns the vote with which the first follower of `leader` would campaign, and the end of the log.
+fn next_vote(trio: &Trio, leader: &Node) -> (Vote, LogId) {
+    let (status, candidate) = (leader.consensus.status(), trio.others(leader.id).next().expect("a follower"));
+    (Vote::new(status.term + 1, candidate.id), id(status.term, leader.id, status.last_log_index))
+}
+
+/// The request does not say which leader has handed over, so the voter infers it.
+#[tokio::test(start_paused = true)]
+async fn transfer_overrides_only_the_lease_of_the_leader_that_began_it() {
+    let trio = Trio::start().await;
+    let leader = settled_leader(&trio).await;
+    let (vote, last) = next_vote(&trio, leader);
+    let voter = trio.others(leader.id).last().expect("a follower");
+    let is_granted = async |vote: Vote, last: LogId, leadership_transfer| {
+        let request = pb::VoteRequest {
+            header: voter.header(vote.leader_id.node_id),
+            vote: Some(to_vote(&vote)),
+            last_log: Some(to_log_id(&last)),
+            leadership_transfer,
+        };
+        let response = RaftClient::new(voter.server.service()).vote(request).await;
+        response.expect("a valid request").into_inner().granted
+    };
+    assert!(!is_granted(vote, last, false).await, "an ordinary election overrode the lease");
+    let of_other_leader = id(last.leader_id.term, 9, last.index);
+    assert!(!is_granted(vote, of_other_leader, true).await, "another leader's transfer overrode the lease");
+    assert!(is_granted(vote, last, true).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_resume_after_a_transfer_to_a_silent_node() {
+    let trio = Trio::start().await;
+    let leader = settled_leader(&trio).await;
+    let target = trio.others(leader.id).next().expect("a follower");
+    trio.hang(target.id);
+    leader.register("unknown to the target").await.expect("a quorum of two");
+    let _ = leader.consensus.transfer(Some(target.id)).await; // the third node may win instead
+    leader.register_again("after").await;
 }

@@ -4,15 +4,12 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use openraft::{
     async_runtime::watch::WatchReceiver,
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
+    raft::{AppendEntriesRequest, AppendError},
 };
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    super::{
-        server::heartbeat::{DISK_WAIT_MAX, DiskWait},
-        types::{LogId, Vote},
-    },
+    super::types::{LogId, Vote},
     trio::{Node, Trio, until},
 };
 
@@ -95,19 +92,16 @@ async fn heartbeat_response_promises_only_what_holds() {
     follower.disk_ms.store(60_000, Ordering::Relaxed);
     leader.register("pending").await.expect("a quorum of two");
     until("the follower has accepted the entry", || last(follower) > durable).await;
-    let disk_wait = DiskWait::default();
     let heartbeat = async |vote, prev| {
         let request =
             AppendEntriesRequest { vote, prev_log_id: Some(prev), entries: Vec::new(), leader_commit: None };
         let response =
-            timeout(Duration::from_millis(50), disk_wait.append(&follower.consensus.0.node, request)).await;
-        matches!(response, Ok(Ok(AppendEntriesResponse::Success)))
+            timeout(Duration::from_millis(50), follower.consensus.0.node.raft().append_entries(request))
+                .await;
+        matches!(response, Ok(Ok(Ok(_))))
     };
     assert!(heartbeat(vote, durable).await);
     assert!(!heartbeat(vote, last(follower)).await, "the entry is not durable yet");
-
-    sleep(DISK_WAIT_MAX).await;
-    assert!(!heartbeat(vote, durable).await, "the disk is hung");
 }
 
 /// The follower's durable state still names the old leader, because the disk has not written the new vote.
@@ -120,16 +114,15 @@ async fn deposed_leader_is_not_acknowledged_during_a_slow_fsync() {
     let term = confirmed_term(leader).await;
     sleep(Duration::from_millis(100)).await;
     follower.disk_ms.store(FSYNC_MS, Ordering::Relaxed);
-    let disk_wait = DiskWait::default();
     let heartbeat = async |vote| {
         let request =
             AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
         let began = Instant::now();
-        let response = disk_wait.append(&follower.consensus.0.node, request).await;
+        let response = follower.consensus.0.node.raft().append_entries(request).await;
         (response.expect("Raft is running"), began.elapsed())
     };
     let (old, new) = (vote_of(leader), Vote::new_committed(term + 1, successor.id));
     let ((_, waited), (to_old, _)) = tokio::join!(biased; heartbeat(new), heartbeat(old));
     assert!(waited >= Duration::from_millis(FSYNC_MS), "the new vote was acknowledged before it was durable");
-    assert!(matches!(to_old, AppendEntriesResponse::HigherVote(_)), "{to_old:?}");
+    assert!(matches!(to_old, Err(AppendError::HigherVote(_))), "{to_old:?}");
 }

@@ -9,7 +9,7 @@ use openraft::{
     EntryPayload, RaftNetworkFactory, RaftNetworkV2,
     async_runtime::watch::WatchReceiver,
     network::RPCOption,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest},
+    raft::{AppendEntriesRequest, AppendError, VoteRequest},
     vote::RaftLeaderId,
 };
 use proptest::prelude::*;
@@ -433,20 +433,23 @@ async fn snapshot_that_the_log_overtakes_is_not_installed() {
     assert_eq!(victim.held().log, [second.index, first.index, before[2], before[3]]);
 }
 
-/// openraft builds such a request if the node loses and regains the leadership between two of its reads.
+/// An earlier openraft built such a request if the node lost and regained the leadership between two of its reads. The
+/// follower would apply entries that have been overwritten since.
 #[tokio::test(start_paused = true)]
-async fn commit_index_of_a_later_term_is_not_sent_with_an_old_vote() {
-    let success = Answer::Success(pb::append_response::Success {});
-    let mut link = link_with_response(&pb::AppendResponse { result: Some(success) }).await;
-    for (commit_term, is_sent) in [(4, true), (5, true), (7, false)] {
+async fn commit_index_of_a_later_term_is_not_accepted_with_an_old_vote() {
+    let victim = Victim::new().await;
+    let mut link =
+        victim.trio.network(victim.leader, victim.id).new_client(victim.id, &Address::default()).await;
+    for (later_by, is_accepted) in [(0, true), (2, false)] {
+        let leader_id = LeaderId::new(victim.vote.leader_id.term + later_by, victim.leader);
         let request = AppendEntriesRequest {
-            vote: Vote::new_committed(5, 1),
-            prev_log_id: None,
+            vote: victim.vote,
+            prev_log_id: Some(victim.last),
             entries: Vec::new(),
-            leader_commit: Some(LogId { leader_id: LeaderId::new(commit_term, 1), index: 9 }),
+            leader_commit: Some(LogId { leader_id, index: victim.last.index + later_by }),
         };
         let response = link.append_entries(request, RPCOption::new(TEST_TIMEOUT)).await;
-        assert_eq!(response.is_ok(), is_sent, "term {commit_term}: {response:?}");
+        assert_eq!(response.is_ok(), is_accepted, "{later_by} terms later: {response:?}");
     }
 }
 
@@ -529,7 +532,7 @@ async fn malformed_peer_response_is_rejected() {
     };
     let voted = async |answer: pb::VoteResponse| {
         let (vote, last_log_id) = (Vote::new(4, 1), Some(last));
-        let question = VoteRequest::<Types> { vote, last_log_id, leadership_transfer: false };
+        let question = VoteRequest::<Types>::new(vote, last_log_id);
         let mut link = link_with_response(&answer).await;
         let asked_before = link.pre_vote(question.clone(), RPCOption::new(TEST_TIMEOUT)).await;
         [asked_before, link.vote(question, RPCOption::new(TEST_TIMEOUT)).await]
@@ -565,9 +568,12 @@ async fn malformed_peer_response_is_rejected() {
     let answers = voted(right).await;
     assert!(answers.iter().all(|answer| answer.as_ref().is_ok_and(|it| it.vote == newer)), "{answers:?}");
     let expected = [
-        (Answer::HigherVote(to_vote(&newer)), AppendEntriesResponse::HigherVote(newer)),
-        (Answer::Partial(to_log_id(&next)), AppendEntriesResponse::PartialSuccess(Some(next))),
-        (Answer::Conflict(pb::append_response::Conflict::default()), AppendEntriesResponse::Conflict),
+        (Answer::HigherVote(to_vote(&newer)), Err(AppendError::HigherVote(newer))),
+        (Answer::Partial(to_log_id(&next)), Ok(Some(next))),
+        (
+            Answer::Conflict(pb::append_response::Conflict::default()),
+            Err(AppendError::Conflict { log_id: last, hint: None }),
+        ),
     ];
     for (answer, expected) in expected {
         assert_eq!(appended(&append, Some(answer)).await.expect("a valid message is accepted"), expected);

@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::atomic::Ordering,
     time::Duration,
 };
 
-use openraft::{ChangeMembers, EntryPayload};
+use openraft::{ChangeMembers, EntryPayload, async_runtime::watch::WatchReceiver};
 use registry_catalog::NAME_BYTES_MAX;
 use registry_storage::ENTRY_BYTES_MAX;
 
@@ -15,23 +16,29 @@ use super::{
         types::{Entry, Membership},
     },
     id,
-    trio::{Trio, until},
+    trio::{Node, Trio, until},
 };
 use crate::config::MEMBERS_MAX;
 
-/// A voter change has two steps, and its caller may exit between them. Unless the leader completes the change, the
+/// Commits the first of the two steps in which an earlier release removes node `gone`.
+async fn begin_removal(trio: &Trio, leader: &Node, gone: u64) {
+    let raft = leader.consensus.0.node.raft();
+    let current = raft.metrics().borrow_watched().membership_config.clone();
+    let nodes: BTreeMap<u64, Address> = current.nodes().map(|(id, address)| (*id, address.clone())).collect();
+    let voters = vec![current.voter_ids().collect(), trio.others(gone).map(|node| node.id).collect()];
+    let joint = Membership::new(voters, nodes).expect("valid");
+    raft.append_membership(joint, EntryPayload::Blank, []).await.expect("a quorum");
+    until("the first step is taken", || leader.consensus.0.node.joint_config_log_id().is_some()).await;
+}
+
+/// A voter change can have two steps, and its caller may exit between them. Unless the leader completes the change, the
 /// cluster needs a majority of the old voters forever, including removed ones.
 #[tokio::test(start_paused = true)]
 async fn interrupted_voter_change_is_completed() {
     let trio = Trio::start().await;
-    // Delay commits until the caller has been cancelled.
-    trio.delay(Duration::from_millis(20));
     let leader = trio.leader().await;
     let gone = trio.others(leader.id).next().expect("a follower").id;
-    tokio::select! {
-        outcome = leader.consensus.remove(gone) => panic!("the change finished before it was interrupted: {outcome:?}"),
-        () = until("the first step is taken", || leader.consensus.0.node.joint_config_log_id().is_some()) => {}
-    }
+    begin_removal(&trio, leader, gone).await;
     until("the second step is taken", || leader.consensus.0.node.joint_config_log_id().is_none()).await;
     let others: BTreeSet<u64> = trio.others(gone).map(|node| node.id).collect();
     assert_eq!(leader.consensus.0.node.voters(), others);
@@ -44,13 +51,7 @@ async fn leader_that_is_being_removed_starts_no_other_change() {
     trio.delay(Duration::from_millis(20));
     let leader = trio.leader().await;
     let (node, other) = (&leader.consensus.0.node, trio.others(leader.id).next().expect("a follower").id);
-    let removal = ChangeMembers::RemoveVoters(BTreeSet::from([leader.id]));
-    tokio::select! {
-        outcome = node.raft().change_membership(removal, false) => panic!("not interrupted: {outcome:?}"),
-        () = until("the first step is taken", || node.joint_config_log_id().is_some()) => {}
-    }
-    let first_step = leader.consensus.status().last_log_index;
-    until("it is committed", || leader.consensus.status().committed_index >= first_step).await;
+    begin_removal(&trio, leader, leader.id).await;
     let refused = leader.consensus.0.members.remove(other).await;
     assert!(matches!(refused, Err(Error::NoLeader)), "{refused:?}");
     let others: BTreeSet<u64> = trio.others(leader.id).map(|node| node.id).collect();
@@ -68,6 +69,19 @@ async fn removal_of_a_founding_node_raises_no_alarm() {
         node.retired_at(other).is_some()
     });
     tokio::join!(leader.consensus.0.members.remove(other), removed).0.expect("a removal");
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_waits_for_the_first_entry_of_a_new_leader() {
+    let trio = Trio::start().await;
+    let old = trio.leader().await;
+    let new = trio.others(old.id).next().expect("a follower");
+    trio.nodes().for_each(|node| node.disk_ms.store(100, Ordering::Relaxed));
+    let removal = async {
+        until("the target leads", || new.leads() == Some(new.id)).await;
+        new.consensus.remove(old.id).await
+    };
+    tokio::join!(old.consensus.transfer(Some(new.id)), removal).1.expect("a removal");
 }
 
 /// Returns an address with all fields at their maximum length.

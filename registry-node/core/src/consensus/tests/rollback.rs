@@ -161,7 +161,8 @@ async fn node_supports_no_log_that_lacks_a_known_commit() {
         leader_commit: Some(id(status.term, leader, status.applied_index)),
     };
     let mut link = trio.network(leader, follower).new_client(follower, &Address::default()).await;
-    link.append_entries(heartbeat, RPCOption::new(TEST_TIMEOUT)).await.expect("a valid heartbeat");
+    let response = link.append_entries(heartbeat, RPCOption::new(TEST_TIMEOUT)).await;
+    response.expect("a valid heartbeat").expect("the follower accepts it");
     trio.cut(lagging, false);
     sleep(A_WHILE).await;
     for id in [follower, lagging] {
