@@ -11,6 +11,7 @@ pub(crate) mod kv;
 pub(crate) mod leases;
 pub(crate) mod logs;
 pub(crate) mod pause;
+pub(crate) mod peer_view;
 pub(crate) mod prometheus;
 pub(crate) mod read;
 pub(crate) mod routes;

@@ -27,7 +27,40 @@ pub(crate) struct Output {
 pub(crate) struct MemberStatus {
     pub(crate) member: Member,
     pub(crate) status: Result<(NodeStatus, u64), Error>,
+    /// What the other nodes know, if `status` is an error.
+    pub(crate) from_peers: FromPeers,
 }
+
+/// What the other nodes know about a member that does not respond to this machine.
+pub(crate) enum FromPeers {
+    /// No other node could be asked.
+    Unknown,
+    /// It does not respond to them either.
+    Down,
+    /// It has reported this status and revision to one of them.
+    Running(Box<(NodeStatus, u64)>),
+}
+
+impl MemberStatus {
+    /// Returns the status and the revision that the member has reported to this machine or to another node.
+    pub(crate) fn reported(&self) -> Option<&(NodeStatus, u64)> {
+        match (&self.status, &self.from_peers) {
+            (Ok(reported), _) => Some(reported),
+            (Err(_), FromPeers::Running(reported)) => Some(reported),
+            (Err(_), _) => None,
+        }
+    }
+
+    /// Returns the role that is shown for a member that has reported nothing, and the reason.
+    fn silence(&self) -> (&'static str, &'static str) {
+        match self.from_peers {
+            FromPeers::Down => ("down", "unreachable from this machine and from the nodes that respond"),
+            _ => ("unknown", UNREACHABLE_FROM_HERE),
+        }
+    }
+}
+
+const UNREACHABLE_FROM_HERE: &str = "unreachable from this machine";
 
 impl Output {
     pub(crate) fn services(&self, answer: &Answer<Vec<ServiceSummary>>) -> String {
@@ -346,8 +379,9 @@ fn event_json(event: &Event) -> String {
 
 fn member_row(m: &MemberStatus) -> Vec<String> {
     let mut row = vec![m.member.name.clone(), m.member.id.to_string()];
-    match &m.status {
-        Ok((status, revision)) => {
+    match m.reported() {
+        Some((status, revision)) => {
+            let unreachable = m.status.is_err().then(|| UNREACHABLE_FROM_HERE.to_owned());
             let ready = if status.ready { "ready" } else { status.not_ready_reason.as_str() };
             // An alarm is often also the not-ready reason. Print it only once.
             let alarm =
@@ -356,14 +390,17 @@ fn member_row(m: &MemberStatus) -> Vec<String> {
             let slow = Some(&status.disk_slow)
                 .filter(|slow| !slow.is_empty())
                 .map(|slow| format!("slow disk: {slow}"));
-            let state =
-                [Some(ready.to_owned()), alarm, slow].into_iter().flatten().collect::<Vec<_>>().join("; ");
+            let state = [Some(ready.to_owned()), alarm, slow, unreachable]
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+                .join("; ");
             row.extend([status.role.as_str().to_owned(), status.term.to_string(), revision.to_string()]);
             row.extend([status.applied_index.to_string(), m.member.rest.clone(), state]);
         }
-        Err(_) => {
-            row.extend(["down", "", "", ""].map(str::to_owned));
-            row.extend([m.member.rest.clone(), "unreachable".to_owned()]);
+        None => {
+            let (role, state) = m.silence();
+            row.extend([role, "", "", "", &m.member.rest, state].map(str::to_owned));
         }
     }
     row
@@ -374,16 +411,16 @@ fn member_json(m: &MemberStatus) -> Value {
         "id": m.member.id, "name": m.member.name,
         "grpc": m.member.grpc, "rest": m.member.rest, "peer": m.member.peer,
     });
-    match &m.status {
-        Ok((status, revision)) => {
+    match m.reported() {
+        Some((status, revision)) => {
             value["role"] = json!(status.role);
             value["revision"] = json!(revision);
             value["status"] = json!(status);
         }
-        Err(error) => {
-            value["role"] = json!("down");
-            value["error"] = json!(error.to_string());
-        }
+        None => value["role"] = json!(m.silence().0),
+    }
+    if let Err(error) = &m.status {
+        value["error"] = json!(error.to_string());
     }
     value
 }

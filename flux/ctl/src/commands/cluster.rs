@@ -10,7 +10,8 @@ use futures_util::future::join_all;
 use proto::registry::v1 as wire;
 use tokio::time::{Instant, sleep};
 
-use crate::output::MemberStatus;
+use crate::commands::peer_view::PeerViews;
+use crate::output::{FromPeers, MemberStatus};
 use crate::{CliError, Session, repeat};
 
 /// A node that does not return its status within this time is shown as unreachable.
@@ -106,12 +107,19 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
 
 async fn status(session: &mut Session<'_>) -> Result<(), CliError> {
     let answer = members(session).await?;
-    let statuses = fetch_statuses(session, answer.value).await;
+    let mut statuses = fetch_statuses(session, answer.value).await;
     // The table would show the nodes as down.
     let denials: Vec<_> =
         statuses.iter().filter_map(|node| node.status.as_ref().err()).filter(|e| e.is_denial()).collect();
     if let Some(&denial) = denials.first().filter(|_| denials.len() == statuses.len()) {
         return Err(CliError::call("cannot read the status of the nodes", denial.clone()));
+    }
+    let responding: Vec<_> = statuses.iter().map(|node| (&node.member, node.status.is_ok())).collect();
+    let timeout = STATUS_TIMEOUT_MAX.min(session.timeout);
+    let views = Box::pin(PeerViews::read(session, &answer.cluster_id, &responding, timeout)).await;
+    for node in statuses.iter_mut().filter(|_| views.has_any()) {
+        let reported = views.status_of(node.member.id);
+        node.from_peers = reported.map_or(FromPeers::Down, |reported| FromPeers::Running(Box::new(reported)));
     }
     session.print(&session.output.cluster(&answer.cluster_id, &statuses))?;
     // These nodes may be healthy: this client may not ask them, or does not trust them.
@@ -272,7 +280,7 @@ pub(crate) async fn check_majority_without(session: &mut Session<'_>, node: &Mem
                     node.id,
                     names.join(", ")
                 ),
-                hint: "start or replace the unreachable nodes first (see `registryctl cluster status`). If they are unreachable only from this machine, use --force to leave the check to the leader"
+                hint: "start the unreachable nodes first (see `registryctl cluster status`). If they are unreachable only from this machine, use --force to leave the check to the leader"
                     .to_owned(),
             });
         }
@@ -456,7 +464,7 @@ async fn leader(session: &mut Session<'_>) -> Option<u64> {
 }
 
 fn is_leader(status: &MemberStatus) -> bool {
-    matches!(&status.status, Ok((NodeStatus { role: Role::Leader, .. }, _)))
+    matches!(status.reported(), Some((NodeStatus { role: Role::Leader, .. }, _)))
 }
 
 async fn fetch_statuses(session: &Session<'_>, members: Vec<Member>) -> Vec<MemberStatus> {
@@ -470,5 +478,5 @@ async fn fetch_status(client: &Client, member: Member, timeout: Duration) -> Mem
         Ok(client) => client.status().await.map(|answer| (answer.value, answer.revision)),
         Err(error) => Err(error),
     };
-    MemberStatus { member, status }
+    MemberStatus { member, status, from_peers: FromPeers::Unknown }
 }

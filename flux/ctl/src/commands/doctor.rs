@@ -23,6 +23,7 @@ use serde_json::json;
 use self::checks::{Finding, NodeFacts, Observations, Severity};
 use crate::commands::availability;
 use crate::commands::certs::overview::Overview;
+use crate::commands::peer_view::PeerViews;
 use crate::console::printable;
 use crate::output::{line, unix_ms};
 use crate::{CliError, Session};
@@ -128,19 +129,30 @@ async fn observe(session: &Session<'_>, cluster_id: String, members: Vec<Member>
         (url.clone(), cluster_id.await)
     });
     let nodes = members.iter().map(|member| observe_node(client, member.clone(), timeout));
-    let (nodes, endpoints, balancers, tokens, hosts) = tokio::join!(
+    let (mut nodes, endpoints, balancers, tokens, hosts) = tokio::join!(
         join_all(nodes),
         join_all(endpoints),
         Box::pin(client.participants()),
         Box::pin(client.tokens()),
         Box::pin(session.call(wire::ListHostsRequest::default())),
     );
+    let responding: Vec<_> = nodes.iter().map(|(member, facts)| (member, facts.is_ok())).collect();
+    let views = Box::pin(PeerViews::read(session, &cluster_id, &responding, timeout)).await;
+    for (member, facts) in &mut nodes {
+        if let Err(error) = facts
+            && !error.is_denial()
+            && let Some((status, _)) = views.status_of(member.id)
+        {
+            *facts = Ok(NodeFacts::relayed(status, cluster_id.clone(), error.clone()));
+        }
+    }
     let tls = internal::tls(client).into_iter();
     let own_certificates = tls.flat_map(|tls| tls.expiries());
     Observations {
         now_ms: unix_ms(SystemTime::now()),
         cluster_id,
         nodes,
+        asked_peers: views.has_any(),
         endpoints,
         balancers: balancers.map(|answer| answer.value),
         // Only an administrator may list them.
@@ -168,6 +180,7 @@ async fn observe_node(
         let anonymous =
             anonymous.ok().and_then(|body| serde_json::from_slice::<wire::WhoAmIResponse>(&body).ok());
         Ok(NodeFacts {
+            unreachable: None,
             age: status.age,
             cluster_id: status.cluster_id,
             status: status.value,

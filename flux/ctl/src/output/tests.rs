@@ -111,15 +111,27 @@ fn cluster_status_shows_unreachable_nodes() {
     troubled.alarm = "nodes disagree".into();
     troubled.disk_slow = "130 ms".into();
     let refused = flux_client::Client::connect(["nonsense:x"]).expect_err("not an endpoint");
+    let node =
+        |id, status, from_peers| MemberStatus { member: member(id, Role::Follower), status, from_peers };
     let members = [
-        MemberStatus { member: member(1, Role::Leader), status: Ok((status, 7)) },
-        MemberStatus { member: member(2, Role::Follower), status: Err(refused) },
-        MemberStatus { member: member(3, Role::Follower), status: Ok((troubled, 7)) },
+        node(1, Ok((status.clone(), 7)), FromPeers::Unknown),
+        node(2, Err(refused.clone()), FromPeers::Down),
+        node(3, Ok((troubled, 7)), FromPeers::Unknown),
     ];
+    let unreachable = [
+        node(1, Err(refused.clone()), FromPeers::Running(Box::new((status, 7)))),
+        node(2, Err(refused), FromPeers::Unknown),
+    ];
+    expect![[r#"
+        NAME    ID  ROLE     TERM  REVISION  APPLIED  REST                   STATE
+        node-1  1   leader   3     7         120      http://127.0.0.1:8181  ready; unreachable from this machine
+        node-2  2   unknown  -     -         -        http://127.0.0.1:8281  unreachable from this machine
+    "#]]
+    .assert_eq(&TABLE.cluster("c1", &unreachable));
     expect![[r#"
         NAME    ID  ROLE    TERM  REVISION  APPLIED  REST                   STATE
         node-1  1   leader  3     7         120      http://127.0.0.1:8181  ready
-        node-2  2   down    -     -         -        http://127.0.0.1:8281  unreachable
+        node-2  2   down    -     -         -        http://127.0.0.1:8281  unreachable from this machine and from the nodes that respond
         node-3  3   leader  3     7         120      http://127.0.0.1:8381  ready; alarm: nodes disagree; slow disk: 130 ms
     "#]]
     .assert_eq(&TABLE.cluster("c1", &members));

@@ -38,6 +38,8 @@ pub(super) struct Observations {
     pub(super) now_ms: u64,
     pub(super) cluster_id: String,
     pub(super) nodes: Vec<(Member, Result<NodeFacts, Error>)>,
+    /// Whether another node was asked about the nodes that do not respond to this machine.
+    pub(super) asked_peers: bool,
     /// The cluster id at each configured endpoint that is not a member's URL.
     pub(super) endpoints: Vec<(String, Result<String, Error>)>,
     pub(super) balancers: Result<Vec<ParticipantInfo>, Error>,
@@ -51,6 +53,8 @@ pub(super) struct Observations {
 /// What one node reports about itself.
 pub(super) struct NodeFacts {
     pub(super) status: NodeStatus,
+    /// Why this machine cannot reach the node, if another node has relayed its status.
+    pub(super) unreachable: Option<Error>,
     pub(super) cluster_id: String,
     /// The time since its last contact with a leader.
     pub(super) age: Duration,
@@ -150,6 +154,19 @@ impl Observations {
 }
 
 impl NodeFacts {
+    /// Returns the facts of a node that another node reaches, although this machine gets `error`.
+    pub(super) fn relayed(status: NodeStatus, cluster_id: String, error: Error) -> NodeFacts {
+        NodeFacts {
+            status,
+            cluster_id,
+            age: Duration::ZERO,
+            identity: Err(error.clone()),
+            anonymous_grants: Vec::new(),
+            metrics: Err(error.clone()),
+            unreachable: Some(error),
+        }
+    }
+
     fn metric(&self, name: &str) -> Option<f64> {
         self.metrics.as_ref().ok()?.get(name).copied()
     }
@@ -159,9 +176,8 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
     let has_majority =
         cluster.responding().any(|(_, facts)| facts.status.ready && facts.cluster_id == cluster.cluster_id);
     for (Member { id, name, rest, .. }, facts) in &cluster.nodes {
-        let when = if has_majority { "" } else { "once a majority of the nodes runs, " };
-        let replace = format!(
-            "{when}replace the host: `registryctl hosts remove {name}`, `registryctl invite`, and `join` on the new one"
+        let remove_host = format!(
+            "replace the host: `registryctl hosts remove {name}`, `registryctl invite`, and `join` on the new one"
         );
         match facts {
             Ok(facts) if facts.cluster_id != cluster.cluster_id => report.add(
@@ -174,36 +190,50 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
                     &format!(
                         "if `registryctl recover` was run on {name}, keep that host, which has the current data: run \
                          `registryctl reset --force` on the nodes that were lost, and `join` them with an invitation \
-                         from {name}. Only if its data is not needed, {replace}"
+                         from {name}. Only if its data is not needed, {remove_host}"
                     ),
                     &format!(
                         "if node {id} was recovered, keep it and stop the nodes that were lost; otherwise start node {id} \
-                         with its own data directory, or replace it"
+                         with its own data directory. Keep the directory that it uses now"
                     ),
                 ),
             ),
-            Ok(_) => {}
+            Ok(NodeFacts { unreachable: None, .. }) => {}
+            Ok(NodeFacts { unreachable: Some(error), .. }) => {
+                let remedy = client_remedy(cluster, name, error);
+                // Clients with the same CA cannot use the node from anywhere.
+                let severity = if error.kind() == ErrorKind::Certificate { Problem } else { Warning };
+                report.add(
+                    severity,
+                    format!("node {id} runs, but this machine cannot reach it at {rest}: {error}"),
+                    &remedy.unwrap_or_else(|| {
+                        "if clients here should call it directly, check the route and the firewalls to that address".to_owned()
+                    }),
+                );
+            }
             Err(error) => {
-                let remedy = match error.kind() {
-                    ErrorKind::Unauthenticated => {
-                        "check that all nodes have the same root token file".to_owned()
-                    }
-                    ErrorKind::PermissionDenied => {
-                        "run doctor with a token that has the grant read".to_owned()
-                    }
-                    ErrorKind::Certificate => cluster.remedy(
+                let (start, start_by_hand) = (format!("run `systemctl start flux-registry` on {name}"), "start the node");
+                // Only a majority that works without this node is known to have every acknowledged write.
+                let remedy = client_remedy(cluster, name, error).unwrap_or_else(|| match (cluster.asked_peers, has_majority) {
+                    (true, true) => cluster.remedy(
+                        &format!("{start}, or repair its network; only if it is lost for good, {remove_host}"),
                         &format!(
-                            "check the clock of {name}, and that its /etc/flux/ca.pem is this client's CA"
+                            "{start_by_hand}, or repair its network; only if it is lost for good, replace it with \
+                             `registryctl cluster replace {id} URL`"
                         ),
-                        "renew its certificate, or correct --ca-file",
                     ),
-                    _ if error.code() == Code::InvalidArgument => "add the node to --endpoints".to_owned(),
-                    _ => cluster.remedy(
-                        &format!("run `systemctl start flux-registry` on {name}, or {replace}"),
-                        &format!("start the node, or replace it with `registryctl cluster replace {id} URL`"),
+                    (true, false) => format!(
+                        "{}, or repair its network. Keep its data directory, which may have the only copy of some writes",
+                        cluster.remedy(&start, start_by_hand)
                     ),
-                };
-                report.add(Problem, format!("node {id} does not report its status: {error}"), &remedy);
+                    (false, _) => format!(
+                        "check on {name} whether the node runs, because no other node could be asked about it; if it does \
+                         not, {}",
+                        cluster.remedy(&start, start_by_hand)
+                    ),
+                });
+                let from = if cluster.asked_peers { "this machine or to the nodes that respond" } else { "this machine" };
+                report.add(Problem, format!("node {id} does not report its status to {from}: {error}"), &remedy);
             }
         }
     }
@@ -226,6 +256,20 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
     format!("{} responded", count(cluster.nodes.len(), "node"))
 }
 
+/// Returns the remedy if `error` shows that this client's credentials or endpoints keep it from the node `name`.
+fn client_remedy(cluster: &Observations, name: &str, error: &Error) -> Option<String> {
+    Some(match error.kind() {
+        ErrorKind::Unauthenticated => "check that all nodes have the same root token file".to_owned(),
+        ErrorKind::PermissionDenied => "run doctor with a token that has the grant read".to_owned(),
+        ErrorKind::Certificate => cluster.remedy(
+            &format!("check the clock of {name}, and that its /etc/flux/ca.pem is this client's CA"),
+            "renew its certificate, or correct --ca-file",
+        ),
+        _ if error.code() == Code::InvalidArgument => "add the node to --endpoints".to_owned(),
+        _ => return None,
+    })
+}
+
 fn quorum(cluster: &Observations, report: &mut Report) -> String {
     let voters = cluster.nodes.iter().filter(|(member, _)| member.role != Role::Learner).count();
     let ready =
@@ -234,14 +278,21 @@ fn quorum(cluster: &Observations, report: &mut Report) -> String {
     // A ready node has just reached a leader with a quorum, even if this machine cannot.
     let leader =
         cluster.responding().find(|(_, facts)| facts.status.ready).map(|(_, facts)| facts.status.leader_id);
+    let running = cluster.responding().filter(|(member, _)| member.role != Role::Learner).count();
     match leader {
+        None if running >= majority => report.add(
+            Problem,
+            format!("the cluster cannot accept writes: {running} of {voters} voters run, but none is ready"),
+            "correct the cause that each node gives, and keep every data directory",
+        ),
         None => report.add(
             Problem,
             format!("the cluster cannot accept writes: {ready} of {voters} voters are ready, and it needs {majority}"),
             &cluster.remedy(
                 "run `systemctl start flux-registry` on the missing nodes; if a majority is lost for good, run \
-                 `registryctl recover` on a survivor",
-                "start the missing nodes; if a majority is lost for good, see `registry-node recover --help`",
+                 `registryctl recover` on a survivor. Keep every survivor's data, which may be the only copy",
+                "start the missing nodes; if a majority is lost for good, see `registry-node recover --help`. Keep every \
+                 survivor's data, which may be the only copy",
             ),
         ),
         Some(_) if voters == 1 => report.add(
@@ -276,7 +327,12 @@ fn quorum(cluster: &Observations, report: &mut Report) -> String {
         );
         if !alarm.is_empty() && facts.metric("registry_disk_full") != Some(1.0) {
             report.add(Problem, format!("node {id} has an alarm: {alarm}"), &remedy);
-        } else if !ready && leader.is_some() {
+        }
+        // Without a majority, the finding above is the reason for every node.
+        if !ready
+            && (leader.is_some() || running >= majority)
+            && (alarm.is_empty() || !not_ready_reason.contains(alarm.as_str()))
+        {
             report.add(Problem, format!("node {id} is not ready: {not_ready_reason}"), &remedy);
         }
         if facts.metric("registry_expiry_brake") == Some(1.0) {
@@ -430,7 +486,9 @@ fn access(cluster: &Observations, report: &mut Report) -> String {
             }
             Err(error) if error.code() != Code::Unimplemented => {
                 let message = format!("access to node {} was not checked: {error}", member.id);
-                report.add(Warning, message, "run doctor again");
+                let place =
+                    if facts.unreachable.is_some() { "on a machine that reaches the node" } else { "again" };
+                report.add(Warning, message, &format!("run doctor {place}"));
             }
             _ => open.push(member),
         }

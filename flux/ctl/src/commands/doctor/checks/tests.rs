@@ -26,6 +26,7 @@ fn healthy() -> Observations {
                 ..status.into()
             },
             cluster_id: "c".into(),
+            unreachable: None,
             age: Duration::ZERO,
             identity: Ok(Identity::from(wire::WhoAmIResponse {
                 authentication_enabled: true,
@@ -49,6 +50,7 @@ fn healthy() -> Observations {
         now_ms: NOW_MS,
         cluster_id: "c".into(),
         nodes: (1..=3).map(node).collect(),
+        asked_peers: true,
         endpoints: Vec::new(),
         balancers: Ok(vec![balancer]),
         tokens: Vec::new(),
@@ -81,7 +83,7 @@ fn each_fault_gives_its_finding_with_a_remedy() {
         (|c| c.endpoints.push(("http://other:1".into(), Ok("d".into()))), "reachability Problem"),
         (
             |c| c.nodes.iter_mut().flat_map(|n| &mut n.1).for_each(|n| n.status.ready = false),
-            "quorum Problem",
+            "quorum Problem, quorum Problem, quorum Problem, quorum Problem",
         ),
         (|c| second(c).status.alarm = "diverged".into(), "quorum Problem"),
         (|c| second(c).status.version = "1.1".into(), "versions Warning"),
@@ -130,7 +132,7 @@ fn remedies_suit_the_way_the_cluster_was_set_up() {
                 c.nodes[0].1 = Err(Error::new(Code::Unavailable, "down"));
                 c.nodes[2].1 = Err(Error::new(Code::Unavailable, "down"));
             },
-            ["once a majority of the nodes runs, replace", "registry-node recover"],
+            ["`registryctl recover`", "registry-node recover"],
         ),
         (|c| c.nodes.truncate(1), ["registryctl invite", "cluster join"]),
         (
@@ -149,5 +151,66 @@ fn remedies_suit_the_way_the_cluster_was_set_up() {
             let remedies: String = judge(&cluster).into_iter().map(|finding| finding.remedy).collect();
             assert_eq!(phrases.map(|phrase| remedies.contains(phrase)), expected, "{remedies}");
         }
+    }
+}
+
+fn stop(cluster: &mut Observations, position: usize) {
+    cluster.nodes[position].1 = Err(Error::new(Code::Unavailable, "no connection"));
+}
+
+fn stall_all(cluster: &mut Observations) {
+    for facts in cluster.nodes.iter_mut().flat_map(|node| &mut node.1) {
+        facts.status.ready = false;
+        facts.status.not_ready_reason = "its disk hangs".into();
+    }
+}
+
+#[test]
+fn no_node_is_to_be_replaced_unless_it_is_down_and_the_others_have_every_write() {
+    type Fault = fn(&mut Observations);
+    let cases: [(Fault, &str); 6] = [
+        (
+            |c| {
+                let error = Error::new(Code::Unavailable, "no connection");
+                c.nodes[1].1 = Ok(NodeFacts::relayed(second(c).status.clone(), "c".into(), error));
+            },
+            "node 2 runs, but this machine cannot reach it",
+        ),
+        (
+            |c| {
+                stop(c, 1);
+                c.asked_peers = false;
+            },
+            "no other node could be asked",
+        ),
+        (
+            |c| {
+                stop(c, 0);
+                stop(c, 2);
+                stall_all(c);
+            },
+            "may have the only copy",
+        ),
+        (stall_all, "node 3 is not ready: its disk hangs"),
+        (
+            |c| {
+                c.nodes.truncate(1);
+                stall_all(c);
+            },
+            "node 1 is not ready: its disk hangs",
+        ),
+        (
+            |c| {
+                c.nodes.truncate(1);
+                stop(c, 0);
+            },
+            "may have the only copy",
+        ),
+    ];
+    for (fault, expected) in cases {
+        let mut cluster = Observations { has_hosts: None, ..healthy() };
+        fault(&mut cluster);
+        let text: String = judge(&cluster).iter().map(|f| format!("{}: {}\n", f.message, f.remedy)).collect();
+        assert!(text.contains(expected) && !text.contains("replace") && !text.contains("remove"), "{text}");
     }
 }
