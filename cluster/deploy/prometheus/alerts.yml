@@ -74,6 +74,20 @@ groups:
           summary: The disk of registry node {{ $labels.instance }} is too slow for the election timeout.
           runbook: docs/reference/alerts.md#slow-disk
 
+      - alert: RegistryDiskHung
+        expr: registry_disk_pending_seconds{job="registry"} > 30
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of registry node {{ $labels.instance }} hangs.
+          runbook: docs/reference/alerts.md#hung-disk
+
+      - alert: RegistryLogStalled
+        expr: registry_raft_stalled_seconds{job="registry"} > 60
+        labels: { severity: warning }
+        annotations:
+          summary: Registry node {{ $labels.instance }} commits or applies no writes, although some wait.
+          runbook: docs/reference/alerts.md#stalled-log
+
       - alert: RegistryKeyStoreNearlyFull
         expr: registry_key_store_bytes{job="registry"} > 0.9 * registry_key_store_limit_bytes
         for: 5m

@@ -109,6 +109,29 @@ tests:
               summary: The disk of registry node n1 is too slow for the election timeout.
               runbook: docs/reference/alerts.md#slow-disk
 
+  - name: a disk hangs, and the log stalls
+    interval: 1m
+    input_series:
+      - { series: 'registry_disk_pending_seconds{job="registry", instance="n1"}', values: '0 5 65' }
+      - { series: 'registry_raft_stalled_seconds{job="registry", instance="n2"}', values: '0 5 65' }
+    alert_rule_test:
+      - { alertname: RegistryDiskHung, eval_time: 1m, exp_alerts: [] }
+      - { alertname: RegistryLogStalled, eval_time: 1m, exp_alerts: [] }
+      - alertname: RegistryDiskHung
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n1, severity: critical }
+            exp_annotations:
+              summary: The disk of registry node n1 hangs.
+              runbook: docs/reference/alerts.md#hung-disk
+      - alertname: RegistryLogStalled
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { job: registry, instance: n2, severity: warning }
+            exp_annotations:
+              summary: Registry node n2 commits or applies no writes, although some wait.
+              runbook: docs/reference/alerts.md#stalled-log
+
   - name: the key store fills up
     interval: 1m
     input_series:

@@ -15,6 +15,7 @@
 //! | `reads`, `writes` | Linearizable reads, and proposals |
 //! | `membership` | The members, their addresses and the feature level |
 //! | `disk` | Disk space and speed |
+//! | `health` | Bad links and stalls, and moving the leadership away from them |
 //! | `integrity` | Finding wrong state, and its repair |
 //! | `server` | Calls from other nodes |
 
@@ -22,6 +23,7 @@ mod bootstrap;
 mod codec;
 mod disk;
 mod error;
+mod health;
 mod integrity;
 mod leadership;
 mod member;
@@ -60,7 +62,8 @@ pub use self::{
     },
     peer::{
         clients::NoConnection,
-        dialer::{Dial, Wire, WireError, over_tcp},
+        dialer::{Dial, Tuning, Wire, WireError, over_tcp},
+        links::LinkState,
     },
     server::{PeerServer, PeerService, Renew, ServeDeploy},
     startup::{Parts, StartError, verify},
@@ -72,8 +75,8 @@ pub use self::{
     },
 };
 use self::{
-    disk::Disk, integrity::Integrity, leadership::Leadership, membership::Members, node::Node,
-    peer::deploy_calls, reads::Reads, writes::Writes,
+    disk::Disk, health::Health, integrity::Integrity, leadership::Leadership, membership::Members,
+    node::Node, peer::deploy_calls, reads::Reads, writes::Writes,
 };
 
 /// A handle to this node's Raft instance. Cheap to clone.
@@ -87,6 +90,7 @@ struct Inner {
     writes: Arc<Writes>,
     members: Arc<Members>,
     disk: Disk,
+    health: Arc<Health>,
     integrity: Arc<Integrity>,
 }
 
@@ -256,9 +260,14 @@ impl Consensus {
         self.0.disk.snapshot().await
     }
 
-    /// Returns a warning if the disk is too slow for the election timeouts.
+    /// Returns a warning if the disk hangs, or is too slow for the election timeouts.
     pub fn disk_slow(&self) -> Option<String> {
-        self.0.disk.slow()
+        self.0.health.hung_disk().or_else(|| self.0.disk.slow())
+    }
+
+    /// Fails if this node's disk hangs, or if entries wait and none is committed or applied.
+    pub fn check_progress(&self) -> Result<(), Error> {
+        self.0.health.stall().map_or(Ok(()), |why| Err(Error::NotReady { why }))
     }
 
     /// Durably takes this node out of service because its state is corrupt. Its peers repair it after a restart.

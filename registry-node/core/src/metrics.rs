@@ -11,8 +11,8 @@ use std::{
 };
 
 use prometheus::{
-    GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
-    Registry as Exposition, proto::MetricFamily,
+    Gauge, GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge,
+    IntGaugeVec, Opts, Registry as Exposition, proto::MetricFamily,
 };
 use registry_storage::FsyncObserver;
 
@@ -81,6 +81,12 @@ pub struct Metrics {
     disk_full: IntGauge,
     /// 1 while the disk is too slow for the election timeouts.
     disk_slow: IntGauge,
+    /// The age of the pending fsync.
+    fsync_age: Gauge,
+    /// For how long entries have waited without any being applied.
+    stalled: Gauge,
+    /// The links to the other members, by state.
+    links: IntGaugeVec,
     /// The time from the commit of a revision to a participant's acknowledgement of it.
     acknowledgement_duration: Histogram,
     /// The time from a commit until its barrier holds, by barrier: `ready`, `drained`, `settings`.
@@ -261,6 +267,24 @@ impl Metrics {
                 "1 while writes are refused because the disk is nearly full",
             ),
             disk_slow: gauge("registry_disk_slow", "1 while the disk is too slow for the election timeouts"),
+            fsync_age: add(
+                &exposition,
+                Gauge::new("registry_disk_pending_seconds", "Age of the pending fsync; 0 if there is none")
+                    .expect("a valid name"),
+            ),
+            stalled: add(
+                &exposition,
+                Gauge::new(
+                    "registry_raft_stalled_seconds",
+                    "For how long log entries have waited while none was committed or applied",
+                )
+                .expect("a valid name"),
+            ),
+            links: gauges(
+                "registry_peer_links",
+                "Links to the other nodes: good, small_packets or lost",
+                &["state"],
+            ),
             exposition,
         }
     }
@@ -386,6 +410,11 @@ impl Metrics {
         self.disk_free.set(facts.disk_free.map_or(i64::MAX, |bytes| bytes as i64));
         self.disk_full.set(facts.disk_full.into());
         self.disk_slow.set(facts.disk_slow.into());
+        self.fsync_age.set(facts.fsync_age.as_secs_f64());
+        self.stalled.set(facts.stalled_for.as_secs_f64());
+        for (state, count) in facts.links {
+            self.links.with_label_values(&[state]).set(count as i64);
+        }
         for role in ROLES {
             self.role.with_label_values(&[role]).set((role == facts.role).into());
         }
@@ -456,6 +485,12 @@ pub struct NodeGauges {
     pub disk_full: bool,
     /// Whether the disk is too slow for the election timeouts.
     pub disk_slow: bool,
+    /// The age of the pending fsync.
+    pub fsync_age: Duration,
+    /// For how long entries have waited without any being applied.
+    pub stalled_for: Duration,
+    /// The number of links to other members, by state.
+    pub links: [(&'static str, usize); 3],
     /// Tokens in the catalog.
     pub tokens: usize,
     /// Whether the node checks tokens.

@@ -211,7 +211,8 @@ impl Cluster {
         };
         self.0.trace.note(&[2, id], "start");
         let longest = self.0.params.disk_micros_max;
-        let latency = move || Duration::from_micros(latency.u64(20..=longest));
+        let hung = disk.clone();
+        let latency = move || Duration::from_micros(latency.u64(20..=longest)) + hung.hang_time();
         let cluster = self.clone();
         let body = async move {
             if let Err(error) = cluster.run(id, config, disk, gone, latency).await {

@@ -6,10 +6,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 
 use registry_core::consensus::test_support::{self, Entry, Vote};
 use registry_storage::{self as storage, Backend, Disk, Tree};
+use tokio::time::Instant;
 
 use crate::injected_fault::InjectedFault;
 
@@ -39,6 +41,8 @@ struct State {
     /// Operations left until a scheduled power cut.
     ops_until_cut: Option<u32>,
     power_failed: bool,
+    /// No write completes before this time.
+    hangs_until: Option<Instant>,
     fault: Option<InjectedFault>,
     record: Durable,
 }
@@ -84,6 +88,16 @@ impl SimDisk {
     /// Calls `look` with the durable state.
     pub fn durable<T>(&self, look: impl FnOnce(&Durable) -> T) -> T {
         look(&self.state().record)
+    }
+
+    /// Delays all writes until `end`.
+    pub fn hang_until(&self, end: Instant) {
+        self.state().hangs_until = Some(end);
+    }
+
+    /// Returns for how much longer the disk hangs.
+    pub fn hang_time(&self) -> Duration {
+        self.state().hangs_until.map_or(Duration::ZERO, |end| end.duration_since(Instant::now()))
     }
 
     /// Schedules a power cut during the `n`th operation from now.

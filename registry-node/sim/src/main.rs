@@ -329,6 +329,9 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.faults.leader_freezes), "frozen leaders"),
         (sum(|r| r.faults.flaky_links), "flaky-link phases"),
         (sum(|r| r.faults.firewalls), "firewalled leaders"),
+        (sum(|r| r.faults.bad_links), "leaders with bad links"),
+        (sum(|r| r.faults.hung_disks), "leaders with a hung disk"),
+        (sum(|r| r.faults.shared_faults), "faults of all nodes"),
         (sum(|r| r.faults.messages), "messages"),
         (sum(|r| r.faults.lost), "lost"),
     ]

@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Collected, StreamBody};
 use hyper::body::Frame;
 use registry_core::{
-    consensus::{Dial, NoConnection, PeerService, Wire, WireError},
+    consensus::{Dial, NoConnection, PeerService, Tuning, Wire, WireError},
     sim_context::SimContext,
 };
 use tokio::{sync::mpsc, time::sleep};
@@ -32,6 +32,9 @@ const RETRANSMIT: Duration = Duration::from_millis(200);
 /// A connection fails after this much silence. This models pings every 4 s with a 3 s timeout.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(7);
 
+/// The messages of the simulation are short. A heartbeat or a vote is below this size, and an entry is above it.
+const LARGE_BYTES: usize = 128;
+
 /// The only bidirectional streaming call.
 const STREAMING_PATH: &str = "/raft.v1.Raft/Append";
 /// The only call that is not idempotent, and is therefore never duplicated. TCP delivers a request at most once, and a
@@ -40,7 +43,20 @@ const PROPOSE_PATH: &str = "/raft.v1.Raft/Propose";
 
 /// The network. Cheap to clone.
 #[derive(Clone)]
-pub struct Net(Arc<Mutex<State>>);
+pub struct Net {
+    state: Arc<Mutex<State>>,
+    /// The settings of the connection that uses this handle.
+    tuning: Tuning,
+}
+
+/// Which connections lose their large messages on a link with a wrong MTU.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LargeMessages {
+    /// Those that do not limit the size of their packets.
+    LostInFullPackets,
+    /// All, because even the smallest segment size is too large.
+    Lost,
+}
 
 struct State {
     rng: fastrand::Rng,
@@ -48,6 +64,8 @@ struct State {
     nodes: BTreeMap<u64, Port>,
     /// Blocked directions, as (from, to).
     cut: BTreeMap<(u64, u64), ()>,
+    /// Directions that lose large messages.
+    narrow: BTreeMap<(u64, u64), LargeMessages>,
     /// Whether a blocked direction refuses new calls, like a firewall that rejects packets instead of dropping them.
     refusing: bool,
     conditions: NetworkConditions,
@@ -92,18 +110,20 @@ impl NetworkConditions {
 
 impl Net {
     pub fn new(rng: fastrand::Rng, trace: Trace) -> Self {
-        Self(Arc::new(Mutex::new(State {
+        let state = Arc::new(Mutex::new(State {
             rng,
             trace,
             nodes: BTreeMap::new(),
             cut: BTreeMap::new(),
+            narrow: BTreeMap::new(),
             refusing: false,
             conditions: NetworkConditions::FAIR,
             local: BTreeMap::new(),
             sent: 0,
             lost: 0,
             arrived: 0,
-        })))
+        }));
+        Self { state, tuning: Tuning::default() }
     }
 
     /// Opens a node's peer port.
@@ -119,6 +139,11 @@ impl Net {
     /// Blocks all messages from `from` to `to`.
     pub fn cut(&self, from: u64, to: u64) {
         self.state().cut.insert((from, to), ());
+    }
+
+    /// Makes the direction from `from` to `to` lose large messages.
+    pub fn narrow(&self, from: u64, to: u64, large: LargeMessages) {
+        self.state().narrow.insert((from, to), large);
     }
 
     /// Sets whether partitions refuse new calls.
@@ -140,6 +165,7 @@ impl Net {
     pub fn heal(&self) {
         let mut state = self.state();
         state.cut.clear();
+        state.narrow.clear();
         state.local.clear();
         state.conditions = NetworkConditions::FAIR;
     }
@@ -179,14 +205,14 @@ impl Net {
     /// Returns the dialer of node `from`. URLs have the form `http://node-ID`.
     pub fn dial(&self, from: u64) -> Dial {
         let net = self.clone();
-        Arc::new(move |url: &str| {
+        Arc::new(move |url: &str, tuning| {
             let to = url.rsplit_once("node-").and_then(|(_, id)| id.split(':').next()?.parse().ok());
-            Wire::new(Connection { net: net.clone(), from, to: to.unwrap_or(0) })
+            Wire::new(Connection { net: Self { tuning, ..net.clone() }, from, to: to.unwrap_or(0) })
         })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("mutex poisoned")
+        self.state.lock().expect("mutex poisoned")
     }
 
     /// Draws the delays of a message and of its duplicate. `None` means that the copy does not arrive.
@@ -199,7 +225,10 @@ impl Net {
     ) -> (Option<Duration>, Option<Duration>) {
         let mut state = self.state();
         let conditions = state.local.get(&(from, to)).copied().unwrap_or(state.conditions);
-        let cut = state.cut.contains_key(&(from, to));
+        let is_too_large = state.narrow.get(&(from, to)).is_some_and(|large| {
+            bytes > LARGE_BYTES && (*large == LargeMessages::Lost || !self.tuning.small_packets)
+        });
+        let cut = state.cut.contains_key(&(from, to)) || is_too_large;
         let delay = |rng: &mut fastrand::Rng| {
             let range = conditions.delay_min.as_micros() as u64..=conditions.delay_max.as_micros() as u64;
             let micros = rng.u64(range) * if rng.u32(..1000) < conditions.late { 10 } else { 1 };
@@ -373,6 +402,11 @@ fn streamed(frames: mpsc::Receiver<Result<Frame<Bytes>, Status>>) -> Body {
     Body::new(StreamBody::new(ReceiverStream::new(frames)))
 }
 
+/// Returns the size of a probe's padding.
+fn padding(headers: &http::HeaderMap) -> usize {
+    headers.get("padding").map_or(0, http::HeaderValue::len)
+}
+
 fn broken() -> WireError {
     WireError("the connection broke".into())
 }
@@ -449,11 +483,11 @@ impl Service<http::Request<Body>> for Connection {
                     drop(net.deliver(to, buffered).await);
                 }));
             };
-            if !net.carry((from, to), &path, buffered.body.len(), double).await {
+            if !net.carry((from, to), &path, buffered.body.len() + padding(&buffered.headers), double).await {
                 return Err(broken());
             }
             let answer = net.deliver(to, buffered.clone()).await?;
-            match net.carry((to, from), &path, 0, |_| ()).await {
+            match net.carry((to, from), &path, padding(&answer.head.headers), |_| ()).await {
                 true => Ok(http::Response::from_parts(answer.head, Body::new(answer.body))),
                 false => Err(broken()),
             }
@@ -469,7 +503,7 @@ pub fn check_duplication() -> Result<(), String> {
             let net = Net::new(fastrand::Rng::with_seed(1), Trace::new(false));
             net.set_conditions(NetworkConditions { doubled: 1_000, ..NetworkConditions::FAIR });
             let request = http::Request::post(path).body(Body::empty()).expect("the path is valid");
-            drop(net.dial(1)("http://node-2").oneshot(request).await);
+            drop(net.dial(1)("http://node-2", Tuning::default()).oneshot(request).await);
             sleep(SILENCE_TIMEOUT).await;
             let arrived = net.state().arrived;
             if arrived != expected {

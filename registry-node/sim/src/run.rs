@@ -2,6 +2,7 @@
 //! and finally removes all faults and checks recovery.
 
 mod failover;
+mod partial_faults;
 
 use std::{
     collections::BTreeSet,
@@ -128,7 +129,7 @@ impl World {
             self.change_leaders().await;
             self.check_keys(&keys).await;
         }
-        self.check_recovery().await;
+        self.check_recovery(seed).await;
     }
 
     fn start_clients(&mut self) {
@@ -595,7 +596,7 @@ impl World {
     }
 
     /// C3, E2, S7: after all faults end, requests succeed, the catalogs converge and dead instances expire.
-    async fn check_recovery(&mut self) {
+    async fn check_recovery(&mut self, seed: u64) {
         if self.has_failed() {
             return;
         }
@@ -653,6 +654,9 @@ impl World {
         }
         if self.rng.u32(..4) == 0 && self.faults.members == 0 {
             self.check_expiry_deadline().await;
+        }
+        if seed % 4 == 3 && self.params.voters > 1 && self.faults.members == 0 && refused.is_empty() {
+            self.check_partial_fault().await;
         }
         self.cluster.checker().close();
     }

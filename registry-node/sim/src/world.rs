@@ -44,6 +44,9 @@ pub struct Faults {
     pub leader_freezes: u64,
     pub flaky_links: u64,
     pub firewalls: u64,
+    pub bad_links: u64,
+    pub hung_disks: u64,
+    pub shared_faults: u64,
 }
 
 /// Options for one run.

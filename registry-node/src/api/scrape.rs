@@ -5,6 +5,7 @@ use std::sync::Arc;
 use prometheus::TextEncoder;
 use registry_catalog::{Record, Status};
 use registry_core::{
+    consensus::LinkState,
     metrics::{NodeGauges, traffic},
     registry::{Error, Registry, Role, Statistics},
 };
@@ -71,6 +72,14 @@ fn node_gauges(registry: &Registry) -> Result<NodeGauges, Error> {
         disk_free: status.disk_free,
         disk_full: status.disk_full.is_some(),
         disk_slow: status.disk_slow.is_some(),
+        fsync_age: status.fsync_age,
+        stalled_for: status.stalled_for,
+        links: [
+            ("good", LinkState::Good),
+            ("small_packets", LinkState::SmallPackets),
+            ("lost", LinkState::Lost),
+        ]
+        .map(|(name, state)| (name, status.links.iter().filter(|link| **link == state).count())),
     })
 }
 

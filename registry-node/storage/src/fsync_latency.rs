@@ -1,8 +1,8 @@
-//! Tracks how long recent batches of writes took to become durable.
+//! Tracks how long recent batches of writes took to become durable, and how long the current one has taken so far.
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -32,12 +32,40 @@ const SAMPLES_MIN: usize = 3;
 
 /// The latencies of recent fsyncs. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct FsyncLatency(Arc<Mutex<VecDeque<(Instant, Duration)>>>);
+pub struct FsyncLatency(Arc<Mutex<Fsyncs>>);
+
+#[derive(Debug, Default)]
+struct Fsyncs {
+    /// When each recent fsync finished, and how long it took.
+    finished: VecDeque<(Instant, Duration)>,
+    /// When the batch in progress began.
+    pending: Option<Instant>,
+}
 
 impl FsyncLatency {
+    fn fsyncs(&self) -> MutexGuard<'_, Fsyncs> {
+        self.0.lock().expect("lock is not poisoned")
+    }
+
+    /// Records when the batch in progress began, or that none is in progress.
+    pub(super) fn set_pending(&self, since: Option<Instant>) {
+        self.fsyncs().pending = since;
+    }
+
+    /// For how long the batch in progress has waited for the disk. Zero if the disk is idle.
+    pub fn pending(&self, now: Instant) -> Duration {
+        self.fsyncs().pending.map_or(Duration::ZERO, |since| now.duration_since(since))
+    }
+
+    /// The latency of the last fsync, or the age of the pending one if that is greater.
+    pub fn latest(&self, now: Instant) -> Duration {
+        let last = self.fsyncs().finished.back().map_or(Duration::ZERO, |(_, took)| *took);
+        last.max(self.pending(now))
+    }
+
     /// Records an fsync that finished at `now`.
     pub(super) fn note(&self, now: Instant, took: Duration) {
-        let mut fsyncs = self.0.lock().expect("lock is not poisoned");
+        let fsyncs = &mut self.fsyncs().finished;
         if fsyncs.len() == SAMPLES_MAX {
             fsyncs.pop_front();
         }
@@ -47,12 +75,13 @@ impl FsyncLatency {
     /// The 99th percentile of the last minute's fsync latencies, capped at the third-slowest sample. Returns `None`
     /// with fewer than three samples.
     pub fn p99(&self, now: Instant) -> Option<Duration> {
-        let mut fsyncs = self.0.lock().expect("lock is not poisoned");
-        while fsyncs.front().is_some_and(|(at, _)| now.duration_since(*at) > WINDOW) {
-            fsyncs.pop_front();
-        }
-        let mut took: Vec<Duration> = fsyncs.iter().map(|(_, took)| *took).collect();
-        drop(fsyncs);
+        let mut took: Vec<Duration> = {
+            let fsyncs = &mut self.fsyncs().finished;
+            while fsyncs.front().is_some_and(|(at, _)| now.duration_since(*at) > WINDOW) {
+                fsyncs.pop_front();
+            }
+            fsyncs.iter().map(|(_, took)| *took).collect()
+        };
         let rank = took.len().div_ceil(100).max(SAMPLES_MIN);
         let index = took.len().checked_sub(rank)?;
         Some(*took.select_nth_unstable(index).1)

@@ -20,9 +20,13 @@ use nix::{
 };
 use tracing::{error, info, warn};
 
+use crate::SLED_SPACE_FACTOR;
+
 /// The minimum interval between `statvfs` calls. A node writes a few megabytes in this time, far less than the
 /// threshold.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The free space that even a new leader's entries leave. sled grows its file by 512 KiB at a time.
+const ELECTION_FREE_MIN: u64 = 2 << 20;
 /// The ballast's name in the node's directory.
 pub const BALLAST: &str = "ballast";
 
@@ -100,6 +104,12 @@ impl Space {
     /// followers must be able to store what the leader has accepted.
     pub fn for_replication(&self, bytes: u64) -> Result<(), Full> {
         self.needs(|free_min| (free_min / 2).saturating_add(bytes))
+    }
+
+    /// Checks that there is space for `bytes` of the entries that a new leader must commit before it can serve reads.
+    /// They may use nearly all of the reserve.
+    pub fn for_election(&self, bytes: u64) -> Result<(), Full> {
+        self.needs(|free_min| (free_min / 2).min(ELECTION_FREE_MIN + SLED_SPACE_FACTOR * bytes))
     }
 
     fn needs(&self, needed: impl FnOnce(u64) -> u64) -> Result<(), Full> {

@@ -259,6 +259,7 @@ impl<M: Backend> Writer<M> {
                 Some(due) => tokio::time::timeout_at(due, queue.recv_many(&mut jobs, BATCH)).await.ok(),
             };
             let started = Instant::now();
+            fsync_latency.set_pending(Some(started));
             pause(latency()).await;
             let mut waiting = Vec::with_capacity(jobs.len());
             let mut left = jobs.drain(..);
@@ -280,6 +281,7 @@ impl<M: Backend> Writer<M> {
                 return waiting.into_iter().for_each(failed);
             }
             pause(latency()).await;
+            fsync_latency.set_pending(None);
             if !waiting.is_empty() {
                 let (now, took) = (Instant::now(), started.elapsed());
                 metrics.observe_fsync(took);

@@ -47,17 +47,24 @@ impl Leadership {
     /// Transfers leadership to a reachable voter and waits until this node has stepped down. Leader only.
     pub async fn transfer(&self, to: Option<u64>) -> Result<(), Error> {
         let LeaderState::Here { term } = self.node.leader_state() else { return Err(Error::NoLeader) };
-        self.transfer_in(term, to).await
+        self.transfer_in(term, to, TRANSFER_TIMEOUT).await
+    }
+
+    /// Like `transfer`, for a leader that must not be elected again. If the target cannot take over, this node abstains
+    /// for as long as the others need for an ordinary election.
+    pub async fn resign(&self, to: u64) -> Result<(), Error> {
+        let LeaderState::Here { term } = self.node.leader_state() else { return Err(Error::NoLeader) };
+        self.transfer_in(term, Some(to), 5 * self.node.timers().election_max).await
     }
 
     /// Like `transfer`, for the leader of `term`. Also works after the node has halted.
-    async fn transfer_in(&self, term: u64, to: Option<u64>) -> Result<(), Error> {
+    async fn transfer_in(&self, term: u64, to: Option<u64>, timeout: Duration) -> Result<(), Error> {
         let transfer_target = self.transfer_target(to)?;
         let (node, lease) = (self.node.clone(), self.lease.clone());
         // Spawned so that it continues if the caller is cancelled. A leader without its lease must hand over.
         let handed_over = self.node.spawn(async move {
             lease.give_up(term);
-            hand_over(&node, term, transfer_target).await
+            hand_over(&node, term, transfer_target, timeout).await
         });
         match handed_over.await {
             Ok(true) => Ok(()),
@@ -65,7 +72,7 @@ impl Leadership {
         }
     }
 
-    /// Chooses the next leader: `to`, or else the reachable voter with the longest log.
+    /// Chooses the next leader: `to`, or else the reachable voter with the longest log, preferably with a fast disk.
     fn transfer_target(&self, to: Option<u64>) -> Result<u64, Error> {
         let refused = |why: String| Err(Error::Refused { why });
         let metrics = self.node.raft().metrics();
@@ -83,7 +90,10 @@ impl Leadership {
             None => {
                 let candidates =
                     replication.iter().filter(|(id, _)| others.contains(id) && answering.contains(id));
-                match candidates.max_by_key(|(_, matched)| **matched) {
+                let links = self.node.peers().links().all();
+                let report = |id: &u64| links.get(id).and_then(|link| link.report.as_ref());
+                let has_fast_disk = |id: &u64| report(id).is_none_or(|report| report.has_fast_disk);
+                match candidates.max_by_key(|(id, matched)| (has_fast_disk(id), **matched)) {
                     Some((id, _)) => Ok(*id),
                     None => refused("no other voter is reachable".into()),
                 }
@@ -110,7 +120,7 @@ impl Leadership {
         }
         tracing::error!(node = self.node.id(), "this node has halted: {why}");
         if let LeaderState::Here { term } = lead {
-            let _ = self.transfer_in(term, None).await; // on failure, the other nodes hold an election
+            let _ = self.transfer_in(term, None, TRANSFER_TIMEOUT).await; // on failure, the other nodes hold an election
         }
         self.node.stop().await;
     }
@@ -138,18 +148,18 @@ impl Leadership {
     }
 }
 
-/// Asks node `target` to take over. Returns whether this node has ceased to be the leader of `term` within the timeout.
+/// Asks node `target` to take over. Returns whether this node has ceased to be the leader of `term` within `timeout`.
 ///
 /// From the start of a transfer, openraft's leader proposes nothing and sends no heartbeats. It would campaign again
 /// after one election timeout, and so compete with a target that has a slow disk. It therefore abstains while it waits.
-async fn hand_over(node: &Node, term: u64, target: u64) -> bool {
+async fn hand_over(node: &Node, term: u64, target: u64, timeout: Duration) -> bool {
     node.raft().runtime_config().elect(false);
     let mut lead = node.lead().clone();
     let replaced = async {
         node.raft().trigger().transfer_leader(target).await.is_ok()
             && lead.wait_for(|lead| *lead != LeaderState::Here { term }).await.is_ok()
     };
-    let is_replaced = tokio::time::timeout(TRANSFER_TIMEOUT, replaced).await.unwrap_or(false);
+    let is_replaced = tokio::time::timeout(timeout, replaced).await.unwrap_or(false);
     node.raft().runtime_config().elect(!node.quarantine().is_on());
     is_replaced
 }

@@ -19,7 +19,7 @@ use super::{
     member::{Member, Role, role},
     peer::clients::Peers,
     store::state_machine::StateMachine,
-    types::{Address, LeaderState, LogId, Types, quorum_silence},
+    types::{Address, LeaderState, LogId, Types, Vote, quorum_silence},
 };
 use crate::{
     config::{Config, Origin, Timers},
@@ -67,6 +67,8 @@ pub struct Node {
     peers: Peers,
     watchable: WatchableStore,
     lead: ordered_watch::Receiver<LeaderState>,
+    /// The vote of the newest leader that has called this node while its disk hung.
+    caller: ordered_watch::Sender<Option<Vote>>,
     applied: ordered_watch::Receiver<Option<LogId>>,
     quarantine: Quarantine,
     /// The reason why this node has halted, if it has.
@@ -88,7 +90,8 @@ impl Node {
         tracker: TaskTracker,
     ) -> Arc<Self> {
         let (leads, lead) = ordered_watch::channel(LeaderState::Nowhere);
-        tracker.spawn(scoped(track_leader(raft.clone(), settings.id, leads)));
+        let (caller, callers) = ordered_watch::channel(None);
+        tracker.spawn(scoped(track_leader(raft.clone(), settings.id, callers, leads)));
         let (halted, started) = (OnceLock::new(), Instant::now());
         Arc::new(Self {
             settings,
@@ -96,6 +99,7 @@ impl Node {
             peers,
             watchable,
             lead,
+            caller,
             applied,
             quarantine,
             halted,
@@ -131,6 +135,18 @@ impl Node {
     /// Raft's view of the leader. Unlike [`Node::leader_state`], it ignores a halt.
     pub fn lead(&self) -> &ordered_watch::Receiver<LeaderState> {
         &self.lead
+    }
+
+    /// Records a call from the leader with `vote` while the disk hangs. Raft cannot follow a new leader before it has
+    /// stored that vote, but this node can already forward its clients' calls.
+    pub fn note_leader(&self, vote: Vote) {
+        self.caller.send_if_modified(|known| {
+            let is_newer = Some(vote) > *known;
+            if is_newer {
+                *known = Some(vote);
+            }
+            is_newer
+        });
     }
 
     /// The id of the last applied entry.
@@ -356,14 +372,20 @@ impl Node {
     }
 }
 
-/// Publishes openraft's leader changes on `lead`.
-async fn track_leader(raft: Raft<Types, StateMachine>, id: u64, lead: ordered_watch::Sender<LeaderState>) {
+/// Publishes openraft's leader changes on `lead`. A `caller` that is newer than openraft's vote takes precedence.
+async fn track_leader(
+    raft: Raft<Types, StateMachine>,
+    id: u64,
+    mut caller: ordered_watch::Receiver<Option<Vote>>,
+    lead: ordered_watch::Sender<LeaderState>,
+) {
     let mut metrics = raft.server_metrics();
     loop {
         let now = {
             let metrics = metrics.borrow_watched();
             let address = |id| metrics.membership_config.get_node(&id).cloned();
-            match metrics.current_leader {
+            let newer = (*caller.borrow_and_update()).filter(|vote| *vote > metrics.vote);
+            match newer.map(|vote| vote.leader_id.node_id).or(metrics.current_leader) {
                 Some(leader) if leader == id && metrics.state == ServerState::Leader => {
                     LeaderState::Here { term: metrics.vote.leader_id.term }
                 }
@@ -380,8 +402,10 @@ async fn track_leader(raft: Raft<Types, StateMachine>, id: u64, lead: ordered_wa
             }
             changed
         });
-        if metrics.changed().await.is_err() {
-            return;
+        tokio::select! {
+            biased;
+            changed = metrics.changed() => if changed.is_err() { return },
+            Ok(()) = caller.changed() => {}
         }
     }
 }

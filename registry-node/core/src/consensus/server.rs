@@ -19,10 +19,14 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use openraft::{async_runtime::watch::WatchReceiver, raft::AppendError};
+use openraft::{
+    EntryPayload,
+    async_runtime::watch::WatchReceiver,
+    raft::{AppendEntriesRequest, AppendError},
+};
 use proto::raft::v1::{self as pb, raft_server};
 use registry_catalog::{HASH_VERSION, InstanceId, encode_outcome};
-use registry_storage::{Slot, Store};
+use registry_storage::{Full, Slot, Space, Store};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -41,7 +45,7 @@ use super::{
         message::{self, malformed_message, missing, stopped, to_log_id, to_vote},
         metadata,
     },
-    types::{EncodedProposal, LogId, Snapshot, Types, Vote},
+    types::{EncodedProposal, Entry, LogId, Snapshot, Types, Vote},
 };
 use crate::config::{Config, Origin};
 
@@ -215,10 +219,19 @@ impl PeerServer {
         let ends = [append.entries.first(), append.entries.last()].into_iter().flatten();
         let told = ends.map(|entry| entry.log_id).chain(append.prev_log_id).chain(append.leader_commit);
         shares_history(&consensus.0.node, &append.vote, told)?;
-        if !append.entries.is_empty() {
-            // A failed append would stop this node, whereas the leader retries a rejected one.
-            self.0.store.space().for_replication(0).map_err(full)?;
+        if let Some(why) = consensus.0.health.hung_disk() {
+            if append.vote >= consensus.0.node.raft().server_metrics().borrow_watched().vote {
+                consensus.0.node.note_leader(append.vote);
+                consensus.0.leadership.record_leader_contact();
+            }
+            // The entries would pile up in memory.
+            if !append.entries.is_empty() {
+                return Err(Status::unavailable(why));
+            }
         }
+        // A failed append would stop this node, whereas the leader retries a rejected one.
+        let bytes = request.entries.iter().map(|entry| entry.len() as u64).sum();
+        check_space(self.0.store.space(), &append, bytes).map_err(full)?;
         consensus.0.node.peers().known_commit().note(append.leader_commit);
         consensus.0.leadership.elections().record_contact(append.vote, lease).await;
         // A request without entries always follows an entry that this node has acknowledged to that leader.
@@ -266,7 +279,23 @@ async fn check_candidate(node: &Node, last: Option<LogId>) -> Result<(), Status>
     Ok(())
 }
 
-fn full(error: registry_storage::Full) -> Status {
+/// Checks that there is space for the entries of `append`, which take `bytes`.
+///
+/// No node serves reads until a new leader has committed its first entry, which is blank and as small as a vote. That
+/// entry and those before it are therefore accepted on a nearly full disk.
+fn check_space(space: &Space, append: &AppendEntriesRequest<Types>, bytes: u64) -> Result<(), Full> {
+    let is_blank = |entry: &Entry| matches!(entry.payload, EntryPayload::Blank);
+    let has_committed = append.leader_commit.is_some_and(|id| id.leader_id == append.vote.leader_id);
+    if append.entries.iter().all(is_blank) {
+        Ok(())
+    } else if !has_committed || append.entries.iter().any(is_blank) {
+        space.for_election(bytes)
+    } else {
+        space.for_replication(0)
+    }
+}
+
+fn full(error: Full) -> Status {
     Status::resource_exhausted(error.to_string())
 }
 
@@ -440,6 +469,7 @@ impl raft_server::Raft for PeerServer {
     ) -> Result<Response<pb::IdentifyResponse>, Status> {
         let config = &self.0.config;
         let understood = metadata::feature_level(request.metadata());
+        let padding = metadata::padding(request.metadata());
         let (sender, asker) = (Sender::of(&request), request.into_inner());
         // A node that is about to join is no member yet, so its certificate is enough.
         sender.must_be(asker.from)?;
@@ -464,6 +494,12 @@ impl raft_server::Raft for PeerServer {
                 response.metadata_mut(),
                 consensus.members().iter().map(|member| member.id),
             );
+        }
+        if let Some(padding) = padding {
+            metadata::set_padding(response.metadata_mut(), padding);
+            if let Some(consensus) = self.0.consensus.get() {
+                metadata::set_report(response.metadata_mut(), &consensus.0.health.report());
+            }
         }
         Ok(response)
     }

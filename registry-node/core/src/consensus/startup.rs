@@ -13,6 +13,7 @@ use super::{
     bootstrap::{self, Error as BootstrapError, identity_in},
     codec,
     disk::{Disk, low_disk_transfer::LowDiskTransfer},
+    health::Health,
     integrity::{Integrity, corruption_check::CorruptionCheck, repair},
     leadership::Leadership,
     membership::{
@@ -107,7 +108,7 @@ impl Consensus {
         let node =
             Node::start(settings, raft.clone(), peers, watchable, applied, quarantine, tracker.clone());
         let leadership = Leadership::new(node.clone());
-        let proposer = Proposer::start(raft.clone(), store.space().clone(), network, tracker);
+        let proposer = Proposer::start(raft.clone(), store.space().clone(), network.clone(), tracker);
         let writes = Writes::new(node.clone(), proposer, Forwarder::start(node.clone()));
         let level = FeatureLevel::new(node.clone(), leadership.clone(), writes.clone(), is_new);
         // A newer binary may have written the snapshot and log. Check this before serving any peer.
@@ -115,6 +116,7 @@ impl Consensus {
         let reads = Reads::start(node.clone(), leadership.clone());
         let members = Members::new(node.clone(), leadership.clone(), reads.clone(), level.clone());
         let disk = Disk::new(node.clone(), store.clone(), spacing, snapshot_disk_full);
+        let health = Health::new(node.clone(), leadership.clone(), network, store.clone());
         let integrity =
             Integrity::new(node.clone(), leadership.clone(), reads.clone(), store.clone(), checkpoints);
 
@@ -128,10 +130,12 @@ impl Consensus {
         let low_disk = LowDiskTransfer::new(node.clone(), leadership.clone(), disk.space().clone());
         node.spawn(CorruptionCheck::new(integrity.clone(), level, low_disk).run());
         disk.start_monitor();
+        node.spawn(health.clone().run());
         node.spawn(members.monitor().clone().run());
         node.spawn(leadership.elections().clone().watch_leader());
 
-        let consensus = Self(Arc::new(Inner { node, leadership, reads, writes, members, disk, integrity }));
+        let consensus =
+            Self(Arc::new(Inner { node, leadership, reads, writes, members, disk, health, integrity }));
         server.open(consensus.clone());
         Ok(consensus)
     }
@@ -175,7 +179,7 @@ pub(super) fn settings(config: &config::Config) -> Result<Config, StartError> {
         election_timeout_max: ms(timers.election_max),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every),
         max_in_snapshot_log_to_keep: config.log_keep,
-        // About 1 MB of full entries. An append must cross a slow link and reach a slow disk within its timeout.
+        // About 1 MB of full entries. `peer::batch_size` sends fewer over a slow link.
         max_payload_entries: 16,
         purge_batch_size: 256.min(config.log_keep.max(1)),
         // A leader without a quorum must not keep its followers from electing another. It stops sending for long enough

@@ -7,6 +7,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use super::{
     Consensus,
     member::{Member, Role, role},
+    peer::links::LinkState,
     types::LeaderState,
 };
 
@@ -66,6 +67,12 @@ pub struct NodeStatus {
     pub disk_full: Option<String>,
     /// A warning if its disk is too slow for the election timeouts.
     pub disk_slow: Option<String>,
+    /// For how long its pending fsync has lasted.
+    pub fsync_age: Duration,
+    /// For how long entries have waited without any being applied.
+    pub stalled_for: Duration,
+    /// The state of its link to each other member.
+    pub links: Vec<LinkState>,
     /// A condition that needs an operator.
     pub alarm: Option<String>,
     /// Read index rounds that this node ran as the leader.
@@ -148,15 +155,16 @@ impl Consensus {
         let position = self.position();
         let lead = self.leader_state();
         let age = self.0.leadership.age(&lead);
-        let not_ready =
-            match (self.caught_up().and_then(|()| self.0.members.level().check_initial_level()), lead) {
-                (Err(error), _) => Some(error.to_string()),
-                (_, LeaderState::Nowhere) => Some("no leader is known".into()),
-                _ if age > 2 * self.election_max() => {
-                    Some(format!("no contact with the leader for {} ms", age.as_millis()))
-                }
-                _ => None,
-            };
+        let is_working =
+            self.check_serving().and_then(|()| self.check_progress()).and_then(|()| self.caught_up());
+        let not_ready = match (is_working.and_then(|()| self.0.members.level().check_initial_level()), lead) {
+            (Err(error), _) => Some(error.to_string()),
+            (_, LeaderState::Nowhere) => Some("no leader is known".into()),
+            _ if age > 2 * self.election_max() => {
+                Some(format!("no contact with the leader for {} ms", age.as_millis()))
+            }
+            _ => None,
+        };
         NodeStatus {
             node: Member::new(self.0.node.id(), self.0.node.settings().own.clone(), position.role),
             role: position.role,
@@ -175,6 +183,9 @@ impl Consensus {
             disk_free: space.free(),
             disk_full: space.for_proposals().err().map(|full| full.to_string()),
             disk_slow: self.disk_slow(),
+            fsync_age: self.0.health.fsync_age(),
+            stalled_for: self.0.health.waited(),
+            links: self.0.node.peers().links().all().values().map(|link| link.state).collect(),
             alarm: self.alarm(),
             quorum_rounds,
             leader_rounds,
@@ -191,10 +202,13 @@ impl Consensus {
         causes.into_iter().flatten().fold(symptom, |all, cause| format!("{all}; {cause}"))
     }
 
-    /// Returns a condition that needs an operator: a halt, a quarantine, a catalog hash mismatch or a flag that
-    /// disagrees with the membership.
+    /// Returns a condition that needs an operator: a halt, a quarantine, a catalog hash mismatch, a flag that
+    /// disagrees with the membership, or a bad link.
     pub fn alarm(&self) -> Option<String> {
         let halted = self.0.node.halted().map(str::to_owned).or_else(|| self.quarantined());
-        halted.or_else(|| self.0.integrity.alarm()).or_else(|| self.0.members.monitor().flag_mismatch())
+        halted
+            .or_else(|| self.0.integrity.alarm())
+            .or_else(|| self.0.members.monitor().flag_mismatch())
+            .or_else(|| self.0.health.bad_links())
     }
 }

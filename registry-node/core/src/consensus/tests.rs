@@ -64,6 +64,8 @@ mod one_way_partition;
 #[cfg(feature = "system-tests")]
 mod packing;
 #[cfg(feature = "system-tests")]
+mod progress;
+#[cfg(feature = "system-tests")]
 mod quarantine;
 #[cfg(feature = "system-tests")]
 mod rollback;

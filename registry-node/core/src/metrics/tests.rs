@@ -21,6 +21,9 @@ fn facts(watch_wake_ups: u64) -> NodeGauges {
         disk_free: None,
         disk_full: false,
         disk_slow: false,
+        fsync_age: Duration::ZERO,
+        stalled_for: Duration::ZERO,
+        links: ["good", "small_packets", "lost"].map(|state| (state, 0)),
         tokens: 0,
         authentication_enabled: false,
     }

@@ -116,6 +116,7 @@ impl Core {
             if self.consensus.is_out_of_contact() { READY_TIMEOUT_OUT_OF_CONTACT } else { READY_TIMEOUT };
         let deadline = Instant::now() + timeout;
         let why = |error| self.consensus.explain_not_ready(Error::from(error).to_string());
+        self.consensus.check_serving().and_then(|()| self.consensus.check_progress()).map_err(why)?;
         self.consensus.wait_for_read_index(deadline).await.map_err(why)?;
         self.consensus.await_initial_level(deadline).await.map_err(why)
     }

@@ -171,12 +171,12 @@ impl World {
     }
 
     /// Returns the leader and its term if all other nodes follow it.
-    fn undisputed_leader(&self) -> Option<(Process, u64)> {
+    pub(super) fn undisputed_leader(&self) -> Option<(Process, u64)> {
         let (leader, term) = self.leader()?;
         self.cluster.processes().iter().all(|node| follows(node, &leader, term)).then_some((leader, term))
     }
 
-    fn followers(&self, leader: &Process) -> Vec<u64> {
+    pub(super) fn followers(&self, leader: &Process) -> Vec<u64> {
         self.cluster.ids().into_iter().filter(|id| *id != leader.id).collect()
     }
 

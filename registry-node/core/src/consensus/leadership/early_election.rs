@@ -234,8 +234,7 @@ impl Elections {
             last_log: last_log_id.as_ref().map(to_log_id),
             leadership_transfer: false,
         };
-        // The vote and the first entries will use the same connection.
-        let mut client = self.node.peers().client(voter, &url, Purpose::Log);
+        let mut client = self.node.peers().client(voter, &url, Purpose::Heartbeat);
         let response = timeout(self.node.timers().heartbeat, client.pre_vote(request)).await.ok()?.ok()?;
         Some((voter, message::voted(response.get_ref()).ok()?))
     }

@@ -34,15 +34,10 @@ impl AppendStream {
         Self { lease, open: None }
     }
 
-    /// Returns whether the next append can use an existing stream.
-    pub fn is_open(&self) -> bool {
-        self.open.is_some()
-    }
-
-    /// Sends an append and returns the peer's response.
+    /// Sends an append and returns the peer's response. Calls `client` only to open a new stream.
     pub async fn append(
         &mut self,
-        client: &mut RaftClient<Wire>,
+        client: impl FnOnce() -> RaftClient<Wire>,
         request: pb::AppendRequest,
     ) -> Result<Response<pb::AppendResponse>, Status> {
         // A stream that broke while idle fails only now. Appends are idempotent, so retry on a new stream.
@@ -57,7 +52,7 @@ impl AppendStream {
         let _ = requests.try_send(request); // the channel is empty and open
         let mut call = Request::new(ReceiverStream::new(waiting));
         metadata::set_leader_lease(call.metadata_mut(), self.lease);
-        let answers = client.append(call).await?.into_inner();
+        let answers = client().append(call).await?.into_inner();
         self.answer(Open { requests, answers }).await
     }
 

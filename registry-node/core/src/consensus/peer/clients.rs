@@ -16,8 +16,9 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
-    dialer::{Dial, Dialer, Wire},
+    dialer::{Dial, Dialer, Tuning, Wire},
     known_commit::KnownCommit,
+    links::Links,
     metadata,
 };
 use crate::{
@@ -41,7 +42,10 @@ pub struct NoConnection;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     Log,
+    /// Raft's heartbeats, votes and other messages that are always small.
     Heartbeat,
+    /// Probes that test whether large packets arrive.
+    Probe,
     Snapshot,
     Forward,
     Deploys,
@@ -76,14 +80,21 @@ struct Inner {
     /// URLs of members that respond at their `--members` address instead of the recorded one.
     redirects: Mutex<BTreeMap<u64, String>>,
     dialer: Dialer,
-    channels: Mutex<BTreeMap<(u64, Purpose), (String, Wire)>>,
+    channels: Mutex<BTreeMap<(u64, Purpose), Channel>>,
+    links: Links,
     known_commit: KnownCommit,
+}
+
+struct Channel {
+    url: String,
+    tuning: Tuning,
+    wire: Wire,
 }
 
 impl Peers {
     pub fn new(config: &Config, cluster_id: Arc<str>, dial: Dial) -> Self {
         let (overrides, dialer) = (config.peer_override.clone(), Dialer::new(config, &dial));
-        let (redirects, channels, known_commit) = Default::default();
+        let (redirects, channels, links, known_commit) = Default::default();
         Self(Arc::new(Inner {
             id: config.id,
             cluster_id,
@@ -91,6 +102,7 @@ impl Peers {
             redirects,
             dialer,
             channels,
+            links,
             known_commit,
         }))
     }
@@ -105,6 +117,11 @@ impl Peers {
     /// The newest commit index that a peer has reported.
     pub fn known_commit(&self) -> &KnownCommit {
         &self.0.known_commit
+    }
+
+    /// The state of the links to the other nodes.
+    pub fn links(&self) -> &Links {
+        &self.0.links
     }
 
     /// Returns whether `--peer-override` lists node `id`.
@@ -123,7 +140,7 @@ impl Peers {
 
     /// Returns a client for node `id`, or for any node, at `url` on a connection of its own.
     pub fn client_at(&self, id: Option<u64>, url: &str) -> RaftClient<Wire> {
-        client_on(self.0.dialer.open(id, url))
+        client_on(self.0.dialer.open(id, url, Tuning::default()))
     }
 
     /// Returns a client for node `id`, whose recorded URL is `peer`.
@@ -134,14 +151,24 @@ impl Peers {
     /// Returns the channel that [`Peers::client`] uses.
     pub fn channel(&self, id: u64, peer: &str, purpose: Purpose) -> Wire {
         let url = self.url(id, peer);
+        let small_packets = match purpose {
+            Purpose::Heartbeat => true,
+            Purpose::Probe => false,
+            _ => self.0.links.needs_small_packets(id),
+        };
+        let tuning = Tuning { small_packets, bulk: purpose == Purpose::Snapshot };
         let mut channels = self.0.channels.lock().expect("the lock is not poisoned");
-        let known =
-            channels.get(&(id, purpose)).filter(|(at, _)| *at == url).map(|(_, channel)| channel.clone());
-        known.unwrap_or_else(|| {
-            let channel = self.0.dialer.open(Some(id), &url);
-            channels.insert((id, purpose), (url, channel.clone()));
-            channel
+        let known = channels.get(&(id, purpose)).filter(|known| known.url == url && known.tuning == tuning);
+        known.map(|known| known.wire.clone()).unwrap_or_else(|| {
+            let wire = self.0.dialer.open(Some(id), &url, tuning);
+            channels.insert((id, purpose), Channel { url, tuning, wire: wire.clone() });
+            wire
         })
+    }
+
+    /// Makes the next call to node `id` for `purpose` use a new connection.
+    pub fn reconnect(&self, id: u64, purpose: Purpose) {
+        self.0.channels.lock().expect("the lock is not poisoned").remove(&(id, purpose));
     }
 
     /// Returns the header for a call to node `to`.
@@ -220,7 +247,7 @@ impl Peers {
 
 /// A client for a peer that is not yet a member, for bootstrap.
 pub fn client_at(config: &Config, dial: &Dial, id: Option<u64>, address: &str) -> RaftClient<Wire> {
-    client_on(Dialer::new(config, dial).open(id, &format!("http://{address}")))
+    client_on(Dialer::new(config, dial).open(id, &format!("http://{address}"), Tuning::default()))
 }
 
 fn client_on(channel: Wire) -> RaftClient<Wire> {

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 
+use super::links::Report;
+
 /// The newest feature level that the sender supports.
 const FEATURE_LEVEL: &str = "feature-level";
 /// Present if the sender has enough free disk space to be the leader.
@@ -12,6 +14,10 @@ const HAS_SPACE: &str = "has-room";
 const MEMBERS: &str = "members";
 /// The length of the leader lease in milliseconds, on an append stream.
 const LEADER_LEASE: &str = "leader-lease-ms";
+/// Marks a probe. The value only gives the message its size, and the response repeats it.
+const PADDING: &str = "padding";
+/// The sender's [`Report`] as JSON, in the response to a probe.
+const REPORT: &str = "report";
 
 pub fn set_feature_level(metadata: &mut MetadataMap, level: u32) {
     metadata.insert(FEATURE_LEVEL, level.into());
@@ -53,4 +59,27 @@ pub fn set_leader_lease(metadata: &mut MetadataMap, lease: Duration) {
 pub fn leader_lease(metadata: &MetadataMap) -> Option<Duration> {
     let ms: u32 = metadata.get(LEADER_LEASE)?.to_str().ok()?.parse().ok()?;
     Some(Duration::from_millis(ms.into()))
+}
+
+/// Marks a request or a response as a probe, and makes it `bytes` longer.
+pub fn set_padding(metadata: &mut MetadataMap, bytes: usize) {
+    // HTTP/2 does not compress this letter, and sends a sensitive value in full every time.
+    let mut padding: MetadataValue<_> = "X".repeat(bytes).parse().expect("letters are valid metadata");
+    padding.set_sensitive(true);
+    metadata.insert(PADDING, padding);
+}
+
+/// Returns the size of the padding, if the message is a probe.
+pub fn padding(metadata: &MetadataMap) -> Option<usize> {
+    metadata.get(PADDING).map(|padding| padding.as_encoded_bytes().len())
+}
+
+pub fn set_report(metadata: &mut MetadataMap, report: &Report) {
+    let json = serde_json::to_string(report).expect("a report has only numbers and booleans");
+    metadata.insert(REPORT, json.parse().expect("this JSON is valid metadata"));
+}
+
+/// Returns the sender's report, if it sent a readable one.
+pub fn report(metadata: &MetadataMap) -> Option<Report> {
+    serde_json::from_slice(metadata.get(REPORT)?.as_encoded_bytes()).ok()
 }

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures_util::Stream;
 use openraft::{
     ErrorSubject, ErrorVerb, OptionalSend, Raft, RaftNetworkFactory, RaftNetworkV2, StorageError,
@@ -24,9 +25,11 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
+use tracing::warn;
 
 use super::{
     append_stream::{AppendStream, coalesce_commits},
+    batch_size::{BatchSize, transfer_time},
     clients::{Peers, Purpose},
     dialer::Wire,
     disk_space::Refusals,
@@ -47,6 +50,10 @@ use crate::{
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The slowest expected disk speed, in bytes per second. A peer writes the snapshot to disk before it responds.
 const INSTALLED_PER_SECOND: u64 = 1 << 20;
+/// A snapshot transfer that lasts this long is logged with its speed.
+const SNAPSHOT_SLOW: Duration = Duration::from_secs(10);
+/// Minimum interval between two warnings about slow appends to one peer.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Creates openraft's clients, which share persistent channels. Cheap to clone.
 #[derive(Clone)]
@@ -61,6 +68,8 @@ struct Inner {
     refusals: Refusals,
     /// The last log id and the chunks of the snapshot being sent. Transfers to several peers share them.
     outgoing: Mutex<(Option<LogId>, Weak<Chunks>)>,
+    /// When a peer last accepted a chunk of a snapshot.
+    chunk_sent: std::sync::Mutex<Option<Instant>>,
 }
 
 impl Network {
@@ -73,6 +82,7 @@ impl Network {
             reverts,
             refusals,
             outgoing: Mutex::default(),
+            chunk_sent: Default::default(),
         }))
     }
 
@@ -84,6 +94,11 @@ impl Network {
     /// Fails with [`Error::DiskFull`] while too few voters have disk space for this leader to commit.
     pub fn check_quorum_space(&self) -> Result<(), Error> {
         self.0.raft.get().map_or(Ok(()), |raft| self.0.refusals.check(raft))
+    }
+
+    /// Returns whether a peer has accepted a chunk of a snapshot within `period`.
+    pub fn has_sent_snapshot_within(&self, period: Duration) -> bool {
+        self.0.chunk_sent.lock().expect("the lock is not poisoned").is_some_and(|at| at.elapsed() < period)
     }
 
     /// Returns the chunks of a snapshot, or `None` if a newer one has replaced it.
@@ -99,20 +114,24 @@ impl Network {
 
     fn link(&self, id: u64, address: &Address, purpose: Purpose) -> Link {
         Link {
-            client: self.0.peers.client(id, &address.peer, purpose),
+            peer: address.peer.clone(),
             header: self.0.peers.header(id),
             append_stream: AppendStream::new(self.0.timers.election_min),
             network: self.clone(),
             id,
             purpose,
             answered: Instant::now(),
+            batch_size: BatchSize::default(),
+            warned: None,
         }
     }
 
-    /// Returns a client for the current address of member `id`, which may have changed since its link was created.
-    fn current_client(&self, id: u64, purpose: Purpose) -> Option<RaftClient<Wire>> {
-        let membership = self.0.raft.get()?.server_metrics().borrow_watched().membership_config.clone();
-        Some(self.0.peers.client(id, &membership.get_node(&id)?.peer, purpose))
+    /// Returns a client for the current address of member `id`, which may no longer be `peer`.
+    fn client(&self, id: u64, peer: &str, purpose: Purpose) -> RaftClient<Wire> {
+        let membership =
+            self.0.raft.get().map(|raft| raft.server_metrics().borrow_watched().membership_config.clone());
+        let current = membership.as_ref().and_then(|membership| membership.get_node(&id));
+        self.0.peers.client(id, current.map_or(peer, |address| &address.peer), purpose)
     }
 
     /// Waits until a quorum has recently acknowledged this leader, and fails after `timeout`. If no quorum has yet,
@@ -162,7 +181,8 @@ type Appended<'s> = BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>;
 
 /// openraft's client of one peer for one purpose.
 pub struct Link {
-    client: RaftClient<Wire>,
+    /// The peer's URL when this link was created.
+    peer: String,
     header: Option<pb::PeerHeader>,
     append_stream: AppendStream,
     network: Network,
@@ -170,14 +190,41 @@ pub struct Link {
     purpose: Purpose,
     /// The time of the last response to an append or to `check_responses_arrive`, or of this link's creation.
     answered: Instant,
+    batch_size: BatchSize,
+    /// When slow appends were last logged.
+    warned: Option<Instant>,
 }
 
 impl Link {
-    /// Returns the RPC timeout. It is longer for log appends, which wait for the follower's disk.
+    fn client(&self, purpose: Purpose) -> RaftClient<Wire> {
+        self.network.client(self.id, &self.peer, purpose)
+    }
+
+    /// Returns the RPC timeout. The response to a heartbeat confirms the leader for the maximum election timeout, so it
+    /// is worth waiting that long. Appends and votes also wait for the peer's disk.
     fn timeout(&self, option: &RPCOption) -> Duration {
-        match self.purpose {
-            Purpose::Log => option.hard_ttl().max(2 * self.network.0.timers.election_max),
-            _ => option.hard_ttl(),
+        let election_max = self.network.0.timers.election_max;
+        option.hard_ttl().max(if self.purpose == Purpose::Log { 2 * election_max } else { election_max })
+    }
+
+    /// Learns from an append with `bytes` of entries, which has ended with `answer` after `took`.
+    fn adapt<T>(&mut self, bytes: usize, took: Duration, answer: &Result<T, RPCError<Types>>) {
+        match answer {
+            Ok(_) => {}
+            Err(RPCError::Network(_timeout)) => self.network.0.peers.links().suspect(self.id),
+            Err(_) => return,
+        }
+        if self.batch_size.record(bytes, took)
+            && self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
+        {
+            self.warned = Some(Instant::now());
+            warn!(
+                peer = self.id,
+                bytes,
+                ?took,
+                timed_out = answer.is_err(),
+                "the peer takes entries slowly, so it gets smaller batches: check the bandwidth of its link, and its disk"
+            );
         }
     }
 
@@ -193,7 +240,11 @@ impl Link {
             (metrics.id, quorum_silence(&metrics))
         };
         if silence.is_none_or(|silence| silence >= self.network.0.timers.election_max) {
-            within(timeout, self.client.identify(pb::IdentifyRequest { from, joining: false })).await?;
+            within(
+                timeout,
+                self.client(Purpose::Heartbeat).identify(pb::IdentifyRequest { from, joining: false }),
+            )
+            .await?;
             self.answered = Instant::now();
         }
         Ok(())
@@ -214,10 +265,10 @@ impl Link {
             last_log: request.last_log_id.as_ref().map(to_log_id),
             leadership_transfer: request.leadership_transfer_from.is_some(),
         };
-        let timeout = self.timeout(&option);
+        let (timeout, mut client) = (self.timeout(&option), self.client(Purpose::Heartbeat));
         let answer = match pre {
-            true => within(timeout, self.client.pre_vote(request)).await?,
-            false => within(timeout, self.client.vote(request)).await?,
+            true => within(timeout, client.pre_vote(request)).await?,
+            false => within(timeout, client.vote(request)).await?,
         };
         message::voted(&answer).map_err(malformed_response)
     }
@@ -228,7 +279,7 @@ impl RaftNetworkV2<Types> for Link {
 
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<Types>,
+        mut request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let (timeout, replicates) = (self.timeout(&option), !request.entries.is_empty());
@@ -236,29 +287,35 @@ impl RaftNetworkV2<Types> for Link {
         if is_silent && self.purpose == Purpose::Log {
             self.network.wait_for_quorum(self.answered, timeout).await?;
         }
-        if !self.append_stream.is_open()
-            && let Some(client) = self.network.current_client(self.id, self.purpose)
-        {
-            self.client = client;
-        }
         if is_silent && self.purpose == Purpose::Heartbeat {
             self.check_responses_arrive(timeout).await?;
         }
+        // The response then acknowledges only these entries, and openraft sends the others again.
+        let mut entries: Vec<Bytes> = request.entries.iter().map(codec::encode_entry).collect();
+        entries.truncate(self.batch_size.count(entries.iter().map(Bytes::len)));
+        request.entries.truncate(entries.len());
+        let bytes = entries.iter().map(Bytes::len).sum();
         let call = pb::AppendRequest {
             header: self.header.clone(),
             vote: Some(to_vote(&request.vote)),
             prev: request.prev_log_id.as_ref().map(to_log_id),
-            entries: request.entries.iter().map(codec::encode_entry).collect(),
+            entries,
             leader_commit: request.leader_commit.as_ref().map(to_log_id),
         };
         let sent = async {
-            let answer = self.append_stream.append(&mut self.client, call).await;
+            let client = || self.network.client(self.id, &self.peer, self.purpose);
+            let answer = self.append_stream.append(client, call).await;
             if replicates {
                 self.network.0.refusals.note(self.id, &answer);
             }
             answer
         };
-        let answer = within(timeout, sent).await?;
+        let began = Instant::now();
+        let answer = within(timeout + transfer_time(bytes), sent).await;
+        if replicates {
+            self.adapt(bytes, began.elapsed(), &answer);
+        }
+        let answer = answer?;
         self.answered = Instant::now();
         let appended = message::appended(&request, &answer).map_err(malformed_response)?;
         let Inner { raft, reverts, .. } = &*self.network.0;
@@ -317,6 +374,7 @@ impl RaftNetworkV2<Types> for Link {
             total_bytes,
         };
         let (to, chunks) = mpsc::channel(1);
+        let mut client = self.client(Purpose::Snapshot);
         let too_late = async {
             send_snapshot(&self.network, meta, snapshot, to).await?;
             let timeout = SNAPSHOT_TIMEOUT + Duration::from_secs(total_bytes / INSTALLED_PER_SECOND);
@@ -326,7 +384,7 @@ impl RaftNetworkV2<Types> for Link {
         let answer = tokio::select! {
             biased;
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            answer = self.client.install_snapshot(ReceiverStream::new(chunks)) => answer,
+            answer = client.install_snapshot(ReceiverStream::new(chunks)) => answer,
             failure = too_late => return failure,
         };
         self.network.0.refusals.note(self.id, &answer);
@@ -346,7 +404,7 @@ impl RaftNetworkV2<Types> for Link {
             to_node: *request.to_node_id(),
             last_log: request.last_log_id().map(to_log_id),
         };
-        within(self.timeout(&option), self.client.transfer_leader(request)).await?;
+        within(self.timeout(&option), self.client(Purpose::Heartbeat).transfer_leader(request)).await?;
         Ok(Ok(()))
     }
 }
@@ -377,6 +435,7 @@ async fn send_snapshot(
     snapshot: Snapshot,
     to: mpsc::Sender<pb::SnapshotChunk>,
 ) -> Result<(), StreamingError<Types>> {
+    let (peer, total_bytes) = (meta.header.as_ref().map(|header| header.to), meta.total_bytes);
     // Send the metadata first, so that the snapshot is not read for an unreachable peer, and rarely for one that
     // rejects it.
     taken(&to, pb::SnapshotChunk { meta: Some(meta), ..Default::default() }).await?;
@@ -384,8 +443,20 @@ async fn send_snapshot(
     let (what, done) = (ErrorSubject::Snapshot(None), ErrorVerb::Read);
     let unreadable = |error| StorageError::<Types>::from_io_error(what, done, error);
     let chunks = network.chunks_of(snapshot).await.map_err(unreadable)?;
+    let (mut sent_bytes, mut slow_at) = (0, Some(Instant::now() + SNAPSHOT_SLOW));
     for data in chunks.ok_or_else(|| snapshot_error("replaced by a newer snapshot"))?.iter() {
         taken(&to, pb::SnapshotChunk { data: data.clone(), ..Default::default() }).await?;
+        let now = Instant::now();
+        *network.0.chunk_sent.lock().expect("the lock is not poisoned") = Some(now);
+        sent_bytes += data.len();
+        if slow_at.take_if(|at| now >= *at).is_some() {
+            warn!(
+                peer,
+                sent_bytes,
+                total_bytes,
+                "the peer receives a snapshot slowly, and has had only a part of it after {SNAPSHOT_SLOW:?}: check the bandwidth of its link"
+            );
+        }
     }
     taken(&to, pb::SnapshotChunk { last: true, ..Default::default() }).await
 }

@@ -94,3 +94,28 @@ async fn writes_are_refused_without_quorum_of_disk_space() {
     }
     leader.register("after").await.expect("two nodes have disk space");
 }
+
+/// In the second case, the followers lack an entry of the old leader, which precedes the first entry of the new one.
+#[tokio::test(start_paused = true)]
+async fn nodes_that_restart_on_full_disks_serve_reads() {
+    for (has_pending_write, free) in [(false, 0), (true, 4 << 20)] {
+        let mut trio = Trio::start().await;
+        let leader = trio.leader().await;
+        leader.register("before").await.expect("enough disk space");
+        sleep_until(Instant::now() + PROPAGATION).await;
+        if has_pending_write {
+            trio.others(leader.id).for_each(|node| node.space.leave(free));
+            leader.register("pending").await.expect_err("the followers have no space");
+            assert_eq!(leader.consensus.status().not_ready, None, "full disks do not stop reads");
+        }
+        trio.restart_all(free).await;
+        until("all nodes are ready", || trio.nodes().all(|node| node.consensus.status().not_ready.is_none()))
+            .await;
+        for node in trio.nodes() {
+            node.consensus.wait_for_read_index(Instant::now() + PROPAGATION).await.expect("a leader");
+            assert!(node.watchable.read(|catalog| catalog.len()) >= 1);
+            let refused = node.register("after").await;
+            assert!(matches!(refused, Err(Error::DiskFull { .. })), "{refused:?}");
+        }
+    }
+}

@@ -39,7 +39,7 @@ fn server(config: &Config, identity: Option<Identity>) -> PeerServer {
 /// Bootstraps an empty node whose calls all go to `peer`.
 async fn bootstrap_with(config: &Config, peer: &PeerServer) -> Result<Bootstrapped, Error> {
     let service = peer.service();
-    let dial: Dial = Arc::new(move |_: &str| {
+    let dial: Dial = Arc::new(move |_: &str, _| {
         let service = service.clone();
         BoxCloneSyncService::new(service_fn(move |request: http::Request<Body>| {
             let called = service.clone().oneshot(request);

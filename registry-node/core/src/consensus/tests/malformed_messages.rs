@@ -503,7 +503,7 @@ async fn link_with_response(answer: &impl Message) -> Link {
 /// Returns a network in which `peer` handles the calls to all nodes.
 pub fn network_to(peer: Wire) -> Network {
     let config = Config { dir: "/one".into(), ..Config::default() };
-    let peers = Peers::new(&config, "a cluster".into(), Arc::new(move |_: &str| peer.clone()));
+    let peers = Peers::new(&config, "a cluster".into(), Arc::new(move |_: &str, _| peer.clone()));
     Network::new(&config, peers)
 }
 

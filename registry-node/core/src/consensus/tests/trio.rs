@@ -45,6 +45,10 @@ struct Net {
     hung: BTreeSet<u64>,
     /// One-way delay of requests and responses.
     delay: Duration,
+    /// The node whose appends cross a slow link, and that link's bytes per second.
+    throttled: Option<(u64, u64)>,
+    /// The bytes that were sent over the slow link.
+    throttled_bytes: u64,
     /// A metadata key that is removed from all calls.
     stripped: Option<&'static str>,
     /// Arrival time and sender of each append.
@@ -114,11 +118,21 @@ impl Trio {
         *node = Node::start(id, FEATURE_LEVEL, disk, self.net.clone()).await;
     }
 
+    /// Stops all nodes, and starts them again with `free` bytes left on each disk.
+    pub async fn restart_all(&mut self, free: u64) {
+        join_all(self.nodes().map(|node| node.consensus.stop())).await;
+        for node in &mut self.nodes {
+            *node = Node::start(node.id, FEATURE_LEVEL, node.disk.killed(), self.net.clone()).await;
+            node.space.leave(free);
+        }
+    }
+
     /// Returns a network on which a test can call node `to` in the name of node `from`, even if that is cut off.
     pub fn network(&self, from: u64, to: u64) -> Network {
         let (config, node) = (Config { id: from, ..Config::default() }, self.node(to));
         let wire = BoxCloneSyncService::new(node.server.service().map_err(|never| match never {}));
-        let peers = Peers::new(&config, node.consensus.cluster_id(), Arc::new(move |_: &str| wire.clone()));
+        let peers =
+            Peers::new(&config, node.consensus.cluster_id(), Arc::new(move |_: &str, _| wire.clone()));
         Network::new(&config, peers)
     }
 
@@ -186,6 +200,16 @@ impl Trio {
     /// Sets the one-way delay of requests and responses.
     pub fn delay(&self, delay: Duration) {
         self.net().delay = delay;
+    }
+
+    /// Limits the speed of each stream of appends to node `id`.
+    pub fn throttle(&self, id: u64, bytes_per_second: u64) {
+        self.net().throttled = Some((id, bytes_per_second));
+    }
+
+    /// Returns the bytes of appends that were sent to the throttled node.
+    pub fn throttled_bytes(&self) -> u64 {
+        self.net().throttled_bytes
     }
 
     /// Returns the times at which appends from node `id` arrived.
@@ -331,7 +355,7 @@ pub async fn until(what: &str, mut done: impl FnMut() -> bool) {
 }
 
 fn dial(from: u64, net: Arc<Mutex<Net>>) -> Dial {
-    Arc::new(move |url: &str| {
+    Arc::new(move |url: &str, _| {
         let (net, url) = (net.clone(), url.to_owned());
         let channel = {
             let mut net = net.lock().expect("mutex poisoned");
@@ -391,8 +415,8 @@ impl StreamPath {
         let frames = BodyStream::new(body).then(move |frame| {
             let way = self.clone();
             async move {
-                let delay = way.net.lock().expect("mutex poisoned").delay;
-                tokio::time::sleep(delay).await;
+                let data = frame.as_ref().ok().and_then(|frame| frame.data_ref()).filter(|_| there);
+                tokio::time::sleep(way.delay(data.map_or(0, |data| data.len() as u64))).await;
                 let (cut, lost) = way.noted(there);
                 match () {
                     () if cut => Err(tonic::Status::unavailable("the connection broke")),
@@ -402,6 +426,15 @@ impl StreamPath {
             }
         });
         Body::new(StreamBody::new(Box::pin(frames)))
+    }
+
+    /// Returns how long a message takes that carries `bytes` to the called node.
+    fn delay(&self, bytes: u64) -> Duration {
+        let mut net = self.net.lock().expect("mutex poisoned");
+        let to = net.services.get(&self.url).map(|(to, _)| *to);
+        let Some((_, speed)) = net.throttled.filter(|(id, _)| Some(*id) == to) else { return net.delay };
+        net.throttled_bytes += bytes;
+        net.delay + Duration::from_millis(1_000 * bytes / speed)
     }
 
     /// Records a message. Returns whether the connection is cut, and whether the message is lost.
