@@ -429,8 +429,9 @@ fn certificates(cluster: &Observations, report: &mut Report) -> String {
         }
     }
     let first = all.iter().map(|(_, at_ms)| *at_ms).min();
-    first
-        .map_or("the nodes use no certificates".to_owned(), |at| format!("the first expires at {}", time(at)))
+    let is_checked = cluster.responding().any(|(_, facts)| facts.metrics.is_ok());
+    let none = if is_checked { "the nodes use no certificates" } else { "no certificate could be read" };
+    first.map_or(none.to_owned(), |at| format!("the first expires at {}", time(at)))
 }
 
 fn balancers(cluster: &Observations, report: &mut Report) -> String {

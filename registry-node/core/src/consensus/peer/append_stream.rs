@@ -34,6 +34,11 @@ impl AppendStream {
         Self { lease, open: None }
     }
 
+    /// Makes the next append open a new stream.
+    pub fn close(&mut self) {
+        self.open = None;
+    }
+
     /// Sends an append and returns the peer's response. Calls `client` only to open a new stream.
     pub async fn append(
         &mut self,

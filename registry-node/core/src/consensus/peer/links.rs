@@ -14,6 +14,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+/// How often a call that is under way looks at the state of its link.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 /// What crosses the link to a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkState {
@@ -97,6 +100,16 @@ impl Links {
 
     pub fn needs_small_packets(&self, id: u64) -> bool {
         self.links().get(&id).is_some_and(|link| link.state == LinkState::SmallPackets)
+    }
+
+    /// Waits until the link to node `id` needs small packets. A large message that is under way will never arrive then.
+    pub async fn await_small_packets(&self, id: u64) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if self.needs_small_packets(id) {
+                return;
+            }
+        }
     }
 
     /// Records that an append to node `id` has timed out.

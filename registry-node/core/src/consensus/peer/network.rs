@@ -123,6 +123,7 @@ impl Network {
             answered: Instant::now(),
             batch_size: BatchSize::default(),
             warned: None,
+            small_packets: false,
         }
     }
 
@@ -193,6 +194,8 @@ pub struct Link {
     batch_size: BatchSize,
     /// When slow appends were last logged.
     warned: Option<Instant>,
+    /// Whether the link needed small packets at the last append.
+    small_packets: bool,
 }
 
 impl Link {
@@ -302,9 +305,20 @@ impl RaftNetworkV2<Types> for Link {
             entries,
             leader_commit: request.leader_commit.as_ref().map(to_log_id),
         };
+        let links = self.network.0.peers.links();
+        if self.small_packets != links.needs_small_packets(self.id) {
+            self.small_packets = !self.small_packets;
+            self.append_stream.close();
+        }
         let sent = async {
             let client = || self.network.client(self.id, &self.peer, self.purpose);
-            let answer = self.append_stream.append(client, call).await;
+            let answer = tokio::select! {
+                biased;
+                answer = self.append_stream.append(client, call) => answer,
+                () = links.await_small_packets(self.id), if replicates && !self.small_packets => {
+                    Err(Status::unavailable("large packets are lost"))
+                }
+            };
             if replicates {
                 self.network.0.refusals.note(self.id, &answer);
             }
