@@ -30,8 +30,8 @@ use super::{
 /// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1. Version 3
 /// adds those of level 2, and appends the identity to both and the guard to a proposal. Version 4 adds the
 /// variant of level 3, and appends the foreign part of the spec to both. Version 5 adds the variants of level 4, and
-/// versions 6 to 8 those of levels 5 to 7.
-const VERSION: u16 = 8;
+/// versions 6 to 9 those of levels 5 to 8.
+const VERSION: u16 = 9;
 
 /// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
 /// differently, needs the next level. It must not be replicated until
@@ -70,6 +70,7 @@ pub const LEVEL_8: u32 = 8;
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let (identity, foreign) = (proposal.cause.identity.as_str(), proposal.command.foreign());
     let version = match proposal.command {
+        Command::Keys(ref command) if matches!(**command, KeyCommand::SetRemaining { .. }) => 9,
         Command::Keys(_) => 8,
         Command::CreateToken { ref token, .. } if token.grants.needs_level_7() => 8,
         _ if foreign.and_then(Foreign::level_4_feature).is_some() => 5,

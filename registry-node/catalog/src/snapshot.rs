@@ -23,9 +23,9 @@ use super::{
 };
 
 /// The newest snapshot version. Version 2 adds removed nodes, and its hash covers the whole catalog. The hash of version
-/// 1 covers only the revision and records. Versions 3 to 9 add the items of feature levels 1 to 7.
+/// 1 covers only the revision and records. Versions 3 to 10 add the items of feature levels 1 to 8.
 /// A catalog is written with the lowest version from 2 that has all of its items.
-const VERSION: u16 = 9;
+const VERSION: u16 = 10;
 
 /// An error in restoring a catalog from snapshot chunks.
 #[derive(Debug, thiserror::Error)]

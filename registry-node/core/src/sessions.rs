@@ -1,9 +1,13 @@
 //! Times sessions and lock delays on the leader, and proposes their expiry. It also ends the sessions of tokens that are
 //! no longer valid.
 //!
-//! A renewal needs no log entry. It is acknowledged only under the leader lease, and every later leader starts all
-//! timers again, so a session lasts for its lifetime after the renewal was sent. An expiry names its term, so the
-//! catalog refuses a late one from a deposed leader. Unlike leases, sessions have no brake on mass expiry.
+//! A renewal is acknowledged only under the leader lease, and usually needs no log entry. A later leader starts the
+//! timer again, so a session lasts for its lifetime after the renewal was sent. An expiry names its term, so the catalog
+//! refuses a late one from a deposed leader. Unlike leases, sessions have no brake on mass expiry.
+//!
+//! Frequent elections would then keep a timer from ever ending. The leader therefore records the remaining time of lock
+//! delays and of overdue sessions, and a later leader continues from there. A renewal of such a session is acknowledged
+//! only once the removal of its record is committed.
 
 mod deadlines;
 pub(crate) mod orphans;
@@ -16,14 +20,14 @@ use std::{
 use failpoints::Bug;
 use futures_util::future::try_join_all;
 use registry_catalog::{
-    Outcome, Proposal,
+    Catalog, LEVEL_8, Outcome, Proposal,
     keys::{EXPIRE_MAX, KeyCommand, KeyResult, Session, Timer},
 };
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use self::deadlines::Deadlines;
+use self::deadlines::{Deadlines, Listed, Record};
 use crate::{
     audit::AuditLog,
     cause::registry_cause,
@@ -42,6 +46,8 @@ pub(crate) struct SessionKeeper {
     metrics: Arc<Metrics>,
     /// `None` unless this node is the leader.
     table: Mutex<Option<Table>>,
+    /// Held from the choice of remaining times until their proposal has ended, so that they enter the log in that order.
+    recording: tokio::sync::Mutex<()>,
 }
 
 /// The leader's state for one term.
@@ -54,21 +60,27 @@ struct Table {
 
 impl SessionKeeper {
     pub fn new(consensus: Consensus, watchable: WatchableStore, metrics: Arc<Metrics>) -> Self {
-        Self { consensus, watchable, metrics, table: Mutex::default() }
+        Self { consensus, watchable, metrics, table: Mutex::default(), recording: Default::default() }
     }
 
     /// Renews a session as the confirmed leader of `term`. Returns `false` if it has ended or is expiring.
     pub async fn renew(&self, term: u64, id: &str) -> Result<bool, Error> {
-        let found = self.with_table(term, |table| {
-            let Some(session) = self.session(id) else { return false };
-            let timer = Timer::Session(session.id.clone());
-            session
-                .spec
-                .lifetime()
-                .is_none_or(|lifetime| table.deadlines.renew(timer, Instant::now() + lifetime))
+        let timer = Timer::Session(id.into());
+        let record = self.with_table(term, |table| {
+            // The table must know the records of earlier leaders.
+            if table.revision.is_none() {
+                self.sync(table);
+            }
+            match self.session(id)?.spec.lifetime() {
+                Some(lifetime) => table.deadlines.renew(timer.clone(), lifetime, Instant::now()),
+                None => Some(Record::None),
+            }
         })?;
+        if record == Some(Record::Outdated) && !failpoints::is(Bug::RenewalKeepsRecord) {
+            Box::pin(self.remove_remaining(term, &timer)).await?;
+        }
         self.consensus.await_lease(term).await?;
-        Ok(found)
+        Ok(record.is_some())
     }
 
     /// Expires the timers that are due. On any node, it also wakes the calls that wait for keys while the node cannot
@@ -90,10 +102,10 @@ impl SessionKeeper {
                 sleep(TICK).await;
                 // Orphans go first, so that an expiry cannot hand a lock to one of them.
                 let orphans = self.end_orphans(audit.get()).await;
-                match orphans.and(self.expire(audit.get()).await) {
+                match orphans.and(self.expire(audit.get()).await).and(self.record_remaining().await) {
                     Ok(()) | Err(Error::NoLeader) => {}
                     Err(error) => {
-                        warn!(%error, "failed to expire sessions or lock delays, will retry");
+                        warn!(%error, "failed to expire or record sessions or lock delays, will retry");
                         sleep(RETRY_PAUSE).await;
                     }
                 }
@@ -127,13 +139,53 @@ impl SessionKeeper {
                 _ => None,
             }));
             let command = KeyCommand::Expire { term, timers: timers.to_vec() };
-            let proposal = Proposal::new(command.into(), registry_cause("the time has run out").now());
-            let Outcome::Keys(outcome) = self.consensus.propose_here(proposal).await?.outcome else {
-                return Err(Error::NoLeader);
-            };
-            sessions.iter().for_each(|session| self.record(session, outcome.revision, audit));
+            let revision = self.propose(command, "the time has run out").await?;
+            sessions.iter().for_each(|session| self.record(session, revision, audit));
         }
         Ok(())
+    }
+
+    /// Commits the remaining times that are due to be recorded, as many as fit in one command.
+    async fn record_remaining(&self) -> Result<(), Error> {
+        let term = self.consensus.confirmed_term().ok_or(Error::NoLeader)?;
+        if self.watchable.read(Catalog::feature_level) < LEVEL_8 {
+            return Ok(());
+        }
+        let _recording = self.recording.lock().await;
+        let due = self.with_table(term, |table| table.deadlines.take_due(EXPIRE_MAX, Instant::now()))?;
+        if due.is_empty() {
+            return Ok(());
+        }
+        let millis = |time: Duration| u32::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
+        let timers = due.iter().map(|due| (due.timer.clone(), Some(millis(due.remaining)))).collect();
+        match self.propose(KeyCommand::SetRemaining { term, timers }, "time has passed").await {
+            // Renewals must not come to depend on a log that takes no entries.
+            Err(Error::DiskFull { .. } | Error::Overloaded { .. }) => {
+                self.with_table(term, |table| table.deadlines.refused(&due))
+            }
+            result => result.map(drop),
+        }
+    }
+
+    /// Commits the removal of the record of `timer`, and of the other sessions that wait for the same.
+    async fn remove_remaining(&self, term: u64, timer: &Timer) -> Result<(), Error> {
+        let _recording = self.recording.lock().await;
+        let outdated = self.with_table(term, |table| table.deadlines.outdated_with(timer, EXPIRE_MAX))?;
+        if outdated.is_empty() {
+            return Ok(());
+        }
+        let timers = outdated.iter().map(|timer| (timer.clone(), None)).collect();
+        self.propose(KeyCommand::SetRemaining { term, timers }, "the session was renewed").await?;
+        self.with_table(term, |table| outdated.iter().for_each(|timer| table.deadlines.removed(timer)))
+    }
+
+    /// Commits a command that names this leader's term, and returns the store's revision.
+    async fn propose(&self, command: KeyCommand, why: &str) -> Result<u64, Error> {
+        let proposal = Proposal::new(command.into(), registry_cause(why).now());
+        match self.consensus.propose_here(proposal).await?.outcome {
+            Outcome::Keys(outcome) => Ok(outcome.revision),
+            _ => Err(Error::NoLeader),
+        }
     }
 
     /// Ends the sessions whose token is no longer valid.
@@ -170,13 +222,20 @@ impl SessionKeeper {
         let is_first = table.revision.is_none();
         let changed = self.watchable.read_keys(|keys, _| {
             let revision = keys.timers_revision();
-            (table.revision.replace(revision) != Some(revision)).then(|| Vec::from_iter(keys.timers()))
+            // Later records are this leader's own.
+            let listed = |(timer, length)| Listed {
+                remaining: if is_first { keys.remaining(&timer) } else { None },
+                timer,
+                length,
+            };
+            (table.revision.replace(revision) != Some(revision))
+                .then(|| Vec::from_iter(keys.timers().map(listed)))
         });
         let Some(mut timers) = changed else { return };
         if is_first && failpoints::is(Bug::NoSessionGrace) {
-            timers.iter_mut().for_each(|(_, length)| *length = Duration::ZERO);
+            timers.iter_mut().for_each(|listed| listed.remaining = Some(Duration::ZERO));
         }
-        table.deadlines.sync(timers, Instant::now());
+        table.deadlines.sync(timers, is_first, Instant::now());
     }
 
     fn session(&self, id: &str) -> Option<Arc<Session>> {

@@ -31,7 +31,7 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::DrainSkipsSilent => 200,
         Bug::KeyWatchSkipsDeletes | Bug::FenceRestarts => 50,
         Bug::StaleKeyRead | Bug::KeysNotLoaded => 200,
-        Bug::NoSessionGrace => 300,
+        Bug::NoSessionGrace | Bug::RenewalKeepsRecord => 300,
         Bug::VoteNotPersisted => 500,
         Bug::ReadPointReused => 1_000,
         // These bugs are in sled's files, the watch client or the balancer.

@@ -1,5 +1,6 @@
-//! The key workload: clients of registers, watchers, and contenders for a lock. `key_checker` checks their history.
+//! The key workload: clients of registers, watchers, contenders for a lock and owners of long sessions. `key_checker` checks their history.
 
+mod lifetimes;
 mod locks;
 mod registers;
 
@@ -51,6 +52,12 @@ impl Keys {
             clients.push((
                 "a watcher of keys",
                 tokio::spawn(registers::watch(actor.fork(number), history.clone())),
+            ));
+        }
+        for number in [1_031, 1_032] {
+            clients.push((
+                "the owner of a long session",
+                tokio::spawn(lifetimes::renew_late(actor.fork(number))),
             ));
         }
         Some(Self { history, stop, clients })

@@ -577,7 +577,7 @@ impl World {
         }
     }
 
-    /// V1 to V6: after all faults end, the key workload makes its final calls, and its history is valid.
+    /// V1 to V7: after all faults end, the key workload makes its final calls, and its history is valid.
     async fn check_keys(&mut self, keys: &Keys) {
         self.end_all_faults();
         keys.stop();

@@ -190,6 +190,7 @@ fn key_command(command: &KeyCommand) -> Value {
             json!({ "key": key, "session": session })
         }
         KeyCommand::Expire { term, timers } => json!({ "term": term, "timers": timers }),
+        KeyCommand::SetRemaining { term, timers } => json!({ "term": term, "remaining_ms": timers }),
         KeyCommand::Stage { upload, .. } | KeyCommand::Commit { upload, .. } => {
             json!({ "upload": format!("{upload:016x}") })
         }

@@ -94,6 +94,8 @@ bugs! {
     FenceRestarts = "fence-restarts",
     /// A new leader treats every session as just expired instead of restarting its time.
     NoSessionGrace = "no-session-grace",
+    /// A renewal is acknowledged although the catalog still has the session's earlier remaining time.
+    RenewalKeepsRecord = "renewal-keeps-record",
 }
 
 impl Display for Bug {

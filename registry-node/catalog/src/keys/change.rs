@@ -185,6 +185,7 @@ impl<'a> Change<'a> {
         for event in batch.events.iter().filter(|event| event.entry.is_none()) {
             keys.note_deletion(&event.key, batch.revision);
         }
+        batch.ended.iter().for_each(|timer| keys.set_remaining(timer, None));
         if !batch.started.is_empty() || !batch.ended.is_empty() {
             keys.head.timers_revision = batch.revision;
         } else if !is_due {

@@ -39,7 +39,8 @@ impl Catalog {
         command: &KeyCommand,
         identity: &str,
     ) -> (Outcome, Option<KeyBatch>) {
-        let (result, batch) = if let KeyCommand::Expire { term, .. } = command
+        let (result, batch) = if let KeyCommand::Expire { term, .. } | KeyCommand::SetRemaining { term, .. } =
+            command
             && *term != entry_term
             && !failpoints::is(Bug::ExpireUnchecked)
         {
@@ -115,6 +116,10 @@ impl Change<'_> {
             KeyCommand::Expire { timers, .. } => KeyResult::Ended {
                 found: timers.iter().fold(false, |found, timer| self.expire(timer) | found),
             },
+            KeyCommand::SetRemaining { timers, .. } => {
+                timers.iter().for_each(|(timer, ms)| self.keys.set_remaining(timer, *ms));
+                KeyResult::Done(Vec::new())
+            }
             KeyCommand::EndDelay { key } => KeyResult::Ended { found: self.end_delay(key) },
             KeyCommand::EndWait => KeyResult::Ended { found: self.end_wait() },
             KeyCommand::Resume { revision, lifetime_ms, now_us } => {

@@ -19,6 +19,8 @@ enum Item {
     Delay(Key, Span),
     Waiter(Waiter),
     Part(Key, Value),
+    /// Since feature level 8.
+    Remaining(Key, u32),
 }
 
 impl Keys {
@@ -32,6 +34,7 @@ impl Keys {
             .chain(self.delays.iter().map(|(key, span)| Item::Delay(key.clone(), *span)))
             .chain(self.waiters.iter().map(|(_, waiter)| Item::Waiter(waiter.clone())))
             .chain(self.parts.iter().map(|(name, part)| Item::Part(name.clone(), part.clone())))
+            .chain(self.remaining.iter().map(|(name, ms)| Item::Remaining(name.clone(), *ms)))
             .map(|item| envelope::encode(&item))
     }
 
@@ -45,6 +48,7 @@ impl Keys {
             Item::Delay(key, span) => _ = self.add_delay(key, span),
             Item::Waiter(waiter) => self.add_waiter(waiter),
             Item::Part(name, part) => _ = self.parts.insert(name, part),
+            Item::Remaining(name, ms) => _ = self.remaining.insert(name, ms),
         }
         Ok(())
     }

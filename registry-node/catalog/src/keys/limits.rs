@@ -80,6 +80,9 @@ impl KeyCommand {
             }
             KeyCommand::Unlock { key, session } => check_key(key).and(check_session(session)),
             KeyCommand::Expire { timers, .. } => check_size("timers", timers.len(), EXPIRE_MAX, "entries"),
+            KeyCommand::SetRemaining { timers, .. } => {
+                check_size("timers", timers.len(), EXPIRE_MAX, "entries")
+            }
             KeyCommand::Resume { revision, .. } if *revision > REVISION_MAX => {
                 Err(invalid("revision", format!("is {revision}; at most {REVISION_MAX} is allowed")))
             }

@@ -31,6 +31,8 @@ pub struct Keys {
     pub(super) waiters: HashedMap<Waiter>,
     /// The parts of large commands, by upload and index.
     pub(super) parts: HashedMap<Value>,
+    /// The most milliseconds that running timers have left, by [`timer_name`]. A backup has no timers, and so none of these.
+    pub(super) remaining: HashedMap<u32>,
 
     // The other fields follow from those above.
     bytes: u64,
@@ -92,6 +94,15 @@ impl Span {
 /// Joins two names, which have no control characters.
 fn pair(first: &str, second: &str) -> String {
     [first, second].join("\0")
+}
+
+/// Returns the name under which a timer's remaining time is stored. It is frozen.
+fn timer_name(timer: &Timer) -> String {
+    match timer {
+        Timer::Session(id) => pair("session", id),
+        Timer::Delay { revision, ms } => pair("delay", &format!("{revision}.{ms}")),
+        Timer::Wait(revision) => pair("wait", &revision.to_string()),
+    }
 }
 
 impl Keys {
@@ -219,6 +230,11 @@ impl Keys {
             .chain(self.head.wait.map(Span::as_wait))
     }
 
+    /// Returns the most time that `timer` has left, if a leader has recorded that.
+    pub fn remaining(&self, timer: &Timer) -> Option<Duration> {
+        self.remaining.get(&timer_name(timer)).map(|ms| Duration::from_millis((*ms).into()))
+    }
+
     /// Returns the revision at which a timer last started or ended.
     pub fn timers_revision(&self) -> u64 {
         self.head.timers_revision
@@ -226,10 +242,27 @@ impl Keys {
 
     /// Returns this part of the catalog hash, which is 0 until the first write.
     pub(crate) fn hash(&self) -> u64 {
-        let Keys { head, entries, deleted, sessions, delays, waiters, parts, .. } = self;
+        let Keys { head, entries, deleted, sessions, delays, waiters, parts, remaining, .. } = self;
         let maps =
             [entries.hash(), deleted.hash(), sessions.hash(), delays.hash(), waiters.hash(), parts.hash()];
-        if *head == Head::default() && maps == [0; 6] { 0 } else { item_hash(tag::KEYS, &(head, maps)) }
+        if *head == Head::default() && maps == [0; 6] {
+            return 0;
+        }
+        // The last term is 0 below feature level 8, so the nodes of earlier releases get the same hash.
+        item_hash(tag::KEYS, &(head, maps)).wrapping_add(remaining.hash())
+    }
+
+    /// Sets or removes the record of a timer's remaining time. A timer that has ended gets none.
+    pub(super) fn set_remaining(&mut self, timer: &Timer, ms: Option<u32>) {
+        let is_running = || match *timer {
+            Timer::Session(ref id) => self.session(id).is_some(),
+            Timer::Delay { revision, ms } => self.delayed.contains_key(&Span { revision, ms }),
+            Timer::Wait(revision) => self.head.wait.is_some_and(|wait| wait.revision == revision),
+        };
+        match ms.filter(|_| is_running()) {
+            Some(ms) => self.remaining.insert(timer_name(timer).into(), ms),
+            None => self.remaining.remove(&timer_name(timer)),
+        };
     }
 
     /// Sets or removes a key, and returns what it was.

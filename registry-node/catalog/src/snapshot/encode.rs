@@ -9,7 +9,7 @@ use super::{
     items::{HeaderV1, ItemV1},
 };
 use crate::{
-    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, Participant, Record,
+    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, Participant, Record,
     codec::{self, RecordV1},
     tables::Table,
 };
@@ -65,6 +65,9 @@ impl Catalog {
     /// Returns the lowest version from 2 that has all items that this catalog can have.
     fn snapshot_version(&self) -> u16 {
         // From level 3, the level decides, which saves a pass over the items.
+        if self.feature_level >= LEVEL_8 {
+            return 10;
+        }
         if self.feature_level >= LEVEL_7 {
             return 9;
         }

@@ -399,6 +399,41 @@ fn bytes_of_level_7_are_frozen() {
     expect_file!["../golden_level_7.txt"].assert_eq(&frozen.join("\n"));
 }
 
+#[test]
+fn remaining_time_lasts_until_its_removal_or_the_end_of_its_timer() {
+    let mut world = World::new();
+    world.apply(parse("level 8"));
+    world.run(lock("l", "a"));
+    world.run(end("a", false, 0));
+    let [session, other, ended] = ["b", "c", "a"].map(|id| Timer::Session(id.into()));
+    let delay = world.timers.last().cloned().expect("the lock is delayed");
+    let timers = [session.clone(), other.clone(), ended, delay];
+    let set = |term, timers: &[Timer], ms| KeyCommand::SetRemaining {
+        term,
+        timers: timers.iter().map(|timer| (timer.clone(), ms)).collect(),
+    };
+    let recorded = |world: &World| {
+        let keys = restarted(&world.catalog).keys;
+        timers.each_ref().map(|timer| keys.remaining(timer).map(|left| left.as_millis()))
+    };
+    let (hash, revision) = (world.catalog.keys().hash(), world.catalog.keys().revision());
+    let stale = Proposal::new(set(6, &timers, Some(1)).into(), Arc::default());
+    assert_eq!(world.apply(stale), Outcome::Refused(Refusal::StaleTerm));
+
+    world.encoded.clear();
+    world.run(set(7, &timers, Some(900)));
+    assert_eq!(recorded(&world), [Some(900), Some(900), None, Some(900)]);
+    assert!(world.catalog.keys().hash() != hash && world.catalog.keys().revision() == revision);
+    world.run(set(7, &[session], None));
+    let items = world.catalog.keys().encode_items();
+    let frozen = Vec::from_iter(world.encoded.iter().cloned().chain(items).map(|bytes| hex(&bytes)));
+    expect_file!["../golden_remaining_times.txt"].assert_eq(&frozen.join("\n"));
+    assert_eq!(recorded(&world), [None, Some(900), None, Some(900)]);
+    world.run(KeyCommand::Expire { term: 7, timers: vec![other] });
+    world.pass_delays();
+    assert_eq!(recorded(&world), [None; 4]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 

@@ -83,7 +83,7 @@ pub struct Session {
     pub create_rev: u64,
 }
 
-/// Something that ends after a time. The leader measures that time, from the start again after an election.
+/// Something that ends after a time. The leader measures that time, and a new leader continues from the last record of it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
     /// The lifetime of a session.

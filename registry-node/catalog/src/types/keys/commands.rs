@@ -91,6 +91,14 @@ pub enum KeyCommand {
         /// The key.
         key: Key,
     },
+    /// Records the time that timers have left, so that the next leader need not start them again. It takes no revision,
+    /// and needs feature level 8.
+    SetRemaining {
+        /// The term of the leader that measured the times.
+        term: u64,
+        /// The timers, each with its time in milliseconds. `None` removes the record.
+        timers: Vec<(Timer, Option<u32>)>,
+    },
 }
 
 /// One operation of a transaction.
@@ -178,6 +186,7 @@ impl KeyCommand {
             KeyCommand::Stage { .. } => "stage_keys",
             KeyCommand::Commit { .. } => "commit_keys",
             KeyCommand::EndDelay { .. } => "end_lock_delay",
+            KeyCommand::SetRemaining { .. } => "set_remaining_times",
         }
     }
 }

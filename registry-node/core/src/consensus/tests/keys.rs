@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use registry_catalog::{
-    LEVEL_6, LEVEL_7,
-    keys::{Action, Op, SessionId, SessionSpec},
+    LEVEL_6, LEVEL_7, LEVEL_8,
+    keys::{Action, Keys, Op, SessionId, SessionSpec, Timer},
 };
 use tokio::time::{Instant, sleep};
 
@@ -101,4 +101,63 @@ async fn only_a_selected_key_wakes_a_watch() {
 async fn keys_need_every_node_at_their_level() {
     let cluster = Cluster::on(Trio::understanding([LEVEL_7, LEVEL_7, LEVEL_6]).await).await;
     assert!(matches!(put(cluster.registry(cluster.trio.node(1)), "a").await, Err(Error::KeysUnsupported)));
+}
+
+/// Moves the leadership, and returns a registry that is not the new leader's.
+async fn elect(cluster: &Cluster) -> &Registry {
+    let (leader, _) = cluster.roles().await;
+    leader.consensus.transfer(None).await.expect("a follower is up to date");
+    cluster.registry(leader)
+}
+
+#[tokio::test(start_paused = true)]
+async fn elections_do_not_restart_a_session_or_a_lock_delay() {
+    const LONG: Duration = Duration::from_secs(30);
+    for (is_delay, term_s) in [(false, 12), (true, 12), (false, 4)] {
+        let cluster = Cluster::start().await;
+        let (leader, follower) = cluster.roles().await;
+        let (registry, began) = (cluster.registry(leader), Instant::now());
+        let holder = session(registry, true, LONG).await;
+        lock(registry, &holder, Duration::ZERO).await.unwrap().expect("it is free");
+        if is_delay {
+            registry.end_session(&holder, false, Caller::default()).await.expect("a quorum");
+        }
+        let is_free = |keys: &Keys| keys.lock_count() == 0 && !keys.is_delayed("job");
+        let mut election = began;
+        while !follower.watchable.read(|catalog| is_free(catalog.keys())) {
+            assert!(began.elapsed() < 2 * LONG, "still unavailable, with terms of {term_s} s");
+            if election.elapsed().as_secs() >= term_s {
+                election = Instant::now();
+                elect(&cluster).await;
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+        assert!(began.elapsed() >= LONG, "free after {:?}", began.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_renewal_outlasts_the_next_election() {
+    let cluster = Cluster::start().await;
+    let (leader, follower) = cluster.roles().await;
+    let id = session(cluster.registry(leader), true, 3 * TTL).await;
+    let recorded =
+        || follower.watchable.read(|catalog| catalog.keys().remaining(&Timer::Session(id.clone())));
+    until("the remaining time is recorded", || recorded().is_some_and(|left| left <= TTL)).await;
+    // The next leader learns of the record only from the catalog.
+    let (registry, sent) = (elect(&cluster).await, Instant::now());
+    registry.renew_session(&id).await.expect("it is alive");
+    elect(&cluster).await;
+    until("the session expires", || follower.watchable.read(|catalog| catalog.keys().session(&id).is_none()))
+        .await;
+    assert!(sent.elapsed() >= 3 * TTL, "{:?}", sent.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn remaining_times_need_every_node_at_their_level() {
+    let cluster = Cluster::on(Trio::understanding([LEVEL_8, LEVEL_8, LEVEL_7]).await).await;
+    let (leader, _) = cluster.roles().await;
+    let id = session(cluster.registry(leader), true, TTL).await;
+    sleep(TTL * 3 / 4).await;
+    assert_eq!(leader.watchable.read(|catalog| catalog.keys().remaining(&Timer::Session(id))), None);
 }
