@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `calls` | The calls of `proto/calls.yaml`. Each parses a request, calls the caller's `Registry` and builds the response. |
 //! | `observe`, `auth`, `deadline`, `origin` | The middleware around every request |
+//! | `priority` | Which requests an overloaded node holds back |
 //! | `request`, `url`, `suspicious` | Reading a request, and checking a registration |
 //! | `convert`, `paging`, `watch`, `scrape` | Wire messages, pages of lists, the gRPC stream of changes, and the metrics |
 //! | `health`, `reflection`, `ui` | The standard gRPC services and the web interface |
@@ -18,6 +19,7 @@ mod health;
 mod observe;
 mod origin;
 mod paging;
+mod priority;
 mod reflection;
 mod request;
 mod scrape;
@@ -46,7 +48,10 @@ use registry_core::{
 };
 
 use self::calls::Served;
-pub use self::{auth::credential, origin::check as check_origin, request::read, startup::Startup};
+pub use self::{
+    auth::credential, origin::check as check_origin, priority::is_sheddable_read, request::read,
+    startup::Startup,
+};
 use crate::http::{
     connection::is_grpc,
     error,

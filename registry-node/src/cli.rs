@@ -129,7 +129,7 @@ pub struct Args {
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Limits")]
 pub struct LimitArgs {
-    /// Maximum connections per client port. The open file limit may reduce it
+    /// Maximum connections per client port. One address may have fifteen sixteenths of them. The open file limit may reduce it
     #[arg(long, env = "REGISTRY_CONNECTIONS_MAX", default_value_t = 8_192, value_parser = at_least(1))]
     pub connections_max: u64,
     /// Maximum connections on the peer port. A node needs five connections to each peer

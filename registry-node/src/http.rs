@@ -3,7 +3,8 @@
 //! | Module | Job |
 //! |---|---|
 //! | `serve`, `connection`, `handler`, `write_buffer` | Running connections, and passing each request to a handler |
-//! | `overload`, `slow_consumer` | Rejecting excess connections and streams, and disconnecting clients that stop reading |
+//! | `slots`, `overload`, `slow_consumer` | Rejecting excess connections and streams, and disconnecting clients that stop reading |
+//! | `shedding` | Holding back handshakes and reads while the node is short of CPU time |
 //! | `input`, `warnings` | Reading the fields of a REST request, and reporting those that were ignored |
 //! | `error`, `reply`, `event_source` | Errors as gRPC statuses, as problem details and for browsers' watches |
 //! | `compression` | Compressing responses |
@@ -17,6 +18,8 @@ pub mod input;
 pub mod overload;
 pub mod reply;
 pub mod serve;
+pub mod shedding;
+pub mod slots;
 pub mod slow_consumer;
 pub mod warnings;
 mod write_buffer;

@@ -65,7 +65,7 @@ pub struct Metrics {
     quarantined: IntGauge,
     /// Open watch streams and long polls.
     watchers: IntGauge,
-    /// Connections and streams (watches and pipelines) refused at a limit, by limit: `connections`, `streams`.
+    /// Connections, streams (watches and pipelines) and reads refused at a limit, by limit.
     limit_refusals: IntCounterVec,
     /// The estimated memory use of the event history.
     watch_ring_bytes: IntGauge,
@@ -143,7 +143,7 @@ impl Metrics {
             "Clients that were refused because a limit was reached",
             &["limit"],
         );
-        for limit in ["connections", "streams"] {
+        for limit in ["connections", "address_connections", "streams", "cpu"] {
             limit_refusals.with_label_values(&[limit]);
         }
         let deploy_seconds =

@@ -26,7 +26,7 @@ use tracing::debug;
 pub use self::{recursors::LOOKUPS_MAX, socket::Socket};
 use self::{resolver::Resolver, socket::Path};
 use super::Context;
-use crate::http::serve::accept;
+use crate::http::{serve::accept, slots::Slots};
 
 /// Maximum number of TCP connections. Each uses a file descriptor and up to 64 KiB for a response.
 pub const TCP_CONNECTIONS_MAX: usize = 256;
@@ -73,19 +73,20 @@ async fn serve_udp(mut socket: Socket, resolver: &Resolver) {
 
 /// Accepts connections. They end when this future is dropped.
 async fn serve_tcp(listener: TcpListener, resolver: &Arc<Resolver>) {
-    let mut connections = JoinSet::new();
+    let (mut connections, slots) = (JoinSet::new(), Slots::new(TCP_CONNECTIONS_MAX));
     loop {
         let (stream, peer) = accept(&listener).await;
         while connections.try_join_next().is_some() {}
-        if connections.len() >= TCP_CONNECTIONS_MAX {
+        let Ok(slot) = slots.take(peer.ip()) else {
             resolver.note_limit("dns_connections", TCP_CONNECTIONS_MAX);
             continue;
-        }
+        };
         let resolver = resolver.clone();
         connections.spawn(async move {
             if let Err(error) = serve_connection(stream, peer.ip(), &resolver).await {
                 debug!(%peer, %error, "a DNS connection ended");
             }
+            drop(slot);
         });
     }
 }

@@ -56,9 +56,9 @@ pub async fn run<F: Future<Output = Response>>(
             return reply::refuse(grpc, Code::PermissionDenied, problem);
         }
         let Ok(permit) = permit.transpose() else {
-            let max = api.limits.streams_per_connection_max as usize;
-            api.refusals.note(Limit::Streams, max);
-            return overload::refuse(grpc, Limit::Streams, max);
+            let limit = Limit::Streams(api.limits.streams_per_connection_max as usize);
+            api.refusals.note(limit);
+            return overload::refuse(grpc, limit);
         };
         let response = encoding.apply(warnings::report(next(request)).await).await;
         let response =

@@ -5,6 +5,7 @@
 //! [`REJECTION_TIMEOUT`], and the rest are closed. All rejections are counted, and one is logged per [`LOG_EVERY`].
 
 use std::{
+    net::IpAddr,
     pin::Pin,
     sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll},
@@ -40,41 +41,57 @@ pub const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Minimum interval between log lines about one limit.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// A connection-level limit.
+/// A limit that makes the node refuse clients.
 #[derive(Clone, Copy, Debug)]
 pub enum Limit {
     /// Connections per port.
-    Connections,
+    Connections(usize),
+    /// The share of those connections that one address may have.
+    AddressShare(usize),
     /// Streams per connection.
-    Streams,
+    Streams(usize),
+    /// The node's CPU time.
+    Cpu,
 }
 
 impl Limit {
     /// Returns the metric label value.
     fn label(self) -> &'static str {
         match self {
-            Limit::Connections => "connections",
-            Limit::Streams => "streams",
+            Limit::Connections(_) => "connections",
+            Limit::AddressShare(_) => "address_connections",
+            Limit::Streams(_) => "streams",
+            Limit::Cpu => "cpu",
         }
     }
 
-    fn flag(self) -> &'static str {
+    /// Names the limit in the log, and returns its value.
+    fn setting(self) -> (&'static str, Option<usize>) {
         match self {
-            Limit::Connections => "--connections-max",
-            Limit::Streams => "--streams-per-connection-max",
+            Limit::Connections(max) => ("--connections-max", Some(max)),
+            Limit::AddressShare(max) => ("the share of one address in --connections-max", Some(max)),
+            Limit::Streams(max) => ("--streams-per-connection-max", Some(max)),
+            Limit::Cpu => ("CPU time", None),
         }
     }
 
     /// Returns the error for a client that exceeds this limit.
-    fn error(self, max: usize) -> Error {
+    fn error(self) -> Error {
         let what = match self {
-            Limit::Connections => {
+            Limit::Connections(max) => {
                 format!("connections: the limit for this port is {max}; close some, or use another node")
             }
-            Limit::Streams => {
+            Limit::AddressShare(max) => format!(
+                "connections from this address: the limit for this port is {max}, and the last ones are kept for other \
+                 addresses; close some, or use another node"
+            ),
+            Limit::Streams(max) => {
                 format!(
                     "watches and pipelines on this connection: the limit is {max}; open another connection"
                 )
+            }
+            Limit::Cpu => {
+                "reads: this node is short of CPU time; retry later, or use another node".to_owned()
             }
         };
         Error::Consensus(consensus::Error::Overloaded { what })
@@ -95,32 +112,44 @@ impl Refusals {
     }
 
     /// Records one rejection.
-    pub fn note(&self, limit: Limit, max: usize) {
+    pub fn note(&self, limit: Limit) {
+        self.note_from(limit, None);
+    }
+
+    /// Like [`Refusals::note`], and logs the client's address.
+    pub fn note_from(&self, limit: Limit, from: Option<IpAddr>) {
         let refused = self.metrics.refused(limit.label());
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.is_none_or(|at| at.elapsed() >= LOG_EVERY) {
             *logged = Some(Instant::now());
-            warn!(limit = limit.flag(), max, refused, "rejecting clients: a limit is reached");
+            let (limit, max) = limit.setting();
+            warn!(
+                limit,
+                max,
+                refused,
+                from = from.map(tracing::field::display),
+                "rejecting clients: a limit is reached"
+            );
         }
     }
 }
 
 /// Builds the error response for `limit` in the protocol of the request.
-pub fn refuse(grpc: bool, limit: Limit, max: usize) -> Response {
-    reply::reject(grpc, &limit.error(max))
+pub fn refuse(grpc: bool, limit: Limit) -> Response {
+    reply::reject(grpc, &limit.error())
 }
 
 /// Returns whether `path` is a probe or metrics path. These are served even over the connection limit, so that a
 /// supervisor does not restart a node that is only busy.
-fn is_probe_path(path: &str) -> bool {
+pub fn is_probe_path(path: &str) -> bool {
     matches!(path, "/livez" | "/healthz" | "/readyz" | "/metrics")
         || path == "/grpc.health.v1.Health/Check"
         || path.starts_with("/actuator/")
 }
 
 /// Builds the handler for an excess connection, which serves one request and closes. Probes and scrapes are passed to
-/// `handler`. Any other request receives the connection limit error.
-pub fn too_many_connections(max: usize, handler: Handler) -> Handler {
+/// `handler`. Any other request receives the error of `limit`.
+pub fn too_many_connections(limit: Limit, handler: Handler) -> Handler {
     let router: Router = Router::new().fallback(async move |request: Request| {
         if let Some(connection) = Connection::of(request.extensions()) {
             connection.stop.cancel();
@@ -131,7 +160,7 @@ pub fn too_many_connections(max: usize, handler: Handler) -> Handler {
             return response;
         }
         let grpc = is_grpc(request.headers());
-        let mut response = Reconnect::of(&request).apply(refuse(grpc, Limit::Connections, max));
+        let mut response = Reconnect::of(&request).apply(refuse(grpc, limit));
         if request.version() < Version::HTTP_2 {
             // Closing a connection with an unread body resets it, and the client would lose the response.
             flux_body::discard(request.into_body()).await;

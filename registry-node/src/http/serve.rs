@@ -48,6 +48,8 @@ use super::{
     handler::Handler,
     overload::{self, Limit, REJECTION_TIMEOUT, REJECTIONS_MAX, Refusals},
     reply::{self, Problem},
+    shedding::Shedder,
+    slots::{NoSlot, Slots},
     slow_consumer::{StreamExecutor, run_until_stalled},
     write_buffer,
 };
@@ -56,9 +58,10 @@ use super::{
 /// timeout near the heartbeat interval would make requests race with the close.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// HTTP/2 keep-alive interval and timeout. Together they detect a dead client within 7 s.
+/// HTTP/2 keep-alive interval and timeout. Together they detect a dead client within 14 s. A shorter timeout would close
+/// the connections of a slow link, and those of a starved node, which then needs a handshake for each.
 const PING_EVERY: Duration = Duration::from_secs(4);
-const PING_TIMEOUT: Duration = Duration::from_secs(3);
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Send buffer size per stream. A client that stops reading costs this much memory plus one message.
 const SEND_BYTES_MAX: usize = 64 << 10;
@@ -75,8 +78,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Delay after closing an excess connection without a response.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(5);
 
-/// The limits of a port, and its TLS configuration if it has one.
-type Settings = (Arc<Limits>, Option<Arc<Tls>>);
+/// The limits of a port, its TLS configuration if it has one, and the queue for its handshakes.
+type Settings = (Arc<Limits>, Option<Arc<Tls>>, Arc<Shedder>);
 
 /// Serves `handler` on `listener` until `stop` is cancelled. Each connection runs as a task of `tracker` and ends within
 /// the grace period. Connections over the limit receive an error and are counted in `metrics`.
@@ -89,26 +92,36 @@ pub async fn serve(
     tracker: TaskTracker,
 ) {
     let max = settings.0.connections_max;
-    let (permits, rejection_permits) =
-        (Arc::new(Semaphore::new(max)), Arc::new(Semaphore::new(REJECTIONS_MAX)));
-    let (full, refusals) = (overload::too_many_connections(max, handler.clone()), Refusals::new(metrics));
+    let (slots, rejection_permits) = (Slots::new(max), Arc::new(Semaphore::new(REJECTIONS_MAX)));
+    let rejection = |limit| (limit, overload::too_many_connections(limit, handler.clone()));
+    let (full, reserved) = (rejection(Limit::Connections(max)), rejection(Limit::AddressShare(max)));
+    let refusals = Refusals::new(metrics);
     while let Some((stream, peer)) = stop.run_until_cancelled(accept(&listener)).await {
-        if let Ok(permit) = permits.clone().try_acquire_owned() {
-            let serve_client = serve_client(stream, peer, handler.clone(), settings.clone(), stop.clone());
-            tracker.spawn(async move {
-                serve_client.await;
-                drop(permit);
-            });
-            continue;
-        }
-        refusals.note(Limit::Connections, max);
+        let serve_with = |stream, handler: &Handler, stop| {
+            serve_client(stream, peer, handler.clone(), settings.clone(), stop)
+        };
+        let no_slot = match slots.take(peer.ip()) {
+            Ok(slot) => {
+                let serve_client = serve_with(stream, &handler, stop.clone());
+                tracker.spawn(async move {
+                    serve_client.await;
+                    drop(slot);
+                });
+                continue;
+            }
+            Err(no_slot) => no_slot,
+        };
+        let (limit, reject) = if no_slot == NoSlot::PortFull { &full } else { &reserved };
+        refusals.note_from(*limit, Some(peer.ip()));
         let Ok(permit) = rejection_permits.clone().try_acquire_owned() else {
-            // The rejection limit is reached too. Close the connection and pause, to slow down reconnecting clients.
+            // The rejection limit is reached too. A pause slows down reconnecting clients, but also other addresses.
             drop(stream);
-            stop.run_until_cancelled(sleep(REFUSAL_PAUSE)).await;
+            if no_slot == NoSlot::PortFull {
+                stop.run_until_cancelled(sleep(REFUSAL_PAUSE)).await;
+            }
             continue;
         };
-        let serve_client = serve_client(stream, peer, full.clone(), settings.clone(), stop.child_token());
+        let serve_client = serve_with(stream, reject, stop.child_token());
         tracker.spawn(async move {
             let _ = timeout(REJECTION_TIMEOUT, serve_client).await; // closes a connection that sends no request
             drop(permit);
@@ -141,9 +154,15 @@ async fn serve_client(
     stream: TcpStream,
     peer: SocketAddr,
     handler: Handler,
-    (limits, tls): Settings,
+    (limits, tls, shedder): Settings,
     stop: CancellationToken,
 ) {
+    // Without TLS a connection costs little, and its first request may be a heartbeat.
+    if tls.is_some()
+        && stop.run_until_cancelled(Box::pin(shedder.admit_handshake(&stream))).await != Some(true)
+    {
+        return debug!(%peer, "closed a connection before its handshake");
+    }
     let _ = stream.set_nodelay(true); // A failure only increases latency.
     // HTTP/1.1 has no pings, so close the connection when sent data stays unacknowledged. A failure only delays that.
     let _ = SockRef::from(&stream).set_tcp_user_timeout(Some(limits.stall_timeout));

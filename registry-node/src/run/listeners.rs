@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use crate::{
     adapters::{self, Context, HttpAdapter, Settings},
     api, checks,
-    http::{overload::REJECTIONS_MAX, serve::serve},
+    http::{overload::REJECTIONS_MAX, serve::serve, shedding::Shedder},
 };
 
 /// File descriptors reserved for the store, peer connections and the process itself.
@@ -51,8 +51,12 @@ impl Listeners {
             let handler = || adapter.handler(Arc::clone(&context));
             ports.extend(address.map(|address| (what, address, handler())));
         }
+        let shedder = Shedder::new(metrics.clone());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(shedder.clone().run()));
         for (what, address, handler) in ports {
-            let (listener, port) = (listen(what, address).await?, (limits.clone(), config.tls.clone()));
+            let handler = shedder.shed_reads(handler, api::is_sheddable_read);
+            let (listener, port) =
+                (listen(what, address).await?, (limits.clone(), config.tls.clone(), shedder.clone()));
             tasks.spawn(serve(listener, handler, port, metrics.clone(), stop.clone(), tasks.clone()));
         }
         if let Some(address) = settings.dns {

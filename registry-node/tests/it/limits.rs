@@ -17,7 +17,7 @@ use proto::registry::v1::pipeline_request::Call;
 use proto::registry::v1::pipeline_response::Result as CallResult;
 use proto::registry::v1::registry_client::RegistryClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
@@ -286,35 +286,59 @@ async fn connections_of_a_port(cluster: &Cluster) {
         (log.matches("--connections-max").count() as u64) < counted,
         "refusals should not all be logged: {log}"
     );
-    drop(held.pop());
+    held.clear();
     until("a released slot is free", async || {
         call("GET", &format!("{}/v1/services", node.rest), "").await.status == 200
     })
     .await;
 }
 
-/// Opens four connections and checks that each is served. Returns `None` if an earlier connection still holds a slot.
+/// Opens four connections from different addresses. Returns `None` if an earlier connection still holds a slot.
 async fn fill_connection_slots(address: &str) -> Option<Vec<TcpStream>> {
     let mut held = Vec::new();
-    for _ in 0..4 {
-        let (mut one, mut status) = (send_request(address).await, [0; 12]);
-        timeout(TEST_TIMEOUT, one.read_exact(&mut status)).await.expect("timed out").expect("a response");
-        if &status != b"HTTP/1.1 200" {
-            return None;
-        }
-        held.push(one);
+    for host in 2..6 {
+        held.push(served_connection(host, address, "/v1/services").await.ok()?);
     }
     Some(held)
 }
 
-/// Sends a request on a new connection and returns the connection.
-async fn send_request(address: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(address).await.expect("the node should accept the connection");
-    stream
-        .write_all(b"GET /v1/services HTTP/1.1\r\nhost: x\r\n\r\n")
-        .await
-        .expect("the connection should be open");
-    stream
+/// Sends a request on a new connection from 127.0.0.`host`. Returns the connection, or else the whole response.
+async fn served_connection(host: u8, address: &str, path: &str) -> Result<TcpStream, String> {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, host], 0).into()).expect("a loopback address");
+    let stream = socket.connect(address.parse().expect("an address")).await;
+    let (mut stream, mut status) = (stream.expect("the node should accept the connection"), [0; 12]);
+    let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.expect("the connection should be open");
+    timeout(TEST_TIMEOUT, stream.read_exact(&mut status)).await.expect("timed out").expect("a response");
+    if &status == b"HTTP/1.1 200" {
+        return Ok(stream);
+    }
+    let mut rest = String::from_utf8_lossy(&status).into_owned();
+    timeout(TEST_TIMEOUT, stream.read_to_string(&mut rest)).await.expect("timed out").expect("a response");
+    Err(rest)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_address_cannot_take_the_last_connections() {
+    let consul = testkit::ports::free_address();
+    let cluster = Cluster::start(1, &["--connections-max=64", &format!("--consul={consul}")]).await;
+    let node = &cluster.nodes[0];
+    let grpc = node.grpc.trim_start_matches("http://").to_owned();
+    for (address, path) in [(grpc, "/v1/services"), (consul.to_string(), "/v1/catalog/services")] {
+        let mut held = Vec::new();
+        let refusal = loop {
+            match served_connection(2, &address, path).await {
+                Ok(stream) => held.push(stream),
+                Err(response) => break response,
+            }
+        };
+        assert_eq!(held.len(), 60, "{refusal}");
+        assert!(refusal.starts_with("HTTP/1.1 429") && refusal.contains("from this address"), "{refusal}");
+        served_connection(3, &address, path).await.expect("another address is served");
+    }
+    assert_eq!(refusals(&node.rest, "address_connections").await, 2);
+    assert!(node.log().contains("127.0.0.2"), "{}", node.log());
 }
 
 /// The limit applies across all protocols and connections.

@@ -24,7 +24,8 @@ use crate::node::{TEST_TIMEOUT, until};
 
 const WEB: &str = "web.service.consul.";
 /// The documented limit.
-const TCP_CONNECTIONS_MAX: usize = 256;
+/// The share of one address in the 256 connections.
+const TCP_CONNECTIONS_MAX: usize = 240;
 
 fn query(name: &str, kind: RecordType) -> Message {
     let mut message = Message::query();
