@@ -16,7 +16,7 @@ suites_of_path() {
         docs/guides/state.md) echo systemd ;;
         docs/* | README.md | */README.md | LICENSE) ;;
         # The linters, the quick tests and the release suite cover these.
-        balancer/fuzz/* | registry-node/fuzz/* | flux/tests/* | proto/tests/* | cluster/bench/*) ;;
+        balancer/fuzz/* | registry-node/fuzz/* | flux/tests/* | proto/tests/* | cluster/bench/* | cluster/tests/starved/*) ;;
         cluster/tests/acceptance/upgrade.py | cluster/tests/acceptance/released-package.sh | cluster/tests/external/dashboard/*) ;;
         cluster/tests/install/*) echo systemd install ;;
         cluster/tests/acceptance/*) echo acceptance ;;
