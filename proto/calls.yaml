@@ -421,7 +421,7 @@ Logs.ReadLogs:
   label: read_logs
   grant: logs
   limit: stream
-  sdk: { label: deploys, retry: read, waitMs: "3_000" }
+  sdk: { label: deploys, retry: read, waitMs: "4_500" }
   rest:
     GET /v1/services/{service}/logs/{id}: { id: readLogs, summary: Read a supervisor's output, errors: [409] }
 

@@ -338,7 +338,7 @@ impl Control {
     /// Publishes the first catalog from the registry, once the stored routes are there too.
     fn announce_catalog(&mut self, now: Instant) {
         let is_first = self.unacknowledged.is_some() && !self.discovery.received.initialized();
-        if is_first && !self.sources.is_awaited(now) {
+        if is_first && !self.sources.is_awaited(&self.tables, now) {
             self.publish();
             let _ = self.discovery.received.set(());
             self.update_probed();

@@ -72,7 +72,8 @@
 //!
 //! The client sends calls to the leader as soon as a response names it. It discovers the other nodes, and refreshes
 //! the member list about every 30 s once it has created a registration, watch or pipeline. It never drops a configured
-//! endpoint. A call takes at most 5 s across all nodes, unless [`Builder::call_timeout`] sets another limit.
+//! endpoint. A call takes at most 5 s across all nodes, or up to 30 s while a node is alive but slow.
+//! [`Builder::call_timeout`] sets a fixed limit instead.
 //!
 //! The client prefers gRPC and falls back to REST where HTTP/2 is blocked. See [`Transport`]. It does not cache the
 //! catalog on disk.

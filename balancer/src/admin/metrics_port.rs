@@ -137,7 +137,7 @@ async fn scrape(State(port): State<Arc<Port>>, headers: HeaderMap) -> Response {
 }
 
 impl Port {
-    async fn judge(&self, token: &str) -> Verdict {
+    async fn judge(self: &Arc<Self>, token: &str) -> Verdict {
         let hash: [u8; 32] = Sha256::digest(token).into();
         let age = self.verified().get(&hash).map(Instant::elapsed);
         if age.is_some_and(|age| age < VERIFY_INTERVAL) {
@@ -148,9 +148,18 @@ impl Port {
                 let _turn = self.unknown.acquire().await;
                 sleep(UNKNOWN_DELAY).await;
             }
-            Box::pin(self.ask_registry(token)).await
+            // The task outlasts this scrape, so a slow registry's verdict applies to the next one.
+            let (port, token) = (Arc::clone(self), token.to_owned());
+            tokio::spawn(async move { port.record(hash, port.ask_registry(&token).await) }).await
         };
-        let verdict = timeout(VERIFY_TIMEOUT, ask).await.unwrap_or(Verdict::Unverified);
+        match timeout(VERIFY_TIMEOUT, ask).await {
+            Ok(Ok(verdict)) => verdict,
+            _ => self.record(hash, Verdict::Unverified),
+        }
+    }
+
+    /// Remembers the registry's verdict on a token, and returns the one that applies.
+    fn record(&self, hash: [u8; 32], verdict: Verdict) -> Verdict {
         let mut verified = self.verified();
         match verdict {
             Verdict::Invalid => {

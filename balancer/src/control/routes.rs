@@ -10,6 +10,7 @@ use tracing::{info, warn};
 use super::Control;
 use super::record::{Change, Event, Record};
 use super::store::Store;
+use super::tables::Tables;
 use crate::route::Routes;
 
 mod cache;
@@ -68,9 +69,10 @@ impl RouteSources {
         }
     }
 
-    /// Whether the balancer must not count as ready yet, because stored routes are missing.
-    pub fn is_awaited(&mut self, now: Instant) -> bool {
-        if self.is_waiting && *self.wait_until.get_or_insert(now + STORED_ROUTES_WAIT) <= now {
+    /// Whether the balancer must not count as ready yet, because stored routes are missing from `tables`.
+    pub fn is_awaited(&mut self, tables: &Tables, now: Instant) -> bool {
+        let wait = || now + tables.lengthen(STORED_ROUTES_WAIT);
+        if self.is_waiting && *self.wait_until.get_or_insert_with(wait) <= now {
             warn!("the registry has not sent its routes; continuing without them until it does");
             self.is_waiting = false;
         }
@@ -196,7 +198,7 @@ impl Control {
             self.merge_routes(now);
         }
         if let Some(file) = self.sources.next_file.clone()
-            && !self.sources.is_awaited(now)
+            && !self.sources.is_awaited(&self.tables, now)
         {
             self.set_routes(file, now);
         }

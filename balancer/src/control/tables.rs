@@ -1,6 +1,7 @@
 //! Follows tables of the registry for the control task, and reports what the balancer serves of them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use flux_client::certificates::NEW_ROUTES;
 use flux_client::tables::{Position, Problem, ProblemKind, Table, TableUpdate, TableWatch};
@@ -40,6 +41,11 @@ impl Tables {
         participant.report(|report| FEATURES.iter().for_each(|feature| report.support(feature)));
         let (watches, positions, all_problems, problems) = Default::default();
         Tables { client, participant, watches, positions, all_problems, problems }
+    }
+
+    /// Returns the time `usual` of a wait for a table, lengthened if the registry is slow.
+    pub fn lengthen(&self, usual: Duration) -> Duration {
+        flux_client::internal::lengthen(&self.client, usual)
     }
 
     /// Starts following a table, unless it is followed. Its barriers wait for this balancer from now on.

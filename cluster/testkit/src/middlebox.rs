@@ -9,7 +9,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::ports::listen;
 
@@ -46,6 +47,7 @@ struct Shared {
     mode: watch::Sender<Mode>,
     blocks_http2: watch::Sender<bool>,
     is_muted: AtomicBool,
+    delay: watch::Sender<Duration>,
     connections: AtomicUsize,
 }
 
@@ -85,6 +87,11 @@ impl Middlebox {
         self.shared.blocks_http2.send_replace(blocks);
     }
 
+    /// Delays all responses from now on, also on existing connections and in their handshakes.
+    pub fn delay(&self, delay: Duration) {
+        self.shared.delay.send_replace(delay);
+    }
+
     /// Starts or stops discarding responses, also on existing connections. Requests are still forwarded.
     pub fn mute(&self, is_muted: bool) {
         self.shared.is_muted.store(is_muted, Ordering::SeqCst);
@@ -105,9 +112,9 @@ async fn serve(mut client: TcpStream, server: SocketAddr, shared: Arc<Shared>) {
     }
     let Ok(mut server) = TcpStream::connect(server).await else { return };
     let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
-    let requests = carry(from_client, to_server, false, || false);
-    let responses =
-        carry(from_server, to_client, mode == Mode::Trickle, || shared.is_muted.load(Ordering::SeqCst));
+    let requests = carry(from_client, to_server, false, || Some(Duration::ZERO));
+    let delay = || (!shared.is_muted.load(Ordering::SeqCst)).then(|| *shared.delay.borrow());
+    let responses = carry(from_server, to_client, mode == Mode::Trickle, delay);
     // Both sockets outlive this statement, so a black hole keeps them open.
     tokio::select! {
         _ = async { tokio::try_join!(requests, responses) } => return,
@@ -119,22 +126,41 @@ async fn serve(mut client: TcpStream, server: SocketAddr, shared: Arc<Shared>) {
     }
 }
 
+/// Forwards one direction. Each piece is late by `delay`, or is discarded if that is `None`.
 async fn carry(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
     is_slow: bool,
-    discards: impl Fn() -> bool,
+    delay: impl Fn() -> Option<Duration>,
 ) -> io::Result<()> {
-    let mut buffer = vec![0; if is_slow { 512 } else { 64 << 10 }];
-    while let count @ 1.. = from.read(&mut buffer).await? {
-        if !discards() {
-            to.write_all(&buffer[..count]).await?;
+    let (mut buffer, (sender, mut late)) = (vec![0; if is_slow { 512 } else { 64 << 10 }], mpsc::channel(64));
+    let read = async {
+        let sender = sender;
+        while let count @ 1.. = from.read(&mut buffer).await? {
+            if let Some(delay) = delay() {
+                let _ = sender.send((Instant::now() + delay, buffer[..count].to_vec())).await;
+            }
+            if is_slow {
+                sleep(Duration::from_millis(500)).await;
+            }
         }
-        if is_slow {
-            tokio::time::sleep(Duration::from_millis(500)).await;
+        Ok::<(), io::Error>(())
+    };
+    let write = async {
+        while let Some((due, piece)) = late.recv().await {
+            if due > Instant::now() {
+                sleep_until(due).await;
+            }
+            to.write_all(&piece).await?;
         }
+        to.shutdown().await
+    };
+    // What was read before a reset is still delivered.
+    let mut write = std::pin::pin!(write);
+    tokio::select! {
+        read = read => write.await.and(read),
+        written = &mut write => written,
     }
-    to.shutdown().await
 }
 
 /// Keeps the connection open and idle until the mode changes.

@@ -14,6 +14,17 @@ pub(crate) struct Backoff {
     pub(crate) cap: Duration,
 }
 
+/// Returns the pause of a background task after `failures` consecutive failed calls, counted from 1.
+pub fn retry_pause(failures: u32) -> Duration {
+    const BACKGROUND: Backoff = Backoff { base: Duration::from_millis(100), cap: Duration::from_secs(2) };
+    BACKGROUND.wait(failures, &mut fastrand::Rng::new())
+}
+
+/// Returns the timeout of a background task's next call, which is longer if its last call has failed.
+pub(crate) fn retry_timeout(usual: Duration, failures: u32) -> Duration {
+    if failures == 0 { usual } else { 2 * usual }
+}
+
 impl Backoff {
     /// Returns the delay after `failures` consecutive failures, counted from 1. Jitter scales it to between 50% and
     /// 100%, so that clients that failed together do not retry together.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use tokio::sync::{Notify, OnceCell};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::body::Body;
@@ -18,11 +18,13 @@ use tonic::codegen::Service;
 use tonic::transport::{self, Endpoint};
 
 use self::pool::Pool;
-use crate::transport::CONNECT_TIMEOUT;
 use crate::{Client, Instance, Participant, SettingsWatch, Watch};
 
 /// How often a call that has no usable instance checks whether one has left its cooldown.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The timeout for connecting to an instance. On a working network, that takes only a few round trips.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a new channel waits for the settings, which name a version on trial. An old registry has none.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,8 +49,6 @@ pub struct Channel {
 #[derive(Debug)]
 struct Shared {
     service: String,
-    /// How long a call waits for an instance.
-    limit: Duration,
     pool: Mutex<(Pool<Connection>, fastrand::Rng)>,
     changed: Notify,
     participant: Participant,
@@ -88,7 +88,6 @@ impl Client {
         });
         let shared = Arc::new(Shared {
             service: service.to_owned(),
-            limit: self.dispatcher.limit,
             pool: Mutex::default(),
             changed: Notify::new(),
             participant,
@@ -174,9 +173,11 @@ impl Shared {
                 }
             }
         };
-        let connected = timeout_at(Instant::now() + self.limit, attempts).await;
-        connected
-            .map_err(|_| Status::unavailable(format!("service {:?} is unavailable: {failure}", self.service)))
+        let dispatcher = &self.participant.dispatcher;
+        let connected = dispatcher.within(dispatcher.limit, attempts).await;
+        connected.ok_or_else(|| {
+            Status::unavailable(format!("service {:?} is unavailable: {failure}", self.service))
+        })
     }
 
     fn pick(self: &Arc<Self>) -> Option<(InFlight, Connection)> {
@@ -196,8 +197,8 @@ impl Drop for InFlight {
 /// Applies changes of the catalog and the settings. Picks take the same lock, so none can use an instance after its
 /// drain has been acknowledged.
 async fn follow(shared: Weak<Shared>, mut watch: Watch, mut settings: SettingsWatch) {
-    let Some(limit) = shared.upgrade().map(|shared| shared.limit) else { return };
-    let mut first = timeout(SETTINGS_TIMEOUT.min(limit / 2), settings.next()).await.ok();
+    let Some(dispatcher) = shared.upgrade().map(|it| Arc::clone(&it.participant.dispatcher)) else { return };
+    let mut first = dispatcher.within(SETTINGS_TIMEOUT.min(dispatcher.limit / 2), settings.next()).await;
     loop {
         let (update, settings) = match first.take() {
             Some(settings) => (None, Some(settings)),

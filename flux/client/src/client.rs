@@ -14,7 +14,7 @@ use proto::registry::v1 as wire;
 
 pub use self::backup::Backup;
 pub use self::barriers::{ParticipantInfo, ParticipantState};
-pub use self::builder::Builder;
+pub use self::builder::{Builder, SLOW_CALL_TIMEOUT};
 pub use self::tokens::{AuditedHistory, Identity, NewToken, TokenInfo};
 pub use self::traffic::{
     AttemptTally, InstanceTraffic, ServiceTraffic, Traffic, TrafficPoint, TrafficQuery, TrafficSummary,
@@ -240,7 +240,8 @@ impl Client {
     }
 
     /// Returns a client whose only endpoint is `member`, with this client's credentials and the given call timeout. Use it
-    /// for the calls that address one node, such as [`Client::status`].
+    /// for the calls that address one node, such as [`Client::status`]. While a node is slow, `timeout` grows up to this
+    /// client's [limit](Builder::call_timeout).
     ///
     /// # Errors
     ///
@@ -317,7 +318,8 @@ impl Client {
     ///
     /// Nodes are tried in turn until one starts sending. An interrupted download is not resumed.
     pub async fn backup(&self) -> Result<Backup, Error> {
-        Ok(Backup { chunks: self.dispatcher.backup().await?, limit: self.dispatcher.limit })
+        let chunks = self.dispatcher.backup().await?;
+        Ok(Backup { chunks, limit: self.dispatcher.lengthen(self.dispatcher.limit) })
     }
 
     /// Watches `service`, or all services for `None`. See [`Watch`].

@@ -3,6 +3,9 @@
 //! All attempts share one deadline. A write is retried only if the previous attempt certainly had no effect, or if the
 //! write is idempotent. Otherwise the error reports that the outcome is unknown.
 //!
+//! An attempt that is overdue stays open while the next one runs, and the first response counts. A silent node thus costs
+//! little time, and a slow node's work is not lost. `latency` lengthens the timeouts for a node that has proved to be slow.
+//!
 //! A denial ends the call, unless the token file has another token by then. A certificate error may concern only one
 //! node, so it ends the call after each node has been tried once and none has responded.
 
@@ -12,26 +15,33 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
 use proto::registry::v1 as wire;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::attempt_log::AttemptLog;
 use crate::backoff::Backoff;
 use crate::credentials::{Bearer, Credentials};
 use crate::error::Code;
+use crate::latency::{rounded, until};
 use crate::leader_hint::{Node, Nodes, Trust};
 use crate::metrics::Metrics;
-use crate::transport::call::{Call, Message, Reply, Request};
+use crate::transport::call::{Call, Reply, Request};
+use crate::transport::grpc::PING_INTERVAL;
 use crate::transport::{ByteStream, Connections, Failure};
 use crate::{Answer, Error, ErrorKind, Instance, Status, Transport, WriteOptions};
 
 #[cfg(test)]
 mod tests;
 
-/// The maximum timeout of one attempt at an idempotent call. With two of three nodes unresponsive, a call still
+/// The maximum timeout of the first attempt at an idempotent call. With two of three nodes unresponsive, a call still
 /// succeeds within the default timeout of 5 s.
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
+
+/// How long to wait for a node's probe before the next node is tried. It is enough to detect that only REST works.
+const PROBE_WAIT: Duration = Duration::from_millis(1_250);
 
 /// The slowest rate at which a large write still succeeds. A node commits it in parts, one after the other.
 const UPLOAD_BYTES_PER_SECOND: usize = 48 << 10;
@@ -39,6 +49,9 @@ const UPLOAD_BYTES_PER_SECOND: usize = 48 << 10;
 /// The delay after a round in which every node failed. An election takes about half a second.
 pub(crate) const ROUND_BACKOFF: Backoff =
     Backoff { base: Duration::from_millis(50), cap: Duration::from_millis(400) };
+
+/// The delay after a round in which a node was overloaded.
+const OVERLOAD_BACKOFF: Backoff = Backoff { base: Duration::from_millis(50), cap: Duration::from_secs(2) };
 
 /// How often a long-lived client refreshes the member list. Over time, every configured node may be replaced.
 const MEMBER_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
@@ -52,6 +65,8 @@ pub(crate) struct Dispatcher {
     pub(crate) name: String,
     /// The default timeout of a call.
     pub(crate) limit: Duration,
+    /// The length to which a timeout may grow while a node is slow.
+    pub(crate) limit_max: Duration,
     /// Whether the client's own changes to instances carry an idempotency key, and so are repeated.
     pub(crate) numbers_writes: bool,
     nodes: Mutex<Nodes>,
@@ -62,6 +77,19 @@ pub(crate) struct Dispatcher {
     /// Whether the member refresh task has been started.
     refresh_started: AtomicBool,
 }
+
+/// The timeouts of one call.
+#[derive(Clone, Copy)]
+struct Timeouts {
+    /// For the first attempt on each node, if the call is idempotent.
+    attempt: Duration,
+    total: Duration,
+    /// The length to which `total` may grow while a node is slow.
+    total_max: Duration,
+}
+
+/// A request that has been sent.
+type Attempt<'a> = BoxFuture<'a, Result<Reply, Failure>>;
 
 /// The newest revision seen in any response, and its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -86,6 +114,7 @@ impl Dispatcher {
             identity: format!("{name}-{:016x}", fastrand::u64(..)),
             name,
             limit,
+            limit_max: limit,
             numbers_writes: false,
             nodes: Mutex::new(Nodes::new(nodes).with_trust(trust)),
             seen: Mutex::default(),
@@ -96,7 +125,8 @@ impl Dispatcher {
 
     /// Returns a dispatcher for `node` that shares this one's connections and credentials.
     pub(crate) fn sibling(&self, node: Node, limit: Duration) -> Dispatcher {
-        Dispatcher::new(vec![node], Arc::clone(&self.connections), self.name.clone(), limit)
+        let sibling = Dispatcher::new(vec![node], Arc::clone(&self.connections), self.name.clone(), limit);
+        Dispatcher { limit_max: self.limit_max, ..sibling }
     }
 
     /// Returns a dispatcher for the same nodes that opens its own connections.
@@ -105,13 +135,28 @@ impl Dispatcher {
         let configured = nodes.order_configured(Instant::now());
         let dispatcher =
             Dispatcher::new(configured, self.connections.separate(), self.name.clone(), self.limit);
-        Dispatcher { nodes: Mutex::new(nodes), ..dispatcher }
+        Dispatcher { nodes: Mutex::new(nodes), limit_max: self.limit_max, ..dispatcher }
     }
 
     /// Returns whether the node that the next call tries first is known to speak gRPC.
     pub(crate) fn uses_grpc(&self) -> bool {
         let order = self.nodes().order(Instant::now());
         order.first().and_then(|node| self.connections.cached(node)) == Some(Transport::Grpc)
+    }
+
+    /// Returns the timeout `usual`, lengthened if a node is slow.
+    pub(crate) fn lengthen(&self, usual: Duration) -> Duration {
+        self.lengthen_to(usual, self.limit_max)
+    }
+
+    fn lengthen_to(&self, usual: Duration, most: Duration) -> Duration {
+        if usual >= most { usual } else { most.min(usual + self.connections.latencies.allowance()) }
+    }
+
+    /// Awaits `work` for the time `usual`, or longer if a node is slow.
+    pub(crate) async fn within<T>(&self, usual: Duration, work: impl Future<Output = T>) -> Option<T> {
+        let began = Instant::now();
+        until(|| began + self.lengthen(usual), work).await
     }
 
     pub(crate) fn identity(&self) -> &str {
@@ -210,8 +255,8 @@ impl Dispatcher {
         let (client, seq) =
             if self.numbers_writes { self.next_idempotency_key() } else { Default::default() };
         // A longer timeout must also lengthen each attempt, or it could not help with a slow disk.
-        self.call_within(&mut self.credentials().bearer(), &request(client, seq), self.limit, self.limit / 2)
-            .await
+        let timeouts = Timeouts { attempt: self.limit / 2, total: self.limit, total_max: self.limit_max };
+        self.call_within(&mut self.credentials().bearer(), &request(client, seq), timeouts).await
     }
 
     /// Sends `call` with failover, within `limit`.
@@ -239,15 +284,15 @@ impl Dispatcher {
         bytes: usize,
         deadline: Instant,
     ) -> Result<Answer<C::Reply>, Error> {
-        // Errors show the time, so it is rounded.
-        let left_us = deadline.saturating_duration_since(Instant::now()).as_micros() as u64;
-        let left = Duration::from_millis(left_us.div_ceil(10_000) * 10);
+        let left = rounded(deadline.saturating_duration_since(Instant::now()));
         if left.is_zero() {
             return Err(Error::new(Code::Unavailable, exhausted_message(self.limit)));
         }
         let extra = Duration::from_secs((bytes / UPLOAD_BYTES_PER_SECOND) as u64);
-        let (limit, per_attempt) = (left + extra * 2, self.limit * 2 / 5 + extra);
-        self.call_within(&mut self.credentials().bearer(), call, limit, per_attempt).await
+        let (attempt, total) = (self.limit * 2 / 5 + extra, left + extra * 2);
+        // The wait in the client counts towards a timeout that the user has set.
+        let total_max = if self.limit < self.limit_max { self.limit_max + extra * 2 } else { total };
+        self.call_within(&mut self.credentials().bearer(), call, Timeouts { attempt, total, total_max }).await
     }
 
     /// Sends `call` with the token `bearer`. If that is denied and the token file has another one, it replaces `bearer`
@@ -258,18 +303,20 @@ impl Dispatcher {
         call: &C,
         limit: Duration,
     ) -> Result<Answer<C::Reply>, Error> {
-        self.call_within(bearer, call, limit, attempt_timeout(limit)).await
+        let timeouts = Timeouts { attempt: attempt_timeout(limit), total: limit, total_max: self.limit_max };
+        self.call_within(bearer, call, timeouts).await
     }
 
-    /// The only generic step of a call. `per_attempt` is the timeout of each attempt, if the call is idempotent.
+    /// The only generic step of a call.
     async fn call_within<C: Call>(
         &self,
         bearer: &mut Bearer,
         call: &C,
-        limit: Duration,
-        per_attempt: Duration,
+        timeouts: Timeouts,
     ) -> Result<Answer<C::Reply>, Error> {
-        Ok(self.start(bearer, call, limit, per_attempt).await?.map(Message::of::<C>))
+        let Reply { header, message } = self.start(bearer, call, timeouts).await?;
+        self.observe_revision(&header.cluster_id, header.revision);
+        Ok(Answer::new(header, message.of::<C>()))
     }
 
     /// The future is boxed here, because an `async fn` is compiled again in each package that polls it.
@@ -278,45 +325,52 @@ impl Dispatcher {
         &'a self,
         bearer: &'a mut Bearer,
         call: &'a dyn Request,
-        limit: Duration,
-        per_attempt: Duration,
-    ) -> BoxFuture<'a, Result<Answer<Message>, Error>> {
-        Box::pin(self.try_nodes(bearer, call, limit, per_attempt))
+        timeouts: Timeouts,
+    ) -> BoxFuture<'a, Result<Reply, Error>> {
+        Box::pin(self.try_nodes(bearer, call, timeouts))
     }
 
     async fn try_nodes(
         &self,
         bearer: &mut Bearer,
         call: &dyn Request,
-        limit: Duration,
-        per_attempt: Duration,
-    ) -> Result<Answer<Message>, Error> {
-        let deadline = Instant::now() + limit;
+        timeouts: Timeouts,
+    ) -> Result<Reply, Error> {
+        let (began, limit) = (Instant::now(), || self.lengthen_to(timeouts.total, timeouts.total_max));
         let mut attempts = AttemptLog::new(call.policy().is_read_only);
+        let mut overdue = FuturesUnordered::new();
         loop {
             let Some(node) = self.next(call, &attempts.tried) else {
                 let wait = attempts.next_round();
-                if Instant::now() + wait >= deadline || attempts.certificate_error().is_some() {
-                    return Err(attempts.give_up(limit));
+                if began.elapsed() + wait >= limit() || attempts.certificate_error().is_some() {
+                    return Err(attempts.give_up(limit()));
                 }
-                sleep(wait).await;
-                continue;
+                match timeout(wait, late_reply(&mut overdue)).await {
+                    Ok(reply) => return Ok(reply),
+                    Err(_) => continue,
+                }
             };
-            match self.attempt(&node, bearer, call, per_attempt, deadline).await {
-                Ok(Reply { header, message }) => {
-                    self.observe_revision(&header.cluster_id, header.revision);
-                    return Ok(Answer::new(header, message));
-                }
-                Err(failure) if failure.error.is_denial() => {
-                    self.credentials().check_token_file().await;
-                    let replacement = self.credentials().after_denial(bearer, failure.error);
-                    *bearer = replacement.map_err(|error| attempts.finish(error))?;
-                }
-                Err(failure) if should_retry(&failure.error, call) => attempts.record_failure(node, failure),
-                Err(failure) => return Err(attempts.finish(failure.error)),
+            let timeouts = Timeouts { attempt: attempts.timeout_on(&node, timeouts.attempt), ..timeouts };
+            let (failure, open) = tokio::select! {
+                biased;
+                reply = late_reply(&mut overdue) => return Ok(reply),
+                result = self.attempt(&node, bearer.clone(), call, timeouts, began) => match result {
+                    Ok(reply) => return Ok(reply),
+                    Err(failed) => failed,
+                },
+            };
+            overdue.extend(open);
+            if failure.error.is_denial() {
+                self.credentials().check_token_file().await;
+                let replacement = self.credentials().after_denial(bearer, failure.error);
+                *bearer = replacement.map_err(|error| attempts.finish(error))?;
+            } else if should_retry(&failure.error, call) {
+                attempts.record_failure(node, failure);
+            } else {
+                return Err(attempts.finish(failure.error));
             }
-            if Instant::now() >= deadline {
-                return Err(attempts.give_up(limit));
+            if began.elapsed() >= limit() {
+                return Err(attempts.give_up(limit()));
             }
         }
     }
@@ -339,10 +393,17 @@ impl Dispatcher {
 
     /// Opens a backup stream on the first node that responds within the client's timeout.
     pub(crate) async fn backup(&self) -> Result<ByteStream, Error> {
-        let order = self.nodes().order(Instant::now());
+        // A call finds a node that responds, and waits for the connection to a slow one.
+        let began = Instant::now();
+        if let Err(error) = self.call(wire::MembersRequest {}).await
+            && error.is_retryable()
+        {
+            return Err(error);
+        }
+        let (order, limit) = (self.nodes().order(Instant::now()), self.lengthen(self.limit));
         // Each node is tried once, and a single node gets the whole timeout. A third of the timeout is enough to detect
         // that only REST works.
-        let (deadline, part) = (Instant::now() + self.limit, self.limit / order.len().min(3) as u32);
+        let (deadline, part) = (began + limit, limit / order.len().min(3) as u32);
         let mut attempts = AttemptLog::new(true);
         for node in order {
             let attempt_timeout = part.min(deadline.saturating_duration_since(Instant::now()));
@@ -362,7 +423,7 @@ impl Dispatcher {
                     result => result,
                 }
             };
-            match tokio::time::timeout(attempt_timeout, open).await {
+            match timeout(attempt_timeout, open).await {
                 Ok(Ok(chunks)) => return Ok(chunks),
                 Ok(Err(failure)) if failure.error.is_denial() => return Err(failure.error),
                 Ok(Err(failure)) => attempts.record_failure(node, failure),
@@ -372,19 +433,21 @@ impl Dispatcher {
                 ),
             }
         }
-        Err(attempts.give_up(self.limit))
+        Err(attempts.give_up(limit))
     }
 
     /// Returns the body of a GET of `path` from the first configured node, within the client's timeout.
     pub(crate) async fn fetch(&self, path: &str, bearer: &Bearer) -> Result<bytes::Bytes, Error> {
         let node = self.nodes().order_configured(Instant::now()).remove(0);
-        let body = tokio::time::timeout(self.limit, self.connections.rest().get(&node, bearer, path)).await;
-        body.map_err(|_| Error::new(Code::Timeout, format!("no response within {:?}", self.limit)))?
+        let body = self.within(self.limit, self.connections.rest().get(&node, bearer, path)).await;
+        body.ok_or_else(|| Failure::timed_out(self.lengthen(self.limit)).error)?
     }
 
-    /// Returns the transport that reaches `node`, and records any member list received while detecting it.
+    /// Returns the transport that reaches `node`, and records any member list received while detecting it. Fails
+    /// after [`PROBE_WAIT`], but the probe goes on.
     pub(crate) async fn transport_for(&self, node: &Node) -> Result<Transport, Failure> {
-        let detection = self.connections.transport_for(node).await?;
+        let detection = timeout(PROBE_WAIT, self.connections.transport_for(node)).await;
+        let detection = detection.map_err(|_| Failure::no_response(connect_timed_out()))??;
         if let Some(members) = detection.members {
             self.learn(&members);
         }
@@ -395,47 +458,71 @@ impl Dispatcher {
         self.nodes().learn(members.members.iter().filter_map(Node::from_member));
     }
 
-    async fn attempt(
-        &self,
+    /// Makes one attempt at the call that `began` then. An attempt that is overdue is returned with its failure.
+    async fn attempt<'a>(
+        &'a self,
         node: &Node,
-        bearer: &Bearer,
-        call: &dyn Request,
-        per_attempt: Duration,
-        deadline: Instant,
-    ) -> Result<Reply, Failure> {
-        let result = self.send(node, bearer, call, per_attempt, deadline).await;
-        let now = Instant::now();
-        let mut nodes = self.nodes();
-        match &result {
-            Ok(reply) => nodes.answered(node, leader_of(&reply.header).as_ref()),
-            Err(failure) => {
-                if !failure.reached || cannot_serve(&failure.error) || is_exhausted(&failure.error) {
-                    nodes.failed(node, now);
-                }
-                if let Some(leader) = &failure.leader {
-                    nodes.follow(leader);
-                }
+        bearer: Bearer,
+        call: &'a dyn Request,
+        timeouts: Timeouts,
+        began: Instant,
+    ) -> Result<Reply, (Failure, Option<Attempt<'a>>)> {
+        let deadline = || began + self.lengthen_to(timeouts.total, timeouts.total_max);
+        let failed = |failure: Failure, open| {
+            self.note_failure(node, &failure);
+            (failure, open)
+        };
+        // The call is not sent until the transport is known, so any call can still fail over at this point.
+        let transport = match self.connections.cached(node) {
+            Some(transport) => transport,
+            None => timeout_at(deadline().min(Instant::now() + timeouts.attempt), self.transport_for(node))
+                .await
+                .unwrap_or_else(|_| Err(Failure::no_response(connect_timed_out())))
+                .map_err(|failure| failed(failure, None))?,
+        };
+        let (policy, latency, sent) = (call.policy(), self.connections.latencies.of(node), Instant::now());
+        let due = || {
+            let usual = sent + latency.timeout(timeouts.attempt);
+            let due = if policy.is_idempotent { deadline().min(usual) } else { deadline() } + policy.wait();
+            match transport {
+                Transport::Rest => due,
+                // A node answers pings however long the call takes.
+                _ => due.min(latency.heard_at(sent) + PING_INTERVAL + latency.idle_timeout()),
             }
-        }
-        result
+        };
+        let limit = timeouts.total.max(timeouts.total_max).saturating_sub(sent - began) + policy.wait();
+        let mut attempt: Attempt<'a> = Box::pin(self.send(node.clone(), transport, bearer, call, limit));
+        let timer = self.metrics.call(policy.label, transport);
+        let result = until(due, &mut attempt).await;
+        timer.done(matches!(result, Some(Ok(_))));
+        let Some(result) = result else {
+            self.connections.invalidate(node);
+            return Err(failed(Failure::timed_out(rounded(due() - sent)), Some(attempt)));
+        };
+        result.map_err(|failure| failed(failure, None))
     }
 
     async fn send(
         &self,
-        node: &Node,
-        bearer: &Bearer,
+        node: Node,
+        transport: Transport,
+        bearer: Bearer,
         call: &dyn Request,
-        per_attempt: Duration,
-        deadline: Instant,
+        limit: Duration,
     ) -> Result<Reply, Failure> {
-        let late = |_| Err(Failure::no_response(connect_timed_out()));
-        // The call is not sent until the transport is known, so any call can still fail over at this point.
-        let reached_by = deadline.min(Instant::now() + per_attempt.min(ATTEMPT_MAX));
-        let transport = timeout_at(reached_by, self.transport_for(node)).await.unwrap_or_else(late)?;
-        let left = deadline.saturating_duration_since(Instant::now());
-        let left = if call.policy().is_idempotent { left.min(per_attempt) } else { left };
-        let wait = Duration::from_millis(call.policy().wait_ms.into());
-        self.connections.call(node, transport, bearer, call, left + wait).await
+        let reply = self.connections.call(&node, transport, &bearer, call, limit).await?;
+        self.nodes().answered(&node, leader_of(&reply.header).as_ref());
+        Ok(reply)
+    }
+
+    fn note_failure(&self, node: &Node, failure: &Failure) {
+        let mut nodes = self.nodes();
+        if !failure.reached || cannot_serve(&failure.error) || is_exhausted(&failure.error) {
+            nodes.failed(node, Instant::now());
+        }
+        if let Some(leader) = &failure.leader {
+            nodes.follow(leader);
+        }
     }
 
     fn next(&self, call: &dyn Request, tried: &[Node]) -> Option<Node> {
@@ -444,6 +531,16 @@ impl Dispatcher {
             if call.policy().configured_only { nodes.order_configured(now) } else { nodes.order(now) };
         order.into_iter().find(|node| !tried.contains(node))
     }
+}
+
+/// Waits for the first success of the attempts that are overdue. Their failures are already in the log as timeouts.
+async fn late_reply(overdue: &mut FuturesUnordered<Attempt<'_>>) -> Reply {
+    while let Some(result) = overdue.next().await {
+        if let Ok(reply) = result {
+            return reply;
+        }
+    }
+    std::future::pending().await
 }
 
 /// Refreshes the member list periodically until the client is dropped.

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::backoff::{retry_pause, retry_timeout};
 use crate::failover::Dispatcher;
 use crate::{Code, Error};
 
@@ -178,7 +179,7 @@ async fn follow(
             _ = leaves => return left.cancel(),
         }
     }
-    let (mut seq, mut known) = (first.seq, None);
+    let (mut seq, mut known, mut failures) = (first.seq, None, 0u32);
     loop {
         let mut request = reports.borrow_and_update().clone();
         seq += 1;
@@ -186,13 +187,17 @@ async fn follow(
         let is_farewell = request.leaving && !left.is_cancelled();
         (request.seq, request.known_revision) = (seq, known.filter(|_| !is_farewell).unwrap_or(u64::MAX));
         let call = async {
-            let began = Instant::now();
-            let result = dispatcher.call_with_timeout(request, CALL_TIMEOUT).await.and_then(|answer| {
+            let (began, limit) = (Instant::now(), retry_timeout(CALL_TIMEOUT, failures));
+            let result = dispatcher.call_with_timeout(request, limit).await.and_then(|answer| {
                 known = Some(answer.value.revision);
                 convert::assignment(answer.value)
             });
-            let gap =
-                if result.as_ref().is_err_and(|error| !error.is_retryable()) { ERROR_GAP } else { CALL_GAP };
+            failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
+            let next = match &result {
+                Ok(_) => began + CALL_GAP,
+                Err(error) if error.is_retryable() => Instant::now() + retry_pause(failures),
+                Err(_) => began + ERROR_GAP,
+            };
             errors.send_replace(result.as_ref().err().cloned());
             if let Ok(new) = result {
                 if is_farewell {
@@ -200,7 +205,7 @@ async fn follow(
                 }
                 assignments.send_if_modified(|old| old.replace(new.clone()) != Some(new));
             }
-            sleep_until(began + gap).await;
+            sleep_until(next).await;
         };
         tokio::select! {
             biased;

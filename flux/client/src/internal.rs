@@ -1,7 +1,11 @@
 //! What `registryctl` needs beyond the SDK's methods. It is not part of the stable API.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
+pub use crate::backoff::retry_pause;
+pub use crate::client::SLOW_CALL_TIMEOUT;
 use crate::credentials::Bearer;
 pub use crate::credentials::{Secret, Sources, TokenFile, TokenSource};
 pub use crate::env::is_unset;
@@ -11,8 +15,10 @@ pub use crate::leader_hint::is_loopback;
 pub use crate::transport::call::Call;
 use crate::{Answer, Builder, Client, Error};
 
-/// Configures a client that makes one write at a time, and so can number its writes and repeat them.
-pub fn for_operator(mut builder: Builder, credentials: Sources) -> Builder {
+/// Configures a client that makes one write at a time, and so can number its writes and repeat them. While a node is slow,
+/// its timeouts grow up to `slow_timeout`.
+pub fn for_operator(mut builder: Builder, credentials: Sources, slow_timeout: Duration) -> Builder {
+    builder.slow_call_timeout = slow_timeout;
     builder.credentials = credentials;
     builder.numbers_writes = true;
     builder
@@ -26,6 +32,16 @@ pub fn is_endpoint(url: &str) -> bool {
 /// Sends any call with failover, within the client's timeout.
 pub async fn call<C: Call>(client: &Client, request: C) -> Result<Answer<C::Reply>, Error> {
     client.dispatcher.call(request).await
+}
+
+/// Returns the timeout `usual` for a wait that depends on the registry, lengthened if a node is slow.
+pub fn lengthen(client: &Client, usual: Duration) -> Duration {
+    client.dispatcher.lengthen(usual)
+}
+
+/// Awaits `work`, which depends on the registry, for the time `usual`, or longer if a node is slow.
+pub async fn within<T>(client: &Client, usual: Duration, work: impl Future<Output = T>) -> Option<T> {
+    client.dispatcher.within(usual, work).await
 }
 
 /// Returns the actor that is recorded for the client's writes.

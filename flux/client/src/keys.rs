@@ -201,6 +201,6 @@ impl Keys {
     }
 
     fn deadline(&self) -> Instant {
-        Instant::now() + self.shared.dispatcher.limit
+        Instant::now() + self.shared.dispatcher.lengthen(self.shared.dispatcher.limit)
     }
 }

@@ -19,6 +19,7 @@ mod instance;
 #[doc(hidden)]
 pub mod internal;
 mod keys;
+mod latency;
 mod leader_hint;
 mod lock;
 mod log;

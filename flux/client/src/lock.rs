@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 pub use self::guard::LockGuard;
 use self::session::Session;
+use crate::backoff::retry_pause;
 use crate::keys::{Keys, check_key};
 use crate::log::debug;
 use crate::{Code, Error};
@@ -124,13 +125,15 @@ impl Lock {
         last: &'a mut Result<wire::AcquireLockResponse, Error>,
     ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
+            let mut failures = 0u32;
             loop {
                 match &*last {
                     Ok(reply) if reply.acquired => return,
-                    Ok(_) => {}
+                    Ok(_) => failures = 0,
                     Err(error) if error.code() == Code::LeaseLost || error.is_retryable() => {
                         debug!(key = %self.key, %error, "still waiting for the lock");
-                        sleep(POLL_GAP).await;
+                        failures = failures.saturating_add(1);
+                        sleep(retry_pause(failures)).await;
                     }
                     Err(_) => return,
                 }
@@ -165,8 +168,8 @@ impl Lock {
         }
         let create = || Session::create(&self.keys, self.ttl, self.min_hold);
         let session = create().await?;
-        // An election can use up a short lease before the response arrives.
-        if session.lease.is_valid() { Ok(session) } else { create().await }
+        // An election or a slow connection can use up most of the lease before the response arrives.
+        if session.lease.is_fresh() { Ok(session) } else { create().await }
     }
 
     /// Asks for the lock once. Fails with [`Code::LeaseLost`] if the session is over.

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use proto::registry::v1 as wire;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use wire::acknowledge_response::Result as Acknowledged;
 
 pub use self::report::Report;
 use crate::access_failures::AccessFailures;
-use crate::backoff::{Backoff, should_log};
+use crate::backoff::{Backoff, retry_pause, retry_timeout, should_log};
 use crate::credentials::Bearer;
 use crate::failover::Dispatcher;
 use crate::log::{debug, info, warn};
@@ -40,8 +40,8 @@ const LEAVE_TIMEOUT_UNAVAILABLE: Duration = Duration::from_millis(250);
 /// How long a watch waits for the join. A registry that cannot write can often still serve a catalog.
 const JOIN_WAIT: Duration = Duration::from_millis(1_500);
 
-/// The pause after a failed call.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The pause before joining again.
+const REJOIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The pause after an access error.
 const ACCESS_RETRY: Backoff = Backoff { base: Duration::from_millis(200), cap: Duration::from_secs(2) };
@@ -128,7 +128,7 @@ impl Participant {
         }
     }
 
-    /// Leaves the roster, within 2 s. Call it after the last request to an instance has finished.
+    /// Leaves the roster, within 2 s unless a node is slow. Call it after the last request to an instance has finished.
     pub async fn leave(&self) {
         self.shared.leaving.cancel();
         let _ = self.shared.stage.subscribe().wait_for(|stage| *stage == Stage::Left).await;
@@ -170,7 +170,7 @@ impl Task {
                 self.join().await;
                 self.acknowledge_while_joined().await;
                 warn!(id = self.shared.join.id, "no longer on the roster of deploy barriers, joining again");
-                sleep(RETRY_PAUSE).await;
+                sleep(REJOIN_PAUSE).await;
             }
         });
         leaving.run_until_cancelled(participate).await;
@@ -181,7 +181,8 @@ impl Task {
     async fn join(&mut self) {
         loop {
             self.bearer = self.dispatcher.credentials().bearer();
-            match self.dispatcher.call_as(&mut self.bearer, &self.shared.join, CALL_TIMEOUT).await {
+            let limit = retry_timeout(CALL_TIMEOUT, self.failures);
+            match self.dispatcher.call_as(&mut self.bearer, &self.shared.join, limit).await {
                 Ok(_) => break,
                 Err(error) if error.code() == Code::Unimplemented => {
                     if self.shared.stage.send_replace(Stage::Unsupported) != Stage::Unsupported {
@@ -215,7 +216,7 @@ impl Task {
                 Ok(Acknowledged::Accepted) => {
                     (base_seq, self.failures) = (self.seq, 0);
                     self.access_failures.clear("participant");
-                    let _ = timeout(KEEPALIVE_INTERVAL, self.changes()).await;
+                    let _ = timeout_at(now + KEEPALIVE_INTERVAL, self.changes()).await;
                 }
                 Ok(Acknowledged::SendAll | Acknowledged::Unspecified) => {}
                 Ok(Acknowledged::NotJoined) => return,
@@ -228,9 +229,10 @@ impl Task {
     /// Sends the next acknowledgement, with its extension if there is one and the node understands it.
     async fn acknowledge(&mut self, base_seq: u64) -> Result<Acknowledged, Error> {
         let (request, extended) = self.next_request(base_seq);
+        let limit = retry_timeout(CALL_TIMEOUT, self.failures);
         if let Some(mut extended) = extended.filter(|_| Instant::now() >= self.extend_from) {
             extended.acknowledgement = Some(request.clone());
-            match self.dispatcher.call_as(&mut self.bearer, &extended, CALL_TIMEOUT).await {
+            match self.dispatcher.call_as(&mut self.bearer, &extended, limit).await {
                 Err(error) if error.code() == Code::Unimplemented => {
                     self.extend_from = Instant::now() + EXTENSION_PAUSE;
                 }
@@ -246,7 +248,7 @@ impl Task {
                 }
             }
         }
-        Ok(self.dispatcher.call_as(&mut self.bearer, &request, CALL_TIMEOUT).await?.value.result())
+        Ok(self.dispatcher.call_as(&mut self.bearer, &request, limit).await?.value.result())
     }
 
     fn next_request(&mut self, base_seq: u64) -> (wire::AcknowledgeRequest, Option<wire::ReportRequest>) {
@@ -279,7 +281,7 @@ impl Task {
         if should_log(self.failures) {
             warn!(failures = self.failures, %error, "{what}");
         }
-        sleep(if error.is_retryable() { RETRY_PAUSE } else { UNSUPPORTED_PAUSE }).await;
+        sleep(if error.is_retryable() { retry_pause(self.failures) } else { UNSUPPORTED_PAUSE }).await;
     }
 
     async fn leave(&mut self) {

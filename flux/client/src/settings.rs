@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::access_failures::AccessFailures;
+use crate::backoff::retry_pause;
 use crate::deploy_routing::DeployRouting;
 use crate::failover::Dispatcher;
 use crate::log::debug;
@@ -22,9 +23,6 @@ const POLL_WAIT_MS: u32 = 2_000;
 
 /// The minimum interval between polls.
 const POLL_GAP: Duration = Duration::from_millis(20);
-
-/// The pause after a failed poll.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// How often a registry that has no settings or denies access is polled, to notice a change.
 const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(2);
@@ -191,7 +189,7 @@ impl SettingsWatch {
 async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<(String, Settings)>) {
     // The cluster and revision of the last delivery.
     let mut held: Option<(String, u64)> = None;
-    let mut access_failures = AccessFailures::default();
+    let (mut access_failures, mut failures) = (AccessFailures::default(), 0u32);
     loop {
         let next = Instant::now() + POLL_GAP;
         let request = match &held {
@@ -203,6 +201,7 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<(String, Sett
         };
         match call::<wire::ListSettingsRequest, _>(&dispatcher, request).await {
             Ok(answer) => {
+                failures = 0;
                 access_failures.clear("settings");
                 let revision = answer.value.settings_revision;
                 if held
@@ -223,8 +222,13 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<(String, Sett
             }
             Err(error) => {
                 debug!(%error, "failed to read the service settings");
-                sleep(if error.code() == Code::Unimplemented { UNSUPPORTED_PAUSE } else { RETRY_PAUSE })
-                    .await;
+                failures = failures.saturating_add(1);
+                sleep(if error.code() == Code::Unimplemented {
+                    UNSUPPORTED_PAUSE
+                } else {
+                    retry_pause(failures)
+                })
+                .await;
             }
         }
     }

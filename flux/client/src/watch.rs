@@ -16,7 +16,7 @@ use futures_util::{Stream, StreamExt};
 use prometheus::IntGauge;
 use proto::registry::v1 as wire;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::{sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::cursor::{Action, Cursor};
@@ -24,13 +24,14 @@ use crate::access_failures::AccessFailures;
 use crate::backoff::{Backoff, should_log};
 use crate::credentials::Bearer;
 use crate::failover::{Dispatcher, is_exhausted, leader_of};
+use crate::latency::{Latency, STREAM_INTERVAL, until};
 use crate::leader_hint::Node;
 use crate::log::{debug, info, warn};
-use crate::transport::{Failure, STREAM_IDLE_TIMEOUT, grpc};
+use crate::transport::{Failure, grpc};
 use crate::{Error, Participant, Transport, Update, participant};
 
 /// How long a REST poll waits for changes. It matches the progress interval of a gRPC stream.
-const POLL_WAIT: Duration = Duration::from_secs(1);
+const POLL_WAIT: Duration = STREAM_INTERVAL;
 
 /// The minimum interval between polls that return nothing new. It prevents a busy loop against a node that responds
 /// immediately, as one at revision 0 does.
@@ -68,8 +69,9 @@ pub struct WatchStatus {
 /// A stream of changes to one service or to all services. Created by [`Client::watch`](crate::Client::watch).
 ///
 /// Updates arrive in order and without gaps, and the revision never decreases within a cluster. After a connection
-/// failure, or 3 s without data, the watch resumes at its revision, on another node if necessary. It ignores nodes that
-/// are behind that revision. If the missed events are no longer available, it delivers an [`Update::Reset`].
+/// failure, or 3 s without data, the watch resumes at its revision, on another node if necessary. It waits longer for a
+/// node that has shown to be slow, and ignores nodes that are behind that revision. If the missed events are no longer
+/// available, it delivers an [`Update::Reset`].
 ///
 /// A watch never fails. While no node is reachable, it keeps reconnecting and delivers nothing, so the application
 /// keeps its last known instances. Use [`Watch::status`] to detect this. Drop the watch to stop it.
@@ -130,6 +132,7 @@ impl Watch {
             status,
             last_leaderless_move: None,
             tried: Vec::new(),
+            latency: Arc::default(),
             participant,
             access_error: watch::Sender::new(None),
             access_failures: AccessFailures::default(),
@@ -159,6 +162,8 @@ struct WatchTask {
     last_leaderless_move: Option<tokio::time::Instant>,
     /// The nodes disconnected from since the last message from a node with a leader, oldest first.
     tried: Vec<Node>,
+    /// The response time of the current node.
+    latency: Arc<Latency>,
     /// The participant that acknowledges the updates.
     participant: Option<Arc<participant::Shared>>,
     /// The token of the current or most recent stream.
@@ -173,6 +178,8 @@ struct Disconnect {
     why: String,
     /// Whether the node itself failed, and not only this stream.
     unreachable: bool,
+    /// Whether a limit was reached, which may be that of the connection's streams.
+    is_exhausted: bool,
     /// Whether to reconnect to the same node.
     stay: bool,
     /// Set if the cause is an access error.
@@ -208,6 +215,9 @@ impl WatchTask {
 
     /// Records a disconnect after `failures` earlier failures. Returns whether the stream had received any message.
     fn disconnected(&mut self, node: &Node, disconnect: &Disconnect, failures: u32) -> bool {
+        if disconnect.is_exhausted {
+            self.dispatcher.connections.grpc().forget(node);
+        }
         if disconnect.unreachable {
             self.dispatcher.connections.invalidate(node);
             self.dispatcher.nodes().failed(node, tokio::time::Instant::now());
@@ -257,6 +267,7 @@ impl WatchTask {
             self.cursor.request_snapshot();
         }
         self.bearer = bearer;
+        self.latency = self.dispatcher.connections.latencies.of(node);
         self.status.send_modify(|status| status.endpoint = node.rest.to_string());
         let transport = self.dispatcher.transport_for(node).await?;
         let endpoint = if transport == Transport::Rest { &node.rest } else { &node.grpc };
@@ -272,11 +283,13 @@ impl WatchTask {
 
     async fn open(&mut self, node: &Node) -> StreamResult {
         let open = self.cursor.open(&self.service, &self.dispatcher.name, self.dispatcher.last_seen());
-        let opening = timeout(
-            STREAM_IDLE_TIMEOUT,
+        let began = tokio::time::Instant::now();
+        let opening = until(
+            || began + self.latency.idle_timeout(),
             self.dispatcher.connections.grpc().watch(node, &self.bearer, open, self.kind()),
         );
-        let stream = opening.await.map_err(|_| Disconnect::node("the node is not responding"))??;
+        let stream = opening.await.ok_or_else(|| Disconnect::node("the node is not responding"))??;
+        self.latency.record(began.elapsed(), Duration::ZERO);
         self.read(stream).await
     }
 
@@ -288,8 +301,11 @@ impl WatchTask {
         let mut stream = pin!(stream);
         let mut _connected = None;
         loop {
-            let next = timeout(STREAM_IDLE_TIMEOUT, stream.next()).await;
-            let next = next.map_err(|_| Disconnect::node(format!("no data for {STREAM_IDLE_TIMEOUT:?}")))?;
+            let (began, latency) = (tokio::time::Instant::now(), &self.latency);
+            let next = until(|| began + latency.idle_timeout(), stream.next()).await;
+            let next =
+                next.ok_or_else(|| Disconnect::node(format!("no data for {:?}", latency.idle_timeout())))?;
+            latency.raise(began.elapsed().saturating_sub(STREAM_INTERVAL));
             let message = next.ok_or_else(|| Disconnect::stream("the node ended the stream"))?;
             _connected.get_or_insert_with(|| self.connected(Transport::Grpc));
             // The stream was established, so a rejection now does not indicate a connection problem.
@@ -404,7 +420,13 @@ impl Drop for WatchTask {
 
 impl Disconnect {
     fn stream(why: impl Into<String>) -> Disconnect {
-        Disconnect { why: why.into(), unreachable: false, stay: false, access_error: None }
+        Disconnect {
+            why: why.into(),
+            unreachable: false,
+            is_exhausted: false,
+            stay: false,
+            access_error: None,
+        }
     }
 
     fn reopen(why: &str) -> Disconnect {
@@ -427,9 +449,8 @@ impl Disconnect {
 
 impl From<Failure> for Disconnect {
     fn from(failure: Failure) -> Disconnect {
-        // The connection may have reached its stream limit, so replace it.
-        let disconnect = Disconnect::refused(&failure);
-        Disconnect { unreachable: disconnect.unreachable || is_exhausted(&failure.error), ..disconnect }
+        let (disconnect, is_exhausted) = (Disconnect::refused(&failure), is_exhausted(&failure.error));
+        Disconnect { unreachable: disconnect.unreachable || is_exhausted, is_exhausted, ..disconnect }
     }
 }
 

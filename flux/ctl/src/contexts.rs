@@ -95,7 +95,7 @@ async fn login(
 ) -> Result<(), CliError> {
     let mut sources = session.credentials.clone();
     let pinned = match ca_hash {
-        Some(hash) => Some(fetch_ca(session.endpoints, hash, session.timeout).await?),
+        Some(hash) => Some(fetch_ca(session.endpoints, hash, session.slow_timeout).await?),
         None => None,
     };
     sources.ca_file = pinned.as_ref().map(|pinned| pinned.ca.path().to_owned()).or(sources.ca_file);
@@ -110,7 +110,7 @@ async fn login(
             hint: "use https:// in --endpoints".to_owned(),
         });
     }
-    let client = client(&endpoints, &sources, session.timeout)
+    let client = client(&endpoints, &sources, session.timeouts())
         .map_err(|error| CliError::call("cannot load the credentials", error))?;
     let identity = client.whoami().await.map_err(|error| CliError::call("cannot log in", error))?.value;
 

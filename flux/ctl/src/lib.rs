@@ -33,6 +33,7 @@ mod values;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
@@ -74,8 +75,8 @@ struct Args {
     #[arg(short, long, global = true, value_enum, ignore_case = true, default_value = "table")]
     #[arg(value_name = "FORMAT", help_heading = help::GLOBAL_FLAGS)]
     output: Format,
-    /// How long each call to the registry may take, from 1s to 1h. A change of the cluster's members is allowed at
-    /// least 35s.
+    /// How long each call to the registry may take, from 1s to 1h. The default grows up to 30s if a node is slow. A change
+    /// of the cluster's members is allowed at least 35s.
     #[arg(long = "timeout", alias = "timeout-s", global = true, default_value = "5s")]
     #[arg(value_name = "DURATION", value_parser = values::seconds::<3_600>, help_heading = help::GLOBAL_FLAGS)]
     timeout_s: u64,
@@ -89,6 +90,9 @@ struct Args {
     /// The flags on the command line that choose a cluster or credentials.
     #[arg(skip)]
     given: Vec<&'static str>,
+    /// Whether `--timeout` was given.
+    #[arg(skip)]
+    has_timeout: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -230,6 +234,8 @@ struct Session<'a> {
     /// The value of `--root`.
     root: Option<&'a Path>,
     timeout: Duration,
+    /// The length to which a timeout may grow while a node is slow.
+    slow_timeout: Duration,
     output: Output,
     out: &'a mut dyn Write,
     console: Console<'a>,
@@ -334,6 +340,7 @@ fn parse<A: Into<OsString> + Clone>(args: impl IntoIterator<Item = A>) -> Result
         |flag: &&str| matches.value_source(&flag[2..].replace('-', "_")) == Some(ValueSource::CommandLine);
     Ok(Args {
         given: Choice::FLAGS.into_iter().filter(is_given).collect(),
+        has_timeout: is_given(&"--timeout-s"),
         ..Args::from_arg_matches(&matches)?
     })
 }
@@ -377,12 +384,13 @@ async fn dispatch(
     stop: CancellationToken,
 ) -> Result<(), CliError> {
     let timeout = Duration::from_secs(args.timeout_s);
+    let slow_timeout = if args.has_timeout { timeout } else { internal::SLOW_CALL_TIMEOUT };
     // The endpoints are checked first, so that each error is attributed to the right flags.
     let is_valid = |url: &String| url.trim().is_empty() || internal::is_endpoint(url);
     let has_endpoints = args.endpoints.iter().all(is_valid) && !args.endpoints.concat().trim().is_empty();
     let what = if has_endpoints { "cannot load the credentials" } else { "invalid --endpoints" };
-    let client =
-        client(&args.endpoints, &credentials, timeout).map_err(|error| CliError::call(what, error))?;
+    let client = client(&args.endpoints, &credentials, timeout..slow_timeout)
+        .map_err(|error| CliError::call(what, error))?;
     let output = Output { json: matches!(args.output, Format::Json) };
     // A child of `run` shares the terminal, and its output would break a line that is being overwritten.
     let console = Console::new(err, io::stderr().is_terminal() && !args.command.is_supervisor());
@@ -392,6 +400,7 @@ async fn dispatch(
         credentials,
         root: args.place.root.as_deref(),
         timeout,
+        slow_timeout,
         output,
         out,
         console,
@@ -489,9 +498,10 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
     }
 }
 
-fn client(endpoints: &[String], credentials: &Sources, timeout: Duration) -> Result<Client, Error> {
-    let builder = Client::builder(endpoints).name(operator()).call_timeout(timeout);
-    internal::for_operator(builder, credentials.clone()).build()
+/// A call's timeout is the start of `timeouts`, and grows up to its end while a node is slow.
+fn client(endpoints: &[String], credentials: &Sources, timeouts: Range<Duration>) -> Result<Client, Error> {
+    let builder = Client::builder(endpoints).name(operator()).call_timeout(timeouts.start);
+    internal::for_operator(builder, credentials.clone(), timeouts.end).build()
 }
 
 /// Returns the actor recorded for writes: the program, user and host names.
@@ -522,7 +532,12 @@ impl Session<'_> {
 
     /// Returns a client with the same credentials, for an endpoint that the user has named.
     fn client_at(&self, endpoint: &str, timeout: Duration) -> Result<Client, Error> {
-        client(&[endpoint.to_owned()], &self.credentials, timeout)
+        client(&[endpoint.to_owned()], &self.credentials, timeout..self.slow_timeout)
+    }
+
+    /// Returns the timeouts for another [`client`].
+    fn timeouts(&self) -> Range<Duration> {
+        self.timeout..self.slow_timeout
     }
 
     /// Writes a result to standard output. If the reader has gone away, as `head` does, the command continues, because

@@ -248,7 +248,7 @@ async fn unresponsive_node_delays_only_one_call() {
     assert_eq!(client.list(None).await.expect("listed").node_id, 1);
     front.set(Mode::Blackhole);
     assert_eq!(client.list(None).await.expect("within the limit").node_id, 2);
-    // The connection to the unresponsive node was dropped, so trying that node again would open a new one.
+    // A probe of the unresponsive node would open a second connection.
     let connections = front.connections();
     assert_eq!(client.list(None).await.expect("listed").node_id, 2);
     assert_eq!(front.connections(), connections, "the unresponsive node was tried first");

@@ -10450,7 +10450,7 @@ pub struct ReadLogsRequest {
 pub struct ReadLogsResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// Absent if the source is unknown, or has not responded within 3 s.
+    /// Absent if the source is unknown, or has not responded within 4.5 s.
     #[prost(message, optional, tag = "2")]
     pub page: ::core::option::Option<LogPage>,
 }

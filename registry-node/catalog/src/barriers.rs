@@ -36,7 +36,8 @@ pub use self::{
 };
 use crate::{Catalog, InstanceId, PARTICIPANTS_MAX, Participant, Refusal, ServiceName};
 
-/// A participant is unreachable after this much silence, which is three missed acknowledgements.
+/// A participant is unreachable after this much silence, which is three missed acknowledgements. One that acknowledges
+/// rarely, as it must over a slow link, gets that many of its own intervals.
 pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// A participant is removed from the roster after this much silence.
 pub const REMOVE_AFTER: Duration = Duration::from_secs(3_600);
@@ -182,6 +183,8 @@ struct Entry {
     participant: Participant,
     state: State,
     heard: Instant,
+    /// The last two intervals between its acknowledgements.
+    intervals: [Duration; 2],
     /// Set while the participant is catching up: when it connected, and the catalog revision at that time.
     warming: Option<(Instant, u64)>,
     /// The highest `seq` received, accepted or not.
@@ -249,7 +252,7 @@ impl Tracker {
             }
             let state = match now.saturating_duration_since(entry.heard) {
                 silent if silent >= self.lost_after => State::Lost,
-                silent if silent >= UNREACHABLE_AFTER => State::Unreachable,
+                silent if silent >= entry.unreachable_after() => State::Unreachable,
                 _ => State::Connected,
             };
             let warmed = entry.warming.take_if(|(since, _)| now >= *since + WARM_UP).is_some();
@@ -279,6 +282,7 @@ impl Tracker {
         if ack.seq < entry.seen {
             return Ok((Receipt::SendAll, None));
         }
+        entry.intervals = [entry.intervals[1], now.saturating_duration_since(entry.heard)];
         (entry.seen, entry.heard) = (ack.seq, now);
         if std::mem::replace(&mut entry.state, State::Connected) != State::Connected {
             entry.warming = Some((now, catalog.revision()));
@@ -345,11 +349,17 @@ impl Entry {
             participant: participant.clone(),
             state: State::Connected,
             heard: now,
+            intervals: [Duration::ZERO; 2],
             warming: Some((now, revision)),
             seen: 0,
             report: None,
             served: None,
         }
+    }
+
+    /// A single long interval is an outage. Two in a row are the participant's pace.
+    fn unreachable_after(&self) -> Duration {
+        UNREACHABLE_AFTER.max(3 * self.intervals[0].min(self.intervals[1]))
     }
 
     fn sends_to(&self, service: &ServiceName) -> bool {

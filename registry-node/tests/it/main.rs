@@ -73,6 +73,8 @@ mod registryctl;
 #[cfg(feature = "system-tests")]
 mod rollouts;
 #[cfg(feature = "system-tests")]
+mod slow;
+#[cfg(feature = "system-tests")]
 mod startup;
 #[cfg(feature = "system-tests")]
 mod systemd;

@@ -15,6 +15,9 @@ use crate::{Error, Transport};
 /// The default of [`Builder::call_timeout`].
 const CALL_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
+/// The length to which that default may grow while a node is slow.
+pub const SLOW_CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Caps the call timeout, because adding `Duration::MAX` to an `Instant` would overflow.
 pub(super) const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
@@ -27,6 +30,8 @@ const NAME_BYTES_MAX: usize = 200;
 pub struct Builder {
     endpoints: Vec<String>,
     call_timeout: Duration,
+    /// The length to which a timeout may grow while a node is slow.
+    pub(crate) slow_call_timeout: Duration,
     name: String,
     transport: Transport,
     metrics: Option<prometheus::Registry>,
@@ -42,6 +47,7 @@ impl Builder {
         Builder {
             endpoints,
             call_timeout: CALL_TIMEOUT_DEFAULT,
+            slow_call_timeout: SLOW_CALL_TIMEOUT,
             name: "flux".to_owned(),
             transport: Transport::Auto,
             metrics: None,
@@ -51,10 +57,13 @@ impl Builder {
         }
     }
 
-    /// Sets the total timeout of one call, including retries on other nodes. The default is 5 s. Values above one day
-    /// are reduced to one day.
+    /// Sets the total timeout of one call, including retries on other nodes. Values above one day are reduced to one day.
+    ///
+    /// By default a call gets 5 s, and up to 30 s once a node has shown that it is alive but slow. A timeout that you set
+    /// never grows.
     pub fn call_timeout(mut self, timeout: Duration) -> Builder {
         self.call_timeout = timeout.min(CALL_TIMEOUT_MAX);
+        self.slow_call_timeout = self.call_timeout;
         self
     }
 
@@ -151,6 +160,7 @@ impl Builder {
         }
         let connections = Connections::new(self.transport, credentials, metrics);
         let mut dispatcher = Dispatcher::new(nodes, connections, self.name, self.call_timeout);
+        dispatcher.limit_max = self.slow_call_timeout;
         dispatcher.numbers_writes = self.numbers_writes;
         Ok(Client::new(dispatcher, "".into()))
     }

@@ -3,7 +3,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::{ROUND_BACKOFF, connect_timed_out, exhausted_message, final_error};
+use super::{
+    OVERLOAD_BACKOFF, ROUND_BACKOFF, connect_timed_out, exhausted_message, final_error, is_exhausted,
+};
 use crate::leader_hint::Node;
 use crate::transport::Failure;
 use crate::{Code, Error, ErrorKind};
@@ -14,6 +16,8 @@ pub(super) struct AttemptLog {
     pub(super) tried: Vec<Node>,
     /// The last error from each node, in the order of first attempt.
     errors: Vec<(Node, Error)>,
+    /// The node of each attempt that has timed out.
+    timeouts: Vec<Node>,
     is_read_only: bool,
     rounds: u32,
     /// Whether any attempt may have taken effect.
@@ -34,6 +38,9 @@ impl AttemptLog {
 
     pub(super) fn record(&mut self, node: Node, error: Error) {
         self.outcome_unknown |= !error.had_no_effect();
+        if error.code() == Code::Timeout {
+            self.timeouts.push(node.clone());
+        }
         match self.errors.iter_mut().find(|(other, _)| *other == node) {
             // Keep the earlier error, which is more informative.
             Some(_) if error == connect_timed_out() => {}
@@ -46,7 +53,14 @@ impl AttemptLog {
     pub(super) fn next_round(&mut self) -> Duration {
         self.tried.clear();
         self.rounds += 1;
-        ROUND_BACKOFF.wait(self.rounds, &mut fastrand::Rng::new())
+        let is_overloaded = self.errors.iter().any(|(_, error)| is_exhausted(error));
+        let backoff = if is_overloaded { OVERLOAD_BACKOFF } else { ROUND_BACKOFF };
+        backoff.wait(self.rounds, &mut fastrand::Rng::new())
+    }
+
+    /// Returns the timeout of the next attempt on `node`, which doubles after each timeout there.
+    pub(super) fn timeout_on(&self, node: &Node, first: Duration) -> Duration {
+        first * (1 << self.timeouts.iter().filter(|other| *other == node).count().min(8))
     }
 
     /// Returns the first certificate error, unless a node has responded and so may still serve the call.

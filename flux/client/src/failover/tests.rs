@@ -17,6 +17,18 @@ fn connect_timeout_does_not_replace_an_earlier_error() {
     assert_eq!(error.to_string(), format!("no node could serve the request within 1s: {errors}"));
 }
 
+#[test]
+fn attempts_get_longer_only_on_the_node_that_timed_out() {
+    let [slow, other] = ["a:1", "b:1"].map(|endpoint| Node::parse(endpoint).expect("an endpoint"));
+    let mut attempts = AttemptLog::new(true);
+    for expected_s in [4, 8, 16] {
+        attempts.record_failure(slow.clone(), Failure::timed_out(ATTEMPT_MAX));
+        attempts.record(other.clone(), connect_timed_out());
+        assert_eq!(attempts.timeout_on(&slow, ATTEMPT_MAX).as_secs(), expected_s);
+        assert_eq!(attempts.timeout_on(&other, ATTEMPT_MAX), ATTEMPT_MAX);
+    }
+}
+
 /// Starts nodes that accept connections but never respond, so that tests can run on a paused clock.
 fn unresponsive<const N: usize>(limit: Duration) -> ([TcpListener; N], Dispatcher) {
     let unresponsive = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));

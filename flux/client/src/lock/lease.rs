@@ -62,6 +62,11 @@ impl Lease {
         !self.state.borrow().remaining().is_zero()
     }
 
+    /// Returns whether more than half of the lease remains.
+    pub(super) fn is_fresh(&self) -> bool {
+        self.state.borrow().remaining() > self.length / 2
+    }
+
     /// Records a successful renewal that was first sent at `sent`.
     pub(super) fn renew(&self, sent: Instant) {
         self.state.send_modify(|state| {

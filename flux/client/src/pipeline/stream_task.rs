@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 use tonic::Streaming;
 use wire::pipeline_request::Call;
 use wire::pipeline_response::Result as Reply;
@@ -25,6 +25,7 @@ use crate::failover::{
     Dispatcher, ROUND_BACKOFF, attempt_timeout, cannot_serve, exhausted_message, final_error, is_exhausted,
     leader_of,
 };
+use crate::latency::{Latency, until};
 use crate::leader_hint::Node;
 use crate::transport::Failure;
 use crate::{Code, Error, ErrorKind, Transport};
@@ -49,10 +50,14 @@ pub(super) struct StreamTask {
     closed: bool,
     /// The error from the last failed connection attempt or broken stream.
     last_error: Option<Error>,
+    /// The number of streams that were left for an overdue response, since the last response.
+    timeouts: u32,
 }
 
 struct Pending {
     queued: QueuedCall,
+    /// The time that has been added to its deadline because a node is slow.
+    extension: Duration,
     slot: Option<SequenceSlot>,
     /// When the call was sent on the current stream, if it is awaiting a response.
     sent_at: Option<Instant>,
@@ -69,6 +74,7 @@ struct Pending {
 /// An open stream.
 struct OpenStream {
     node: Node,
+    latency: Arc<Latency>,
     requests: mpsc::UnboundedSender<wire::PipelineRequest>,
     responses: Streaming<wire::PipelineResponse>,
     /// The token that the stream was opened with.
@@ -92,6 +98,7 @@ impl StreamTask {
             due,
             closed: false,
             last_error: None,
+            timeouts: 0,
         }
     }
 
@@ -163,6 +170,9 @@ impl StreamTask {
                         certificate_error.get_or_insert_with(|| failure.error.clone());
                     }
                     dispatcher.nodes().failed(&node, Instant::now());
+                    if is_exhausted(&failure.error) {
+                        dispatcher.connections.grpc().forget(&node);
+                    }
                     if !failure.reached || is_exhausted(&failure.error) {
                         dispatcher.connections.invalidate(&node);
                     }
@@ -220,6 +230,7 @@ impl StreamTask {
                 // Polled first, so that a busy stream cannot hide a call that never gets a response.
                 () = &mut due, if !self.pending.is_empty() => {
                     if self.service_pending(&stream) {
+                        self.timeouts += 1;
                         return self.on_disconnect(&stream, "the node is not responding");
                     }
                 }
@@ -244,10 +255,15 @@ impl StreamTask {
             || (stream.should_move && self.pending.values().all(|pending| pending.sent_at.is_none()))
     }
 
+    /// Returns how long a response may take. It doubles after each timeout.
+    fn response_timeout(&self, stream: &OpenStream) -> Duration {
+        stream.latency.timeout(attempt_timeout(self.dispatcher.limit) * (1 << self.timeouts.min(4)))
+    }
+
     /// Times out expired calls and sends those due for a retry. Returns `true` if a response is overdue.
     fn service_pending(&mut self, stream: &OpenStream) -> bool {
         self.expire_overdue();
-        let (now, response_timeout) = (Instant::now(), attempt_timeout(self.dispatcher.limit));
+        let (now, response_timeout) = (Instant::now(), self.response_timeout(stream));
         let mut due: Option<Instant> = None;
         for (seq, pending) in &mut self.pending {
             if pending.sent_at.is_some_and(|at| at + response_timeout <= now) {
@@ -265,7 +281,7 @@ impl StreamTask {
 
     /// Sends a call and the writes that are already queued, as one batch.
     fn take(&mut self, queued: Option<QueuedCall>, queue: &mut Queue, stream: &OpenStream) {
-        let (now, response_timeout) = (Instant::now(), attempt_timeout(self.dispatcher.limit));
+        let (now, response_timeout) = (Instant::now(), self.response_timeout(stream));
         let mut next = queued;
         self.closed = next.is_none();
         while let Some(queued) = next {
@@ -297,6 +313,7 @@ impl StreamTask {
         };
         let pending = Pending {
             queued,
+            extension: Duration::ZERO,
             slot,
             sent_at: None,
             outcome_unknown: false,
@@ -310,6 +327,7 @@ impl StreamTask {
 
     fn on_response(&mut self, response: wire::PipelineResponse, stream: &mut OpenStream) {
         let Some(reply) = response.result else { return };
+        self.timeouts = 0;
         let header = match &reply {
             Reply::Register(reply) => reply.header.as_ref(),
             Reply::Heartbeat(reply) => reply.header.as_ref(),
@@ -330,6 +348,7 @@ impl StreamTask {
         }
         // A call that timed out has already received its error.
         let Some(pending) = self.finish(response.seq) else { return };
+        pending.sent_at.iter().for_each(|sent_at| stream.latency.record(sent_at.elapsed(), Duration::ZERO));
         pending.end(Ok(Response { cluster_id: stream.cluster_id.clone(), reply }));
     }
 
@@ -355,6 +374,7 @@ impl StreamTask {
             nodes.failed(&stream.node, now);
             stream.should_move = nodes.order(now).first() != Some(&stream.node);
         }
+        let response_timeout = self.response_timeout(stream);
         let Some(pending) = self.pending.get_mut(&seq) else { return };
         pending.sent_at = None;
         if error.is_retryable() && now < pending.queued.deadline {
@@ -362,7 +382,7 @@ impl StreamTask {
             pending.rejections = rejections;
             pending.retry_at = now + ROUND_BACKOFF.wait(pending.rejections, &mut fastrand::Rng::new());
             pending.last_error = Some(error);
-            self.due = self.due.min(pending.due(attempt_timeout(self.dispatcher.limit), stream));
+            self.due = self.due.min(pending.due(response_timeout, stream));
         } else if let Some(pending) = self.finish(seq) {
             pending.end(Err(error));
         }
@@ -389,12 +409,19 @@ impl StreamTask {
     }
 
     fn expire_overdue(&mut self) {
-        let now = Instant::now();
+        let (now, limit) = (Instant::now(), self.dispatcher.lengthen(self.dispatcher.limit));
+        let extension = limit - self.dispatcher.limit;
+        if !extension.is_zero() {
+            for pending in self.pending.values_mut().filter(|pending| pending.extension < extension) {
+                pending.queued.deadline += extension - std::mem::replace(&mut pending.extension, extension);
+            }
+        }
         let overdue = |(seq, pending): (&u64, &Pending)| (pending.queued.deadline <= now).then_some(*seq);
         let overdue: Vec<u64> = self.pending.iter().filter_map(overdue).collect();
         for seq in overdue {
             let pending = self.finish(seq).expect("the id was just read from the map");
-            let error = pending.deadline_error(self.dispatcher.limit, self.last_error.as_ref());
+            let error =
+                pending.deadline_error(self.dispatcher.limit + pending.extension, self.last_error.as_ref());
             pending.end(Err(error));
         }
     }
@@ -457,11 +484,12 @@ impl Pending {
 
 /// Opens a stream to `node` within the timeout of one attempt.
 async fn open(dispatcher: &Dispatcher, node: &Node, bearer: &Bearer) -> Result<OpenStream, Failure> {
-    let limit = attempt_timeout(dispatcher.limit);
-    let timed_out = |_| {
+    let (began, latency) = (Instant::now(), dispatcher.connections.latencies.of(node));
+    let limit = || latency.timeout(attempt_timeout(dispatcher.limit));
+    let timed_out = || {
         Failure::no_response(Error::new(
             Code::Timeout,
-            format!("{}: no response within {limit:?}", node.grpc),
+            format!("{}: no response within {:?}", node.grpc, limit()),
         ))
     };
     let (requests, outbound) = mpsc::unbounded_channel();
@@ -472,9 +500,17 @@ async fn open(dispatcher: &Dispatcher, node: &Node, bearer: &Bearer) -> Result<O
         }
         dispatcher.connections.grpc().pipeline(node, bearer, outbound).await
     };
-    let responses = timeout(limit, responses).await.map_err(timed_out).flatten()?;
+    let responses = until(|| began + limit(), responses).await.ok_or_else(timed_out)??;
     let (node, bearer) = (node.clone(), bearer.clone());
-    Ok(OpenStream { node, requests, responses, bearer, cluster_id: String::new(), should_move: false })
+    Ok(OpenStream {
+        node,
+        latency,
+        requests,
+        responses,
+        bearer,
+        cluster_id: String::new(),
+        should_move: false,
+    })
 }
 
 fn connect_timed_out(node: &Node) -> Failure {

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::lease::{Lease, REGISTER_RETRY, Step};
 use super::{Command, DRAIN_MIN, Registration, RegistrationState, ShutdownOptions, stopped};
 use crate::access_failures::AccessFailures;
-use crate::backoff::should_log;
+use crate::backoff::{retry_timeout, should_log};
 use crate::barrier::Subject;
 use crate::failover::{Dispatcher, final_error};
 use crate::log::{debug, info, warn};
@@ -50,7 +50,7 @@ impl Registration {
         let mut failures = 0;
         loop {
             let sent_at = Instant::now();
-            match register(&dispatcher, &instance, None, why).await {
+            match register(&dispatcher, &instance, None, why, failures).await {
                 Ok(record) => {
                     return Ok(Registration::spawn(dispatcher, record, instance.status, sent_at, rng));
                 }
@@ -262,7 +262,7 @@ impl RegistrationTask {
     async fn reclaim_id(&self) -> Result<Instance, Error> {
         let take = async |expected, weight| {
             let instance = self.record.clone().status(self.requested_status).weight(weight);
-            register(&self.dispatcher, &instance, Some(expected), "lease lost").await
+            register(&self.dispatcher, &instance, Some(expected), "lease lost", self.failures).await
         };
         let refused = match take(0, self.record.weight).await {
             Err(error) if error.code() == Code::Precondition => error,
@@ -333,7 +333,7 @@ impl RegistrationTask {
         let announced = self.set_status(Status::Draining, ANNOUNCE_TIMEOUT).await;
         let Instance { id, reg_rev, .. } = self.record.clone();
         let subject = Subject::Drained { id: id.clone(), why: String::new() };
-        let limit = ANNOUNCE_TIMEOUT + drain.min(CONFIRMATION_WAIT_MAX);
+        let limit = self.dispatcher.lengthen(ANNOUNCE_TIMEOUT) + drain.min(CONFIRMATION_WAIT_MAX);
         let barrier = Barrier::new(Arc::clone(&self.dispatcher), subject).reg_rev(reg_rev).force();
         let confirmation = Box::pin(async {
             if let Err(error) = announced {
@@ -440,20 +440,23 @@ impl RegistrationTask {
     }
 }
 
-/// Makes one idempotent registration attempt, conditional on `mod_rev` if `expected` is set.
+/// Makes one idempotent registration attempt, conditional on `mod_rev` if `expected` is set. It follows `failures`
+/// failed calls.
 async fn register(
     dispatcher: &Dispatcher,
     instance: &Instance,
     expected: Option<u64>,
     why: &str,
+    failures: u32,
 ) -> Result<Instance, Error> {
     let request = |client, seq| {
         let options = WriteOptions { expected_revision: expected, ..WriteOptions::default() };
         let request = dispatcher.register(instance, options, why);
         wire::RegisterRequest { client, seq, ..request }
     };
-    let answer =
-        write(dispatcher, REGISTER_TIMEOUT.min(dispatcher.limit), request).await.map_err(|error| {
+    let answer = write(dispatcher, retry_timeout(REGISTER_TIMEOUT, failures).min(dispatcher.limit), request)
+        .await
+        .map_err(|error| {
             // This is retryable, because the next attempt gets a new sequence number.
             let stale = error.code() == Code::StaleSequence;
             error.retryable(stale.then_some(true))

@@ -13,6 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{Position, Row, Table, TableUpdate};
 use crate::access_failures::AccessFailures;
+use crate::backoff::retry_pause;
 use crate::failover::Dispatcher;
 use crate::log::debug;
 use crate::{Code, Error};
@@ -22,9 +23,6 @@ const POLL_WAIT_MS: u32 = 2_000;
 
 /// The minimum interval between polls.
 const POLL_GAP: Duration = Duration::from_millis(10);
-
-/// The pause after a failed poll.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// How often a registry that has no tables or denies access is polled, to notice a change.
 const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(2);
@@ -122,12 +120,13 @@ async fn follow(
     refusal: CancellationToken,
 ) {
     let (table, mut delivered) = (reader.table.as_str(), None);
-    let mut access_failures = AccessFailures::default();
+    let (mut access_failures, mut failures) = (AccessFailures::default(), 0u32);
     // A slow receiver delays the next poll, which then covers all changes so far.
     while let Ok(slot) = updates.reserve().await {
         let next = Instant::now() + POLL_GAP;
         match reader.read(POLL_WAIT_MS).await {
             Ok(update) => {
+                failures = 0;
                 access_failures.clear(table);
                 is_denied.store(false, Ordering::Relaxed);
                 if update.reset || delivered.as_ref() != Some(&update.position) {
@@ -149,7 +148,8 @@ async fn follow(
             }
             Err(error) => {
                 debug!(table, %error, "failed to read a table");
-                sleep(RETRY_PAUSE).await;
+                failures = failures.saturating_add(1);
+                sleep(retry_pause(failures)).await;
             }
         }
     }

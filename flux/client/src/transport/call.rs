@@ -8,6 +8,7 @@ mod generated;
 mod tests;
 
 use std::any::Any;
+use std::time::Duration;
 
 use proto::registry::v1 as wire;
 use serde::de::DeserializeOwned;
@@ -46,6 +47,12 @@ pub struct Policy {
     pub(crate) configured_only: bool,
     /// How long the node may wait before it responds. This time is added to the call's timeouts.
     pub(crate) wait_ms: u32,
+}
+
+impl Policy {
+    pub(crate) fn wait(self) -> Duration {
+        Duration::from_millis(self.wait_ms.into())
+    }
 }
 
 /// The body of a successful response.

@@ -11,41 +11,53 @@ use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 use tower::{BoxError, Service, ServiceExt};
 
-use super::CONNECT_TIMEOUT;
 use super::other_server::USE_CLIENT_PORT;
 use crate::Error;
 use crate::credentials::Tls;
+use crate::latency::Latency;
 
-/// The timeout of a TLS handshake, after the TCP connection is open.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of the TCP handshake, and again of the TLS handshake. Calls move on to another node much earlier.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How often a TCP handshake is started anew while the first has no response.
+const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a diagnosis waits after the handshake. In TLS 1.3, that is when a node rejects a client certificate.
 const ALERT_WAIT: Duration = Duration::from_millis(250);
 
 /// The protocol to request in a TLS handshake.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Alpn {
     Http1,
     Http2,
 }
 
-/// The connector for tonic and hyper.
+/// The connector for tonic and hyper. It serves one node, and measures how long its handshakes take.
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
-    tcp: HttpConnector,
     tls: Option<Tls>,
     alpn: Alpn,
+    latency: Arc<Latency>,
 }
 
 /// An open connection.
 #[derive(Debug)]
-pub(super) enum Stream {
+pub(super) struct Stream {
+    socket: Socket,
+    /// Set for HTTP/2, where the node sends its settings at once, and then answers pings.
+    latency: Option<Arc<Latency>>,
+    /// When the connection was opened, until its first data has arrived.
+    opened_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+enum Socket {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
 }
@@ -54,10 +66,11 @@ pub(super) enum Stream {
 /// certificate only as a closed connection.
 pub(super) async fn diagnose(tls: &Tls, url: &str) -> Option<Error> {
     let uri: Uri = url.parse().ok().filter(is_https)?;
-    let cause: BoxError = match Connector::new(Some(tls.clone()), Alpn::Http1).connect(uri).await {
-        Ok(mut stream) => timeout(ALERT_WAIT, stream.read_u8()).await.ok()?.err()?.into(),
-        Err(error) => error,
-    };
+    let cause: BoxError =
+        match Connector::new(Some(tls.clone()), Alpn::Http1, Arc::default()).connect(uri).await {
+            Ok(mut stream) => timeout(ALERT_WAIT, stream.read_u8()).await.ok()?.err()?.into(),
+            Err(error) => error,
+        };
     let error = Error::certificate(format!("TLS with {url} failed: {}", flux_tls::explain(&*cause)?));
     if flux_tls::find_tls_error(&*cause)
         == Some(&rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol))
@@ -71,20 +84,49 @@ pub(super) async fn diagnose(tls: &Tls, url: &str) -> Option<Error> {
 }
 
 impl Connector {
-    pub(super) fn new(tls: Option<Tls>, alpn: Alpn) -> Connector {
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        tcp.set_nodelay(true);
-        Connector { tcp, tls, alpn }
+    pub(super) fn new(tls: Option<Tls>, alpn: Alpn, latency: Arc<Latency>) -> Connector {
+        Connector { tls, alpn, latency }
     }
 
     async fn connect(self, uri: Uri) -> Result<Stream, BoxError> {
-        let tcp = self.tcp.oneshot(uri.clone()).await?.into_inner();
-        if !is_https(&uri) {
-            return Ok(Stream::Plain(tcp));
+        let tcp = self.dial(&uri).await?;
+        let socket = if is_https(&uri) { self.secure(tcp, &uri).await? } else { Socket::Plain(tcp) };
+        let latency = (self.alpn == Alpn::Http2).then_some(self.latency);
+        Ok(Stream { socket, latency, opened_at: Some(Instant::now()) })
+    }
+
+    /// The first handshake waits for a slow network. The kernel repeats it less and less often, so short ones run beside
+    /// it to notice the end of an outage.
+    async fn dial(&self, uri: &Uri) -> Result<TcpStream, BoxError> {
+        let redial = async {
+            sleep(REDIAL_INTERVAL).await;
+            loop {
+                let (next, attempt) = (sleep(REDIAL_INTERVAL), self.dial_once(uri, REDIAL_INTERVAL));
+                if let Ok(Ok(tcp)) = timeout(REDIAL_INTERVAL, attempt).await {
+                    return tcp;
+                }
+                next.await;
+            }
+        };
+        tokio::select! {
+            biased;
+            tcp = redial => Ok(tcp),
+            result = self.dial_once(uri, HANDSHAKE_TIMEOUT) => result,
         }
-        let tls = self.tls.ok_or("this client has no TLS settings")?;
+    }
+
+    async fn dial_once(&self, uri: &Uri, limit: Duration) -> Result<TcpStream, BoxError> {
+        let (mut connector, began) = (HttpConnector::new(), Instant::now());
+        connector.enforce_http(false);
+        connector.set_connect_timeout(Some(limit));
+        connector.set_nodelay(true);
+        let tcp = connector.oneshot(uri.clone()).await?.into_inner();
+        self.latency.raise(began.elapsed());
+        Ok(tcp)
+    }
+
+    async fn secure(&self, tcp: TcpStream, uri: &Uri) -> Result<Socket, BoxError> {
+        let (tls, began) = (self.tls.as_ref().ok_or("this client has no TLS settings")?, Instant::now());
         let mut config = ClientConfig::clone(&*tls.0.fresh_config().await);
         config.alpn_protocols = match self.alpn {
             Alpn::Http1 => vec![flux_tls::HTTP1.to_vec()],
@@ -96,11 +138,12 @@ impl Connector {
             timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| "the TLS handshake timed out")?;
         let stream = stream.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => io::Error::other(
-                "the connection was closed during the TLS handshake; check that this port uses TLS",
+                "the connection was closed during the TLS handshake; check that this port uses TLS, and that the node is not overloaded",
             ),
             _ => error,
         })?;
-        Ok(Stream::Tls(Box::new(stream)))
+        self.latency.raise(began.elapsed());
+        Ok(Socket::Tls(Box::new(stream)))
     }
 }
 
@@ -132,9 +175,9 @@ impl Connection for Stream {
 /// Calls a method of either kind of stream.
 macro_rules! delegate {
     ($stream:expr, $method:ident($($argument:expr),*)) => {
-        match $stream.get_mut() {
-            Stream::Plain(stream) => Pin::new(stream).$method($($argument),*),
-            Stream::Tls(stream) => Pin::new(stream).$method($($argument),*),
+        match &mut $stream.socket {
+            Socket::Plain(stream) => Pin::new(stream).$method($($argument),*),
+            Socket::Tls(stream) => Pin::new(stream).$method($($argument),*),
         }
     };
 }
@@ -145,13 +188,19 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        delegate!(self, poll_read(cx, buffer))
+        let (this, before) = (self.get_mut(), buffer.filled().len());
+        let result = delegate!(this, poll_read(cx, buffer));
+        if let Some(latency) = this.latency.as_ref().filter(|_| buffer.filled().len() > before) {
+            latency.hear();
+            latency.raise(this.opened_at.take().map_or(Duration::ZERO, |at| at.elapsed()));
+        }
+        result
     }
 }
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        delegate!(self, poll_write(cx, bytes))
+        delegate!(self.get_mut(), poll_write(cx, bytes))
     }
 
     fn poll_write_vectored(
@@ -159,7 +208,7 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        delegate!(self, poll_write_vectored(cx, slices))
+        delegate!(self.get_mut(), poll_write_vectored(cx, slices))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -167,10 +216,10 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        delegate!(self, poll_flush(cx))
+        delegate!(self.get_mut(), poll_flush(cx))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        delegate!(self, poll_shutdown(cx))
+        delegate!(self.get_mut(), poll_shutdown(cx))
     }
 }

@@ -4,7 +4,7 @@
 //! It picks dead endpoints, and it hides which node responded, which the leader hint needs.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use flux_records::internal::WATCHER_HEADER;
@@ -27,24 +27,27 @@ use super::{ByteStream, Failure, NOT_A_REGISTRY, RESPONSE_BYTES_MAX};
 use crate::Error;
 use crate::credentials::{Bearer, Tls};
 use crate::error::Code;
+use crate::latency::Latencies;
 use crate::leader_hint::Node;
 
 /// The keepalive ping interval. Pings let both sides detect a dead connection while it is idle.
-const PING_INTERVAL: Duration = Duration::from_secs(4);
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(4);
 
-/// The connection is closed if a ping is not acknowledged within this time.
-const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// The connection is closed if a ping is not acknowledged within this time. It is long, because a new connection is
+/// the last thing that a slow node needs. Calls leave a silent connection much earlier.
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The gRPC connections to all nodes.
 #[derive(Debug)]
 pub(crate) struct Grpc {
-    connector: Connector,
+    tls: Option<Tls>,
+    latencies: Arc<Latencies>,
     channels: Mutex<HashMap<Node, transport::Channel>>,
 }
 
 impl Grpc {
-    pub(crate) fn new(tls: Option<Tls>) -> Grpc {
-        Grpc { connector: Connector::new(tls, Alpn::Http2), channels: Mutex::default() }
+    pub(crate) fn new(tls: Option<Tls>, latencies: Arc<Latencies>) -> Grpc {
+        Grpc { tls, latencies, channels: Mutex::default() }
     }
 
     /// Sends one call to `node` with `limit` as the request's timeout. The caller must also enforce it locally.
@@ -119,9 +122,19 @@ impl Grpc {
         }
     }
 
-    /// Drops the connection to `node`; calls in flight keep it until they end.
-    pub(crate) fn forget(&self, node: &Node) {
-        self.lock().remove(node);
+    /// Makes the next call to `node` open a new connection, and returns the old one. Calls in flight keep it until they
+    /// end.
+    pub(crate) fn forget(&self, node: &Node) -> Option<transport::Channel> {
+        self.lock().remove(node)
+    }
+
+    /// Returns to a connection that [`Grpc::forget`] has returned.
+    pub(super) fn keep(&self, node: &Node, connection: transport::Channel) {
+        self.lock().insert(node.clone(), connection);
+    }
+
+    pub(super) fn has_connection(&self, node: &Node) -> bool {
+        self.lock().contains_key(node)
     }
 
     fn channel(&self, node: &Node, bearer: &Bearer) -> Result<Channel, Failure> {
@@ -138,7 +151,11 @@ impl Grpc {
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
-            .connect_with_connector_lazy(self.connector.clone());
+            .connect_with_connector_lazy(Connector::new(
+                self.tls.clone(),
+                Alpn::Http2,
+                self.latencies.of(node),
+            ));
         self.lock().insert(node.clone(), channel.clone());
         Ok(channel)
     }

@@ -1,6 +1,8 @@
 //! REST over HTTP/1.1. Messages are proto3 JSON, and watches use long polling.
 
+use std::collections::HashMap;
 use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -13,16 +15,17 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use proto::calls;
 use proto::registry::v1 as wire;
 use serde::Deserialize;
-use tokio::time::timeout;
+use tokio::time::Instant;
 use tokio_stream::StreamExt;
 
 use super::call::{self, Encoded, Reply, from_json};
 use super::connector::{Alpn, Connector};
 use super::rest_request::Request;
-use super::{Failure, NOT_A_REGISTRY, RESPONSE_BYTES_MAX, STREAM_IDLE_TIMEOUT, other_server};
+use super::{Failure, NOT_A_REGISTRY, RESPONSE_BYTES_MAX, other_server};
 use crate::Error;
 use crate::credentials::{Bearer, Tls};
 use crate::error::Code;
+use crate::latency::{Latencies, Latency, until};
 use crate::leader_hint::Node;
 
 #[cfg(test)]
@@ -32,10 +35,14 @@ mod tests;
 /// connection that the node is closing.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The HTTP connection pool for all nodes.
+type Pool = Client<Connector, Full<Bytes>>;
+
+/// The HTTP connection pools of all nodes.
 #[derive(Debug)]
 pub(crate) struct Rest {
-    client: Client<Connector, Full<Bytes>>,
+    tls: Option<Tls>,
+    latencies: Arc<Latencies>,
+    pools: Mutex<HashMap<Node, Arc<Pool>>>,
 }
 
 /// The response to a long poll.
@@ -66,12 +73,8 @@ struct ProblemLeader {
 }
 
 impl Rest {
-    pub(crate) fn new(tls: Option<Tls>) -> Rest {
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(POOL_IDLE_TIMEOUT)
-            .build(Connector::new(tls, Alpn::Http1));
-        Rest { client }
+    pub(crate) fn new(tls: Option<Tls>, latencies: Arc<Latencies>) -> Rest {
+        Rest { tls, latencies, pools: Mutex::default() }
     }
 
     pub(crate) async fn call(
@@ -80,9 +83,14 @@ impl Rest {
         bearer: &Bearer,
         call: &dyn call::Request,
     ) -> Result<Reply, Failure> {
+        let (latency, began) = (self.latencies.of(node), Instant::now());
         let mut response = self.open(node, bearer, call.rest()).await.map_err(Failure::no_response)?;
+        if response.status().is_success() {
+            // The body may be as late as the headers were.
+            latency.raise(began.elapsed().saturating_sub(call.policy().wait()));
+        }
         let headers = std::mem::take(response.headers_mut());
-        let (status, body) = read(response).await.map_err(Failure::no_response)?;
+        let (status, body) = read(response, &latency).await.map_err(Failure::no_response)?;
         let reply = successful(status, &body).and_then(|body| {
             let reply = call.decode(Encoded::Json(body)).map_err(|why| not_a_registry(&why))?;
             // Unknown fields are ignored, so any JSON object would otherwise pass for an empty response.
@@ -117,10 +125,13 @@ impl Rest {
             .query("min_revision", &open.min_revision)
             .query("wait", &format!("{}s", wait.as_secs()));
         let request = Request { watcher: Some(kind), ..request };
-        let response = with_idle_timeout(self.open(node, bearer, request)).await;
+        let (latency, began) = (self.latencies.of(node), Instant::now());
+        let response = with_idle_timeout(&latency, self.open(node, bearer, request)).await;
         let (status, body) =
-            read(response.map_err(Failure::no_response)?).await.map_err(Failure::no_response)?;
-        Ok(from_json::<Poll>(successful(status, &body)?).map_err(not_a_registry)?.updates)
+            read(response.map_err(Failure::no_response)?, &latency).await.map_err(Failure::no_response)?;
+        let body = successful(status, &body)?;
+        latency.record(began.elapsed(), wait);
+        Ok(from_json::<Poll>(body).map_err(not_a_registry)?.updates)
     }
 
     /// Opens a backup stream.
@@ -145,7 +156,7 @@ impl Rest {
     pub(crate) async fn get(&self, node: &Node, bearer: &Bearer, path: &str) -> Result<Bytes, Error> {
         let request =
             Request { method: "GET", path_and_query: path.to_owned(), body: Bytes::new(), watcher: None };
-        let (status, body) = read(self.open(node, bearer, request).await?).await?;
+        let (status, body) = read(self.open(node, bearer, request).await?, &self.latencies.of(node)).await?;
         if status.is_success() { Ok(body) } else { Err(parse_error(status, &body).error) }
     }
 
@@ -168,15 +179,35 @@ impl Rest {
         if let Some(kind) = watcher {
             request.headers_mut().insert(WATCHER_HEADER, HeaderValue::from_static(kind));
         }
-        self.client
+        self.pool(node)
             .request(request)
             .await
             .map_err(|error| Error::new(Code::Unavailable, cause(&error)).no_effect(Some(error.is_connect())))
     }
+
+    /// Closes the idle connections to `node`.
+    pub(super) fn forget(&self, node: &Node) {
+        self.lock().remove(node);
+    }
+
+    fn pool(&self, node: &Node) -> Arc<Pool> {
+        let new = || {
+            let pool = Client::builder(TokioExecutor::new())
+                .pool_timer(TokioTimer::new())
+                .pool_idle_timeout(POOL_IDLE_TIMEOUT)
+                .build(Connector::new(self.tls.clone(), Alpn::Http1, self.latencies.of(node)));
+            Arc::new(pool)
+        };
+        Arc::clone(self.lock().entry(node.clone()).or_insert_with(new))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<Node, Arc<Pool>>> {
+        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Reads a whole response body, with an idle timeout but no total timeout.
-async fn read(response: http::Response<Incoming>) -> Result<(StatusCode, Bytes), Error> {
+async fn read(response: http::Response<Incoming>, latency: &Latency) -> Result<(StatusCode, Bytes), Error> {
     let status = response.status();
     let mut body = pin!(Limited::new(response.into_body(), RESPONSE_BYTES_MAX));
     let mut bytes = BytesMut::new();
@@ -185,7 +216,8 @@ async fn read(response: http::Response<Incoming>) -> Result<(StatusCode, Bytes),
             Error::new(Code::Unavailable, format!("the response was interrupted: {error}"))
                 .no_effect(Some(false))
         };
-        let frame = with_idle_timeout(async { body.frame().await.transpose().map_err(interrupted) }).await?;
+        let frame =
+            with_idle_timeout(latency, async { body.frame().await.transpose().map_err(interrupted) }).await?;
         match frame.map(Frame::into_data) {
             Some(Ok(data)) => bytes.extend_from_slice(&data),
             Some(Err(_)) => {} // trailers are ignored
@@ -194,9 +226,14 @@ async fn read(response: http::Response<Incoming>) -> Result<(StatusCode, Bytes),
     }
 }
 
-async fn with_idle_timeout<T>(next: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    let silent = |_| Error::new(Code::Timeout, format!("no data from the node for {STREAM_IDLE_TIMEOUT:?}"));
-    timeout(STREAM_IDLE_TIMEOUT, next).await.map_err(silent)?
+async fn with_idle_timeout<T>(
+    latency: &Latency,
+    next: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    let began = Instant::now();
+    let silent =
+        || Error::new(Code::Timeout, format!("no data from the node for {:?}", latency.idle_timeout()));
+    until(|| began + latency.idle_timeout(), next).await.ok_or_else(silent)?
 }
 
 /// Returns the body of a success.

@@ -9,6 +9,7 @@ use wire::watch_response::Kind;
 
 use super::*;
 use crate::failover::LastSeen;
+use crate::latency::STREAM_IDLE_TIMEOUT;
 use crate::metrics::Metrics;
 use crate::{Event, View};
 
@@ -348,6 +349,7 @@ fn watch_task() -> (WatchTask, mpsc::Receiver<Update>) {
         status: watch::Sender::new(status),
         last_leaderless_move: None,
         tried: Vec::new(),
+        latency: Arc::default(),
         participant: None,
         bearer: Bearer::default(),
         access_error: watch::Sender::new(None),

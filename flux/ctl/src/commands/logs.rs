@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::Error;
+use flux_client::internal::lengthen;
 use proto::registry::v1::LogEntry;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -57,7 +58,7 @@ pub(crate) async fn run(session: &mut Session<'_>, what: &Logs) -> Result<(), Cl
             reader.read(session, |host| silent.contains(host)).await.map_err(|error| what.failed(error))?;
         entries.extend(round.entries);
         silent.retain(|host| !round.responded.contains(host));
-        if silent.is_empty() || began.elapsed() >= CONNECT_WAIT {
+        if silent.is_empty() || began.elapsed() >= lengthen(&session.client, CONNECT_WAIT) {
             break;
         }
         sleep(POLL_INTERVAL).await;

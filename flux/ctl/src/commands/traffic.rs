@@ -7,6 +7,7 @@ mod tests;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use flux_client::internal::within;
 use flux_client::{Answer, Code, Instance, ServiceSummary, ServiceTraffic, TrafficQuery, TrafficSummary};
 use proto::registry::v1::{ListRotationRequest, rotation::State};
 use serde_json::{Value, json};
@@ -22,8 +23,8 @@ const COLUMNS: [&str; 4] = ["RATE", "FAILED", "P95", "TRAFFIC"];
 
 /// Returns the services that have had traffic in the last minute. It warns and returns none if the call fails.
 pub(crate) async fn read(session: &mut Session<'_>, query: TrafficQuery) -> Vec<ServiceTraffic> {
-    let problem = match tokio::time::timeout(TIMEOUT, Box::pin(session.client.traffic(query))).await {
-        Ok(Ok(Answer { value: mut traffic, .. })) => {
+    let problem = match within(&session.client, TIMEOUT, Box::pin(session.client.traffic(query))).await {
+        Some(Ok(Answer { value: mut traffic, .. })) => {
             if traffic.more {
                 session.log(
                     "the traffic of some versions or instances is not shown, because there are too many",
@@ -32,9 +33,9 @@ pub(crate) async fn read(session: &mut Session<'_>, query: TrafficQuery) -> Vec<
             traffic.services.retain(|service| service.summary.attempts > 0);
             return traffic.services;
         }
-        Ok(Err(error)) if error.code() == Code::Unimplemented => return Vec::new(),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "the leader did not respond in time".to_owned(),
+        Some(Err(error)) if error.code() == Code::Unimplemented => return Vec::new(),
+        Some(Err(error)) => error.to_string(),
+        None => "the leader did not respond in time".to_owned(),
     };
     session.log(&format!("traffic is not shown: {problem}"));
     Vec::new()
@@ -55,7 +56,7 @@ pub(crate) type Notes = BTreeMap<String, Note>;
 /// Returns the notes of `service`, or of all if it is empty. Returns none without a leader, which [`read`] reports.
 pub(crate) async fn notes(session: &Session<'_>, service: &str) -> Notes {
     let call = Box::pin(session.call(ListRotationRequest { service: service.to_owned() }));
-    let Ok(Ok(answer)) = tokio::time::timeout(TIMEOUT, call).await else { return Notes::new() };
+    let Some(Ok(answer)) = within(&session.client, TIMEOUT, call).await else { return Notes::new() };
     let notes = answer.value.instances.into_iter().filter_map(|summary| {
         let at = summary.exception.filter(|it| matches!(it.state(), State::InRotation | State::NotReady))?;
         let is_degraded = at.state() == State::InRotation || at.reason.contains("; ejected for ");

@@ -60,7 +60,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Join
     checks::system(layout)?;
     checks::clock(session, layout).await?;
     let backup = flags.backup.open().await?;
-    let node = fetch_ca(&invitation.endpoints, invitation.ca_sha256, session.timeout).await?;
+    let node = fetch_ca(&invitation.endpoints, invitation.ca_sha256, session.slow_timeout).await?;
     let (joining, mut changes) = (
         Joining { layout, flags: &flags.host, invitation, node, backup: backup.as_ref() },
         Changes::new(layout),

@@ -134,7 +134,7 @@ impl Layout {
     pub(super) fn client(&self, session: &Session<'_>, token: &str) -> Result<Client, CliError> {
         let token = Some(TokenSource::Value(Secret(token.to_owned())));
         let sources = Sources { token, ca_file: Some(self.path(CA)), certificate: None };
-        client(&self.endpoints()?, &sources, session.timeout)
+        client(&self.endpoints()?, &sources, session.timeouts())
             .map_err(|error| CliError::Other(format!("cannot load this host's credentials: {error}")))
     }
 
@@ -179,7 +179,7 @@ pub(super) fn connect(
     token: Option<TokenSource>,
 ) -> Result<(), CliError> {
     session.credentials = Sources { token, ca_file: Some(ca.to_owned()), certificate: None };
-    session.client = client(endpoints, &session.credentials, session.timeout)
+    session.client = client(endpoints, &session.credentials, session.timeouts())
         .map_err(|error| CliError::Other(format!("cannot load this host's credentials: {error}")))?;
     Ok(())
 }

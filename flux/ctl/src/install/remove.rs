@@ -151,7 +151,7 @@ pub(super) async fn remove(
         cluster::remove(session, node, false).await?;
         // The removed node no longer serves calls.
         let endpoints: Vec<String> = others().map(|other| other.rest.clone()).collect();
-        session.client = crate::client(&endpoints, &session.credentials, session.timeout)
+        session.client = crate::client(&endpoints, &session.credentials, session.timeouts())
             .map_err(|error| CliError::call("cannot load the credentials", error))?;
         session.log(&format!("removed node {}", node.id));
     }

@@ -61,7 +61,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     let operator = match &flags.operator_token_file {
         Some(file) => {
             sources.token = Some(TokenSource::File(file.clone()));
-            let operator = client(&endpoints, &sources, session.timeout);
+            let operator = client(&endpoints, &sources, session.timeouts());
             Some(operator.map_err(|error| CliError::call("cannot use --operator-token-file", error))?)
         }
         None => record.has(NODE).then(|| session.client.clone()),

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use flux_client::internal::{lengthen, within};
 use flux_client::{
     BarrierOutcome, BarrierReport, Code, Error, ErrorKind, Instance, Registration, RegistrationState, Status,
 };
@@ -254,7 +255,7 @@ impl<'a, 's> Entry<'a, 's> {
                 }
                 Ok::<_, Error>(())
             };
-            let Ok(Ok(())) = timeout(CHANGE_TIMEOUT, Box::pin(write)).await else { return };
+            let Some(Ok(())) = within(client, CHANGE_TIMEOUT, Box::pin(write)).await else { return };
             registration.adopt(status, weight).await;
             self.note_inherited(status, weight);
         }
@@ -264,7 +265,7 @@ impl<'a, 's> Entry<'a, 's> {
     /// Waits briefly for a registration in progress, and then gives it up. Leaves the slot.
     async fn settle(&mut self) {
         if let State::Registering(_) = self.state
-            && timeout(REGISTRATION_WAIT, self.register()).await.is_err()
+            && timeout(lengthen(&self.session.client, REGISTRATION_WAIT), self.register()).await.is_err()
         {
             self.state = State::Unregistered;
         }
@@ -279,7 +280,7 @@ impl<'a, 's> Entry<'a, 's> {
         self.log("draining");
         if force {
             // If this fails, the drain reports why.
-            let _ = timeout(CHANGE_TIMEOUT, registration.set_status(Status::Draining)).await;
+            within(&self.session.client, CHANGE_TIMEOUT, registration.set_status(Status::Draining)).await;
         }
         let progress = |report: &BarrierReport| self.progress(&report.to_string());
         let result = registration.drain(deadline, progress).await;

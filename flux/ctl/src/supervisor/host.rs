@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use flux_client::internal::lengthen;
 use flux_client::{Assignment, Follower};
 use flux_records::plan::Plan;
 use flux_runtime::systemd;
@@ -198,7 +199,8 @@ impl Host<'_, '_> {
         self.copies.values().for_each(|copy| copy.order(Order::Stop { force: false }));
         let is_unknown =
             refusal(&self.follower).is_some() || !self.launch.flags.follow && self.assignment.is_none();
-        let wait = if is_unknown { Duration::ZERO } else { LEAVE_WAIT };
+        let wait =
+            if is_unknown { Duration::ZERO } else { lengthen(&self.context.session.client, LEAVE_WAIT) };
         let ended = async { while self.tasks.next().await.is_some() {} };
         let _ = tokio::join!(ended, timeout(wait, self.follower.left()));
         if failure.is_none() {

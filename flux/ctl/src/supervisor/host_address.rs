@@ -6,7 +6,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{sleep, timeout};
 
@@ -21,6 +22,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a machine may take to accept or refuse a connection, and still count as reachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The same for a node of the registry, which may be behind a slow link.
+const REGISTRY_CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The pause between two looks at the machine's addresses and routes.
 pub(super) const NETWORK_PAUSE: Duration = Duration::from_secs(1);
@@ -169,9 +173,10 @@ async fn resolve(endpoint: &str) -> Option<SocketAddr> {
 
 async fn reaches_registry(endpoints: &[String]) -> bool {
     let accepts = async |endpoint: &String| {
-        timeout(CONNECT_TIMEOUT, TcpStream::connect(resolve(endpoint).await?)).await.ok()?.ok()
+        timeout(REGISTRY_CONNECT_TIMEOUT, TcpStream::connect(resolve(endpoint).await?)).await.ok()?.ok()
     };
-    join_all(endpoints.iter().map(accepts)).await.iter().any(Option::is_some)
+    let attempts: FuturesUnordered<_> = endpoints.iter().map(accepts).collect();
+    attempts.any(|stream| std::future::ready(stream.is_some())).await
 }
 
 /// Returns whether a machine has the address of `target`, whether or not it listens on that port.

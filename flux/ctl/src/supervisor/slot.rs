@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use flux_client::internal::within;
 use flux_client::{Client, Instance, Status};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -79,7 +80,9 @@ impl Slot {
     /// Reads the holder's record. Without a response, the last reading stands.
     pub async fn refresh(&self, client: &Client) {
         let Some(given) = self.holder.borrow().clone() else { return };
-        let Ok(Ok(answer)) = timeout(READ_TIMEOUT, Box::pin(client.get(&given.id))).await else { return };
+        let Some(Ok(answer)) = within(client, READ_TIMEOUT, Box::pin(client.get(&given.id))).await else {
+            return;
+        };
         // A copy that has left meanwhile may be draining itself.
         let is_current = self.holder.borrow().as_ref().is_some_and(|holder| Rc::ptr_eq(holder, &given));
         let Instance { url, status, weight, .. } = answer.value;

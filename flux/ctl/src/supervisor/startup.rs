@@ -1,8 +1,9 @@
 //! What the supervisor must know before its first copy: the host's name and the version.
 
+use flux_client::internal::within;
 use flux_client::{Assignment, Code, Error, ErrorKind, Follower};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::control::Request;
 use super::flags::Run;
@@ -62,7 +63,7 @@ pub(super) async fn first_version(
         return Ok((given, None));
     }
     loop {
-        let answer = timeout(session.timeout, follower.next()).await.ok();
+        let answer = within(&session.client, session.timeout, follower.next()).await;
         let choices: [&str; 3] = match &answer {
             Some(assignment) if flags.follow => [&assignment.version, &given, &remembered.version],
             _ => ["", &remembered.version, &given],

@@ -143,6 +143,16 @@ fn a_stalled_leader_does_not_blame_the_participants() {
 }
 
 #[test]
+fn a_participant_that_is_always_slow_stays_connected() {
+    let mut leader = Leader::new(0, &["lb"]);
+    for (silent_s, is_connected) in [(4, false), (4, false), (4, true), (1, true), (4, false)] {
+        leader.pass(silent_s);
+        assert_eq!(leader.tracker.count(State::Connected) == 1, is_connected);
+        leader.ack("lb", &[]);
+    }
+}
+
+#[test]
 fn a_crash_loop_cannot_fill_the_roster() {
     let mut leader = Leader::new(0, &["oldest"]);
     leader.pass(1);

@@ -11,8 +11,9 @@ use super::{
 };
 use crate::consensus::Error;
 
-/// How long a reader waits for a supervisor's page.
-pub(crate) const PAGE_WAIT: Duration = Duration::from_secs(3);
+/// How long a reader waits for a supervisor's page. It allows for a slow link, and is below the 5 s after which
+/// clients of earlier releases give up.
+pub(crate) const PAGE_WAIT: Duration = Duration::from_millis(4_500);
 
 impl Inner {
     pub(super) async fn serve_logs(

@@ -1412,7 +1412,7 @@ impl Request for wire::ReadLogsRequest {
             is_idempotent: true,
             is_optional: true,
             configured_only: false,
-            wait_ms: 3_000,
+            wait_ms: 4_500,
         }
     }
     fn protobuf(&self) -> Vec<u8> {

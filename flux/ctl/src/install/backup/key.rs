@@ -130,7 +130,7 @@ pub(super) async fn call(
 ) -> Result<wire::ReportBackupResponse, CliError> {
     let token = Some(TokenSource::File(layout.path(layout::HOST_TOKEN)));
     let sources = Sources { token, ca_file: Some(layout.path(layout::CA)), certificate: None };
-    let answer = async { internal::call(&client(endpoints, &sources, session.timeout)?, request).await };
+    let answer = async { internal::call(&client(endpoints, &sources, session.timeouts())?, request).await };
     let what = "cannot ask the registry about backups";
     let explain = |error: Error| match error.code() {
         Code::Unimplemented => CliError::Refused {

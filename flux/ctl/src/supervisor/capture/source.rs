@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use flux_client::internal::retry_pause;
 use proto::registry::v1::ServeLogsRequest;
 use tokio::time::sleep;
 
@@ -13,8 +14,7 @@ use crate::Session;
 const HOLD_MS: u32 = 5_000;
 /// The pause before each call, which limits the work that readers can cause.
 const CALL_GAP: Duration = Duration::from_millis(10);
-/// The pause after a passing error, and after a refusal, such as that of an older registry.
-const ERROR_GAP: Duration = Duration::from_millis(500);
+/// The pause after a refusal, such as that of an older registry.
 const REFUSAL_GAP: Duration = Duration::from_secs(5);
 
 pub(super) async fn serve(session: &Session<'_>, store: &Store, service: &str, host: &str) -> Infallible {
@@ -22,8 +22,11 @@ pub(super) async fn serve(session: &Session<'_>, store: &Store, service: &str, h
     (idle.service, idle.host, idle.wait_ms) = (service.to_owned(), host.to_owned(), HOLD_MS);
     idle.id = format!("{:016x}", store.source());
     let mut next: Option<ServeLogsRequest> = None;
+    let mut failures = 0u32;
     loop {
-        let gap = match session.call(next.take().unwrap_or_else(|| idle.clone())).await {
+        let result = session.call(next.take().unwrap_or_else(|| idle.clone())).await;
+        failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
+        let gap = match result {
             Ok(answer) if answer.value.query_id == 0 => CALL_GAP,
             Ok(answer) => {
                 let (query, request) = (answer.value, next.insert(idle.clone()));
@@ -32,7 +35,7 @@ pub(super) async fn serve(session: &Session<'_>, store: &Store, service: &str, h
                 CALL_GAP
             }
             // The registration and the follower log these errors.
-            Err(error) if error.is_retryable() => ERROR_GAP,
+            Err(error) if error.is_retryable() => retry_pause(failures),
             Err(_) => REFUSAL_GAP,
         };
         sleep(gap).await;

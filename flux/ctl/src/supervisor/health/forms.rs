@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flux_client::internal::within;
 use flux_client::{Client, Instance, RouteInfo};
 use flux_probe::{Definition, Form};
 use flux_routes::rewrite::Rewrite;
@@ -77,8 +78,8 @@ impl Forms {
 
     /// Reads the routes again, and returns those that forward a GET, each with its first host and path.
     pub async fn routes(&self, client: &Client) -> Vec<Route> {
-        let listed = match timeout(LAST_READ_WAIT, client.routes(Some(&self.instance.service))).await {
-            Ok(Ok(answer)) => answer.value.routes,
+        let listed = match within(client, LAST_READ_WAIT, client.routes(Some(&self.instance.service))).await {
+            Some(Ok(answer)) => answer.value.routes,
             _ => self.listed.borrow().clone(),
         };
         let (Known { stored, others, .. }, mut routes) = (known(&self.instance, &listed), Vec::new());

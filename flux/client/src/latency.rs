@@ -1,0 +1,140 @@
+//! Measures how long each node takes to respond, so that timeouts grow for a slow node and stay short for a silent one.
+//!
+//! Only something that arrives is evidence: a handshake, a response or a message. A timeout alone lengthens nothing here.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+
+use crate::leader_hint::Node;
+
+/// A node that responds within this time is not slow, and the usual timeouts apply.
+const SLOW_FROM: Duration = Duration::from_millis(250);
+
+/// The highest estimate. A response that has waited for the end of an outage says little about the next one.
+const ESTIMATE_MAX: Duration = Duration::from_secs(5);
+
+/// An estimate is forgotten if nothing confirms it for this long.
+const ESTIMATE_LIFETIME: Duration = Duration::from_secs(30);
+
+/// The round trips of a first call: TCP, TLS, HTTP/2, the probe and the call, and one to spare.
+const ROUND_TRIPS_MAX: u32 = 6;
+
+/// A node that is serving a watch or a response body sends data at least this often.
+pub(crate) const STREAM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A node that is not slow counts as dead after this long without such data.
+pub(crate) const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The response times of all nodes that a client has contacted.
+#[derive(Debug, Default)]
+pub(crate) struct Latencies(Mutex<HashMap<Node, Arc<Latency>>>);
+
+/// The response time of one node.
+#[derive(Debug, Default)]
+pub(crate) struct Latency(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The estimate and the time of its last confirmation, if the node is slow.
+    slow: Option<(Duration, Instant)>,
+    /// When data last arrived on an HTTP/2 connection.
+    heard_at: Option<Instant>,
+}
+
+impl Latencies {
+    pub(crate) fn of(&self, node: &Node) -> Arc<Latency> {
+        let mut nodes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        nodes.get(node).cloned().unwrap_or_else(|| Arc::clone(nodes.entry(node.clone()).or_default()))
+    }
+
+    /// Returns the highest [`Latency::allowance`].
+    pub(crate) fn allowance(&self) -> Duration {
+        let nodes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        nodes.values().map(|latency| latency.allowance()).max().unwrap_or_default()
+    }
+}
+
+impl Latency {
+    /// Records a response that took `elapsed`, of which the node may have waited on purpose for up to `held`.
+    pub(crate) fn record(&self, elapsed: Duration, held: Duration) {
+        let estimate = self.estimate();
+        if elapsed < estimate {
+            self.set(elapsed.max(estimate / 4));
+        } else {
+            self.raise(elapsed.saturating_sub(held));
+        }
+    }
+
+    /// Records that a response takes at least `least`.
+    pub(crate) fn raise(&self, least: Duration) {
+        if least >= SLOW_FROM {
+            let estimate = self.estimate();
+            if least >= estimate / 2 {
+                self.set(least.max(estimate));
+            }
+        }
+    }
+
+    /// Records the arrival of data on an HTTP/2 connection.
+    pub(crate) fn hear(&self) {
+        self.lock().heard_at = Some(Instant::now());
+    }
+
+    /// Returns when data last arrived on an HTTP/2 connection, or `earliest` if that is later.
+    pub(crate) fn heard_at(&self, earliest: Instant) -> Instant {
+        self.lock().heard_at.map_or(earliest, |heard_at| heard_at.max(earliest))
+    }
+
+    /// Returns how long to wait for one response: `usual`, or twice the response time if that is longer.
+    pub(crate) fn timeout(&self, usual: Duration) -> Duration {
+        usual.max(2 * self.estimate())
+    }
+
+    /// Returns how long to wait for the next data of a stream, which may first need a new connection.
+    pub(crate) fn idle_timeout(&self) -> Duration {
+        STREAM_IDLE_TIMEOUT.max(STREAM_INTERVAL + 4 * self.estimate())
+    }
+
+    /// Returns the time to add to the timeout of a whole call. It is zero unless the node is slow.
+    pub(crate) fn allowance(&self) -> Duration {
+        ROUND_TRIPS_MAX * self.estimate()
+    }
+
+    fn estimate(&self) -> Duration {
+        let slow = self.lock().slow.filter(|(_, confirmed_at)| confirmed_at.elapsed() < ESTIMATE_LIFETIME);
+        slow.map_or(Duration::ZERO, |(estimate, _)| estimate)
+    }
+
+    fn set(&self, estimate: Duration) {
+        let estimate = rounded(estimate.min(ESTIMATE_MAX));
+        self.lock().slow = (estimate >= SLOW_FROM).then(|| (estimate, Instant::now()));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Rounds up to 10 ms, for a time that errors show.
+pub(crate) fn rounded(time: Duration) -> Duration {
+    Duration::from_millis((time.as_micros() as u64).div_ceil(10_000) * 10)
+}
+
+/// Awaits `work` until the time that `end` returns, which may become later meanwhile.
+pub(crate) async fn until<T>(end: impl Fn() -> Instant, work: impl Future<Output = T>) -> Option<T> {
+    let mut work = pin!(work);
+    loop {
+        match timeout_at(end(), &mut work).await {
+            Ok(value) => return Some(value),
+            Err(_) if end() <= Instant::now() => return None,
+            Err(_) => {}
+        }
+    }
+}
