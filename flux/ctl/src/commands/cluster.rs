@@ -14,8 +14,9 @@ use crate::commands::peer_view::PeerViews;
 use crate::output::{FromPeers, MemberStatus};
 use crate::{CliError, Session, repeat};
 
-/// A node that does not return its status within this time is shown as unreachable.
-const STATUS_TIMEOUT_MAX: Duration = Duration::from_secs(2);
+/// A node that does not return its status within this time is shown as unreachable. A slow node gets longer once
+/// its first bytes have arrived.
+const STATUS_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
 /// The interval between retries and polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

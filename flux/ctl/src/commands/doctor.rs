@@ -34,8 +34,9 @@ pub(crate) const HELP: &str = "Examples:
 
 The command changes nothing.";
 
-/// A node that does not respond within this time counts as unreachable.
-const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(3);
+/// A node that does not respond within this time counts as unreachable. A slow node gets longer once its first bytes have
+/// arrived.
+const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
