@@ -50,6 +50,8 @@ use crate::{
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The slowest expected disk speed, in bytes per second. A peer writes the snapshot to disk before it responds.
 const INSTALLED_PER_SECOND: u64 = 1 << 20;
+/// The first chunks of a snapshot only fill the buffers of the connection, so they do not show that the peer gets any.
+const BUFFER_FILL_TIME: Duration = Duration::from_secs(1);
 /// A snapshot transfer that lasts this long is logged with its speed.
 const SNAPSHOT_SLOW: Duration = Duration::from_secs(10);
 /// Minimum interval between two warnings about slow appends to one peer.
@@ -457,11 +459,14 @@ async fn send_snapshot(
     let (what, done) = (ErrorSubject::Snapshot(None), ErrorVerb::Read);
     let unreadable = |error| StorageError::<Types>::from_io_error(what, done, error);
     let chunks = network.chunks_of(snapshot).await.map_err(unreadable)?;
-    let (mut sent_bytes, mut slow_at) = (0, Some(Instant::now() + SNAPSHOT_SLOW));
+    let began = Instant::now();
+    let (mut sent_bytes, mut slow_at) = (0, Some(began + SNAPSHOT_SLOW));
     for data in chunks.ok_or_else(|| snapshot_error("replaced by a newer snapshot"))?.iter() {
         taken(&to, pb::SnapshotChunk { data: data.clone(), ..Default::default() }).await?;
         let now = Instant::now();
-        *network.0.chunk_sent.lock().expect("the lock is not poisoned") = Some(now);
+        if now >= began + BUFFER_FILL_TIME {
+            *network.0.chunk_sent.lock().expect("the lock is not poisoned") = Some(now);
+        }
         sent_bytes += data.len();
         if slow_at.take_if(|at| now >= *at).is_some() {
             warn!(
