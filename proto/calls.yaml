@@ -116,12 +116,15 @@ Registry.Watch:
       omit: [watcher]
       add:
         wait: { type: string, pattern: "^[0-9]+(ms|s|m)$", default: 30s, description: "The longest wait of a long poll, at most 55 s." }
+        history: { type: string, description: "The history position that came with the revision, or `none` to ask for the first." }
       content:
         application/json:
           type: object
           required: [updates]
           properties:
             updates: { type: array, items: { $ref: "#/components/schemas/WatchResponse" } }
+            history: { type: string, description: "The history position of the updates, if the request has `history`." }
+            historyLost: { type: boolean, description: "The cluster's history lacks the position of the request." }
         text/event-stream: { type: string }
 
 Registry.Pipeline:
@@ -562,6 +565,14 @@ Pauses.SetPause:
   rest:
     PUT /v1/services/{service}/pause:
       { id: setPause, summary: "Pause, stop or resume a service", required: [state], errors: [409] }
+
+Alarms.ClearAlarm:
+  label: clear_alarm
+  grant: admin
+  limit: none
+  sdk: { label: clear_alarm, retry: safe }
+  rest:
+    POST /v1/alarm/clear: { id: clearAlarm, summary: Clear the alarm about a rollback, errors: [409] }
 
 Traffic.ListTraffic:
   label: list_traffic

@@ -30,6 +30,7 @@ document:
     - { name: Placements, description: The hosts that should run each service. }
     - { name: Logs, description: The output of programs. }
     - { name: Pauses, description: Holding or refusing the requests of a service. }
+    - { name: Alarms, description: The alarm about a rollback of the registry. }
     - { name: Keys, description: The key-value store. }
     - { name: Locks, description: Sessions and their locks. }
     - { name: Overview, description: Views of the whole cluster. }

@@ -25,6 +25,7 @@ mod status;
 pub mod store;
 pub mod tables;
 pub mod traffic;
+mod withheld;
 
 pub use status::DiscoveryStatus;
 
@@ -33,6 +34,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use flux_client::internal::Feed;
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -188,6 +190,7 @@ impl Control {
             probed: Arc::default(),
             status: watch.status(),
             access_error: watch.access_error(),
+            other_clusters: parts.participant.other_clusters(),
         };
         let (idle_sender, idle) = mpsc::channel(IDLE_SIGNALS_MAX);
         let mut control = Control {
@@ -346,6 +349,9 @@ impl Control {
     }
 
     fn apply_settings(&mut self, settings: flux_client::Settings) {
+        if self.participant.has_lost_history(Feed::Settings) {
+            self.internal.note_rollback(self.settings.cluster_id());
+        }
         self.internal.note_settings(self.settings.cluster_id(), &settings);
         self.merge_routes(Instant::now());
         let (revision, deploys) = (settings.revision, discovery::deploys(&settings));
@@ -511,6 +517,8 @@ impl Control {
         saved.request_limits = self.state.request_limits().clone();
         saved.pauses = self.pauses.rows().clone();
         saved.addresses = self.state.hosts().known();
+        saved.following = self.participant.following();
+        saved.withheld_routes = self.sources.withheld.clone();
         let store = store.clone();
         self.saving.spawn_blocking(move || {
             let begun = Instant::now();
@@ -532,6 +540,8 @@ impl Control {
     fn restore(&mut self) {
         let mut loaded = self.store.as_ref().map(Store::load);
         if let Some(Ok(Some(saved))) = &mut loaded {
+            self.participant.resume(std::mem::take(&mut saved.following));
+            self.sources.withheld = std::mem::take(&mut saved.withheld_routes);
             self.internal.restore(std::mem::take(&mut saved.internal));
             self.pauses.restore(std::mem::take(&mut saved.pauses), &mut self.state);
         }

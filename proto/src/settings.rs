@@ -42,7 +42,7 @@ impl From<SetServiceSettingsRequest> for UpdateSettingsRequest {
 
 impl From<ListServiceSettingsRequest> for ListSettingsRequest {
     fn from(ListServiceSettingsRequest { after_revision, wait_ms }: ListServiceSettingsRequest) -> Self {
-        Self { after_revision, wait_ms }
+        Self { after_revision, wait_ms, ..Self::default() }
     }
 }
 
@@ -50,12 +50,12 @@ impl From<ServiceSettingsResponse> for SettingsResponse {
     fn from(
         ServiceSettingsResponse { header, settings, settings_revision }: ServiceSettingsResponse,
     ) -> Self {
-        Self { header, settings: settings.map(Into::into), settings_revision }
+        Self { header, settings: settings.map(Into::into), settings_revision, ..Self::default() }
     }
 }
 
 impl From<SettingsResponse> for ServiceSettingsResponse {
-    fn from(SettingsResponse { header, settings, settings_revision }: SettingsResponse) -> Self {
+    fn from(SettingsResponse { header, settings, settings_revision, .. }: SettingsResponse) -> Self {
         Self { header, settings: settings.map(Into::into), settings_revision }
     }
 }
@@ -63,12 +63,13 @@ impl From<SettingsResponse> for ServiceSettingsResponse {
 impl From<ListServiceSettingsResponse> for ListSettingsResponse {
     fn from(response: ListServiceSettingsResponse) -> Self {
         let ListServiceSettingsResponse { header, settings, settings_revision } = response;
-        Self { header, settings: settings.into_iter().map(Into::into).collect(), settings_revision }
+        let settings = settings.into_iter().map(Into::into).collect();
+        Self { header, settings, settings_revision, ..Self::default() }
     }
 }
 
 impl From<ListSettingsResponse> for ListServiceSettingsResponse {
-    fn from(ListSettingsResponse { header, settings, settings_revision }: ListSettingsResponse) -> Self {
+    fn from(ListSettingsResponse { header, settings, settings_revision, .. }: ListSettingsResponse) -> Self {
         Self { header, settings: settings.into_iter().map(Into::into).collect(), settings_revision }
     }
 }

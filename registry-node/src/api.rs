@@ -3,7 +3,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | `calls` | The calls of `proto/calls.yaml`. Each parses a request, calls the caller's `Registry` and builds the response. |
-//! | `observe`, `auth`, `deadline`, `origin` | The middleware around every request |
+//! | `observe`, `auth`, `cluster_header`, `deadline`, `origin` | The middleware around every request |
 //! | `priority` | Which requests an overloaded node holds back |
 //! | `request`, `url`, `suspicious` | Reading a request, and checking a registration |
 //! | `convert`, `paging`, `watch`, `scrape` | Wire messages, pages of lists, the gRPC stream of changes, and the metrics |
@@ -13,6 +13,7 @@
 mod audience;
 mod auth;
 mod calls;
+mod cluster_header;
 mod convert;
 mod deadline;
 mod health;
@@ -82,6 +83,7 @@ struct Parts {
     limits: Arc<Limits>,
     metrics: Arc<Metrics>,
     heads: watch::Heads,
+    cluster: cluster_header::ClusterHeader,
     refusals: overload::Refusals,
     inherited: Inherited,
 }
@@ -104,7 +106,16 @@ impl Deref for Api {
 impl Api {
     fn new(gate: Gate, metrics: Arc<Metrics>, limits: Arc<Limits>, inherited: Inherited) -> Api {
         let refusals = overload::Refusals::new(metrics.clone());
-        Api(Arc::new(Parts { gate, limits, metrics, heads: watch::Heads::default(), refusals, inherited }))
+        let cluster = cluster_header::ClusterHeader::new(&gate);
+        Api(Arc::new(Parts {
+            gate,
+            limits,
+            metrics,
+            heads: watch::Heads::default(),
+            cluster,
+            refusals,
+            inherited,
+        }))
     }
 
     /// Converts an error to a problem that includes the current leader, if known.

@@ -66,6 +66,9 @@ struct Registry {
     transport: String,
     /// Why a token or a certificate was refused. Null if the watch is connected, or fails for another reason.
     access_error: Option<String>,
+    /// The addresses that the balancer ignores because they belong to another cluster, with that cluster's id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    other_clusters: BTreeMap<String, String>,
 }
 
 /// The current state of one endpoint.
@@ -264,6 +267,7 @@ impl Registry {
             endpoint: status.endpoint,
             transport: format!("{:?}", status.transport).to_lowercase(),
             access_error: admin.discovery.access_error(),
+            other_clusters: admin.discovery.other_clusters(),
         }
     }
 }

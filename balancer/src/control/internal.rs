@@ -1,7 +1,7 @@
 //! Decides which services are internal, from the settings, the marks on instances and the cache.
 //!
-//! A service stops being internal only by later settings of the cluster in which it was. Neither a node that lags nor a
-//! registry that has lost its data makes it public.
+//! A service stops being internal only by later settings of the history in which it was. Neither a node that lags nor a
+//! registry that has lost its data or was rolled back makes it public.
 
 use std::collections::BTreeMap;
 
@@ -68,6 +68,15 @@ impl InternalServices {
         }
     }
 
+    /// Records that the next settings of `cluster_id` do not continue the earlier ones.
+    pub fn note_rollback(&mut self, cluster_id: &str) {
+        for mark in self.marks.values_mut().filter(|mark| mark.cluster_id == cluster_id) {
+            *mark = Mark::lost(cluster_id);
+            self.has_changed = true;
+        }
+        self.settings = None;
+    }
+
     pub fn note_settings(&mut self, cluster_id: &str, settings: &Settings) {
         let now = Mark { cluster_id: cluster_id.to_owned(), revision: settings.revision };
         let (before, is_set) =
@@ -98,7 +107,7 @@ impl InternalServices {
 mod tests {
     use super::*;
 
-    /// A step is settings in which the service is `on` or `off`, or an `instance` with a mark.
+    /// A step is settings in which the service is `on` or `off`, an `instance` with a mark, or a `rollback`.
     #[test]
     fn only_later_settings_of_the_same_cluster_make_a_service_public() {
         for (steps, is_internal) in [
@@ -110,6 +119,8 @@ mod tests {
             ("on=a:2 off=b:9", true),
             ("off=b:9 instance=a:2", true),
             ("on=a:2 on=b:1 off=b:2", false),
+            ("on=a:2 rollback=a off=a:9", true),
+            ("on=a:2 rollback=a on=a:1 off=a:2", false),
         ] {
             let mut services = InternalServices::default();
             for (kind, text) in steps.split(' ').filter_map(|step| step.split_once('=')) {
@@ -117,6 +128,8 @@ mod tests {
                     let mut instance = Instance::new("pay", "127.0.0.1", 1);
                     instance.metadata.insert(MARK_KEY.to_owned(), text.to_owned());
                     services.note_instance(&instance);
+                } else if kind == "rollback" {
+                    services.note_rollback(text);
                 } else {
                     let (mark, mut settings) = (Mark::parse(text).unwrap(), Settings::default());
                     settings.revision = mark.revision;

@@ -4,13 +4,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_client::tables::{Table, TableUpdate};
+use flux_client::internal::Feed;
+use flux_client::tables::{Problem, ProblemKind, Table, TableUpdate};
+use flux_records::history::KEPT_ROUTES_NOTICE_PREFIX;
 use tracing::{info, warn};
 
 use super::Control;
 use super::record::{Change, Event, Record};
 use super::store::Store;
 use super::tables::Tables;
+use super::withheld::Withheld;
 use crate::route::Routes;
 
 mod cache;
@@ -50,6 +53,7 @@ pub struct RouteSources {
     /// When to drop the stored routes that a registry with a new, empty table does not have.
     hold_until: Option<Instant>,
     hold: Duration,
+    pub(super) withheld: Withheld,
 }
 
 impl RouteSources {
@@ -66,6 +70,7 @@ impl RouteSources {
             next_file: None,
             hold_until: None,
             hold,
+            withheld: Withheld::default(),
         }
     }
 
@@ -158,8 +163,9 @@ impl Control {
     }
 
     /// Applies a change of the registry's table of routes.
-    pub(super) fn apply_routes(&mut self, update: TableUpdate, now: Instant) {
+    pub(super) fn apply_routes(&mut self, mut update: TableUpdate, now: Instant) {
         self.sources.is_waiting = false;
+        self.withhold_routes(&mut update, now);
         let RouteSources { stored, merged, cache, hold, hold_until, .. } = &mut self.sources;
         if update.position.revision == 0 && !stored.rows().is_empty() {
             if hold_until.is_none() {
@@ -187,6 +193,38 @@ impl Control {
             cache.iter().for_each(|cache| cache.save(stored.rows()));
         }
         self.merge_routes(now);
+    }
+
+    /// Takes the routes out of `update` that a rollback of the registry has left without their protection.
+    fn withhold_routes(&mut self, update: &mut TableUpdate, now: Instant) {
+        let RouteSources { stored, withheld, .. } = &mut self.sources;
+        let before = withheld.clone();
+        if update.reset {
+            let history_lost = self.participant.has_lost_history(Feed::Table(Table::Routes));
+            withheld.filter_reset(update, stored.rows(), history_lost);
+        } else {
+            withheld.filter_changes(update, stored.rows());
+        }
+        let key = |service| format!("{KEPT_ROUTES_NOTICE_PREFIX}{service}");
+        before
+            .services()
+            .for_each(|service| self.tables.set_problem(Table::HISTORY_NOTES, &key(service.clone()), None));
+        for service in withheld.services() {
+            if update.reset {
+                warn!(
+                    service,
+                    "the registry has lost the protection of a route; keeping the service's routes"
+                );
+            }
+            let notice =
+                Problem { kind: ProblemKind::Notice, reason: "the registry was rolled back".to_owned() };
+            self.tables.set_problem(Table::HISTORY_NOTES, &key(service.clone()), Some(notice));
+        }
+        // The history position of the routes is saved with the catalog.
+        self.unsaved = true;
+        if *withheld != before {
+            self.save_before_acknowledging(now);
+        }
     }
 
     /// Ends the waits that are over.

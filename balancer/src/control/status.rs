@@ -1,5 +1,6 @@
 //! The state of discovery, as readiness checks and the admin API see it.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,7 @@ pub struct DiscoveryStatus {
     pub(super) pauses_known: tokio_util::sync::CancellationToken,
     pub(super) status: watch::Receiver<flux_client::WatchStatus>,
     pub(super) access_error: watch::Receiver<Option<flux_client::Error>>,
+    pub(super) other_clusters: flux_client::internal::OtherClusters,
 }
 
 impl DiscoveryStatus {
@@ -75,6 +77,11 @@ impl DiscoveryStatus {
         self.access_error.borrow().as_ref().map(ToString::to_string)
     }
 
+    /// Returns the registry addresses that belong to another cluster, with that cluster's id.
+    pub fn other_clusters(&self) -> BTreeMap<String, String> {
+        self.other_clusters.list()
+    }
+
     /// Returns the state of the connection to the registry.
     pub fn status(&self) -> flux_client::WatchStatus {
         self.status.borrow().clone()
@@ -97,10 +104,17 @@ mod tests {
                 revision: 0,
                 last_heard: Instant::now(),
             });
-            let (received, restored, probed, pauses_known) = Default::default();
+            let (received, restored, probed, pauses_known, other_clusters) = Default::default();
             let access_error = watch::channel(None).1;
-            let discovery =
-                DiscoveryStatus { received, restored, probed, pauses_known, status, access_error };
+            let discovery = DiscoveryStatus {
+                received,
+                restored,
+                probed,
+                pauses_known,
+                status,
+                access_error,
+                other_clusters,
+            };
             let (known, began) = (discovery.pauses_known.clone(), tokio::time::Instant::now());
             tokio::spawn(async move {
                 sleep(Duration::from_millis(connects_ms)).await;

@@ -6,16 +6,17 @@ use std::fs::{File, Permissions};
 use std::io;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use flux_client::internal::Following;
 use flux_input::output::Replacement;
-use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::hosts::KnownAddresses;
 use super::internal::Marks;
 use super::record::{Deploys, PreviousTraffic, Record, RequestLimits, Traffic};
+pub use super::withheld::RouteRows;
+use super::withheld::Withheld;
 use crate::pool::Protocol;
 
 /// The format version. A file with another version is ignored.
@@ -60,6 +61,12 @@ pub struct Saved {
     /// The last addresses of the host names in `records`.
     #[serde(default, skip_serializing_if = "KnownAddresses::is_empty")]
     pub addresses: KnownAddresses,
+    /// The cluster and the history that this state and the stored routes are from.
+    #[serde(default)]
+    pub following: Following,
+    /// The registry's routes that are not served, because a rollback has removed their protection.
+    #[serde(default, skip_serializing_if = "Withheld::is_empty")]
+    pub withheld_routes: Withheld,
 }
 
 impl Saved {
@@ -81,6 +88,8 @@ impl Saved {
             request_limits: RequestLimits::new(),
             pauses: BTreeMap::new(),
             addresses: KnownAddresses::new(),
+            following: Following::default(),
+            withheld_routes: Withheld::default(),
         }
     }
 
@@ -103,9 +112,6 @@ pub fn state_file(dir: &Path, contents: &str, name: &str) -> PathBuf {
     let safe = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
     dir.join(format!("{contents}-{}.json", name.chars().map(safe).collect::<String>()))
 }
-
-/// The JSON of each stored route, by its key in the registry. Cheap to clone.
-pub type RouteRows = RedBlackTreeMapSync<Arc<str>, Arc<str>>;
 
 /// The contents of the file of stored routes.
 #[derive(Serialize, Deserialize)]

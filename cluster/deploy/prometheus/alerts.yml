@@ -26,8 +26,16 @@ groups:
           summary: Registry node {{ $labels.instance }} has damaged or diverged data.
           runbook: docs/reference/alerts.md#quarantine
 
+      - alert: RegistryRolledBack
+        expr: max by (job) (registry_rolled_back{job="registry"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The registry was rolled back to older data and has lost writes.
+          runbook: docs/reference/alerts.md#rolled-back
+
       - alert: RegistryNodeAlarm
-        expr: registry_alarm{job="registry"} == 1 unless registry_quarantined == 1
+        expr: registry_alarm{job="registry"} == 1 unless registry_quarantined == 1 unless registry_rolled_back == 1
         for: 2m
         labels: { severity: warning }
         annotations:

@@ -71,6 +71,22 @@ tests:
               runbook: docs/reference/alerts.md#quarantine
       - { alertname: RegistryNodeAlarm, eval_time: 9m, exp_alerts: [] }
 
+  - name: a rollback replaces the general alarm
+    interval: 1m
+    input_series:
+      - { series: 'registry_alarm{job="registry", instance="n1"}', values: '0 1x10' }
+      - { series: 'registry_rolled_back{job="registry", instance="n1"}', values: '0 1x10' }
+    alert_rule_test:
+      - { alertname: RegistryRolledBack, eval_time: 0m, exp_alerts: [] }
+      - alertname: RegistryRolledBack
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { job: registry, severity: critical }
+            exp_annotations:
+              summary: The registry was rolled back to older data and has lost writes.
+              runbook: docs/reference/alerts.md#rolled-back
+      - { alertname: RegistryNodeAlarm, eval_time: 9m, exp_alerts: [] }
+
   - name: a disk fills up
     interval: 1m
     input_series:

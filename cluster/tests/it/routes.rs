@@ -170,3 +170,84 @@ fn run_prints_its_address_and_tags_are_listed_with_their_reasons() {
         assert_eq!(statuses(cluster, "shop.test/checkout").await, [200; 2]);
     });
 }
+
+/// One balancer runs through the rollback, and the other restarts from its cache.
+#[test]
+fn rollback_of_the_registry_publishes_nothing_that_was_private() {
+    let options = with_routes("routes_rolled_back");
+    let config = format!(
+        "{CONFIG}  - {{ match: {{ host: all.test }} }}\npolicies: {{ office: {{ allow: [192.0.2.0/24] }} }}\n"
+    );
+    fs::write(&options.balancer_args[1], config).expect("the directory is writable");
+    with_cluster(options, async |cluster| {
+        let set =
+            async |flags: &str| expect(cluster, &format!("service set hello {flags} --wait"), 0, "").await;
+        let both =
+            async || [statuses(cluster, "shop.test/").await, statuses(cluster, "all.test/").await].concat();
+        set("--route shop.test").await;
+        assert_eq!(both().await, [200; 4]);
+        let (dir, old) =
+            (cluster.spec("node-1").expect("a node").dir.join("data"), cluster.dir().join("old"));
+        cluster.pause("node-1").await.expect("the node runs");
+        testkit::copy_tree(&dir, &old, &|bytes| bytes);
+        cluster.resume("node-1").await.expect("the node runs");
+        set("--route shop.test --policy office").await;
+        set("--internal").await;
+        assert_eq!(both().await, [403, 403, 503, 503]);
+
+        cluster.stop("lb-2").await.expect("the balancer stops");
+        cluster.kill("node-1").await.expect("the node runs");
+        fs::remove_dir_all(&dir).and_then(|()| fs::rename(&old, &dir)).expect("the directory is writable");
+        for name in ["node-1", "lb-2"] {
+            cluster.start(name).await.expect("the process starts");
+            cluster.wait_ready_of(&[name]).await.expect("the process is ready");
+        }
+        let is_reported = async || {
+            let found = String::from_utf8(registryctl(cluster, "doctor").output().await.ok()?.stdout).ok()?;
+            (found.matches("keeps its own routes of hello").count() == 2).then_some(found)
+        };
+        assert!(
+            until("doctor names both balancers", is_reported).await.contains("rolled back to older data")
+        );
+        set("--max-requests 9").await;
+        assert_eq!(both().await, [403, 403, 503, 503]);
+
+        set("--route shop.test --route other.test").await;
+        set("--internal").await;
+        set("--internal=false").await;
+        assert_eq!(both().await, [200; 4]);
+    });
+}
+
+#[test]
+fn balancer_that_restarts_from_its_cache_ignores_another_cluster() {
+    with_cluster(Options { balancers: 1, ..with_routes("routes_stranger") }, async |cluster| {
+        // With a single address, the balancer would follow any cluster there.
+        let (mut spec, node) = (cluster.spec("lb-1").expect("a balancer"), &rest_urls(cluster)["node-1"]);
+        let at = spec.argv.iter().position(|word| word == "--registry").expect("the flag") + 1;
+        spec.argv[at] = format!("{node},http://{}", testkit::ports::free_address());
+        let Kind::Balancer { admin, .. } = spec.kind.clone() else { unreachable!() };
+        cluster.stop("lb-1").await.expect("the balancer stops");
+        cluster.respecify(spec).expect("the directory is writable");
+        cluster.start("lb-1").await.expect("the balancer starts");
+        cluster.wait_ready_of(&["lb-1"]).await.expect("the balancer is ready");
+        expect(cluster, "service set hello --route shop.test", 0, "").await;
+        until("the route is served", async || statuses(cluster, "shop.test/").await == [200]).await;
+
+        cluster.stop("lb-1").await.expect("the balancer stops");
+        cluster.kill("node-1").await.expect("the node runs");
+        fs::remove_dir_all(cluster.spec("node-1").expect("a node").dir).expect("the directory is writable");
+        cluster.start("node-1").await.expect("the node starts");
+        cluster.wait_ready_of(&["node-1"]).await.expect("the node is ready");
+        expect(cluster, "service set staging --route shop.test", 0, "").await;
+        cluster.start("lb-1").await.expect("the balancer starts");
+        let metrics = format!("{admin}/metrics");
+        let is_reported = async || {
+            let reply = Client::new(false).try_send(http::request("GET", &metrics, &[], ""), TIMEOUT).await;
+            reply.is_ok_and(|reply| reply.text().contains("\nflux_other_cluster_nodes 1\n"))
+        };
+        until("the balancer reports the stranger", is_reported).await;
+        until("it serves its cache", async || statuses(cluster, "shop.test/").await == [200]).await;
+        assert!(!expect(cluster, "balancers", 0, "").await.contains("lb-1"));
+    });
+}

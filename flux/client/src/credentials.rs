@@ -14,6 +14,7 @@ use flux_tls::{ClientSettings, KeyFiles};
 use http::{HeaderMap, HeaderValue, header};
 
 pub use self::token_file::TokenFile;
+use crate::home::Visit;
 use crate::{Error, ErrorKind};
 
 /// The maximum length of a token. The registry's own tokens are far shorter.
@@ -50,6 +51,8 @@ pub(crate) struct Credentials {
     /// Whether the token was given as a value, but looks like the path of a file.
     token_is_like_file: bool,
     pub(crate) tls: Option<Tls>,
+    /// Whether the user has named a CA, instead of those of the system.
+    pub(crate) has_ca: bool,
 }
 
 /// A client's CA certificates and own certificate, which follow their files. Clones share them.
@@ -63,8 +66,9 @@ enum Token {
 }
 
 /// The `Authorization` header of one request, if it has one.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Bearer(Option<HeaderValue>);
+/// For a request to one node, it also names the client's cluster. Two bearers are equal if their tokens are.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Bearer(Option<HeaderValue>, Option<Visit>);
 
 impl Sources {
     /// Returns whether endpoints without a scheme use TLS.
@@ -89,7 +93,7 @@ impl Sources {
         let tls = (needs_tls || self.has_tls_files()).then(|| Tls::load(self)).transpose()?;
         let token_is_like_file =
             matches!(&self.token, Some(TokenSource::Value(Secret(text))) if token::looks_like_file(text));
-        Ok(Credentials { token, token_is_like_file, tls })
+        Ok(Credentials { token, token_is_like_file, tls, has_ca: self.ca_file.is_some() })
     }
 }
 
@@ -104,7 +108,7 @@ impl Tls {
 
 impl Credentials {
     pub(crate) fn has_token(&self) -> bool {
-        !matches!(self.token, Token::Fixed(Bearer(None)))
+        !matches!(self.token, Token::Fixed(Bearer(None, _)))
     }
 
     /// Returns the header for the next request.
@@ -131,7 +135,7 @@ impl Credentials {
     /// file's token if that is another one, and otherwise the error to report.
     pub(crate) fn after_denial(&self, used: &Bearer, error: Error) -> Result<Bearer, Error> {
         match &self.token {
-            Token::Fixed(Bearer(None)) if error.kind() == ErrorKind::Unauthenticated => {
+            Token::Fixed(Bearer(None, _)) if error.kind() == ErrorKind::Unauthenticated => {
                 Err(error.annotate("this client has no token"))
             }
             Token::Fixed(_) if self.token_is_like_file && error.kind() == ErrorKind::Unauthenticated => Err(error.annotate(
@@ -155,13 +159,29 @@ impl Bearer {
         let mut value =
             HeaderValue::try_from(format!("Bearer {token}")).expect("a checked token is visible ASCII");
         value.set_sensitive(true);
-        Bearer(Some(value))
+        Bearer(Some(value), None)
     }
 
     pub(crate) fn add_to(&self, headers: &mut HeaderMap) {
         if let Some(value) = &self.0 {
             headers.insert(header::AUTHORIZATION, value.clone());
         }
+        self.1.iter().for_each(|visit| visit.add_to(headers));
+    }
+
+    pub(crate) fn visiting(&self, visit: Visit) -> Bearer {
+        Bearer(self.0.clone(), Some(visit))
+    }
+
+    /// Takes note of the headers of the response to a request with this bearer.
+    pub(crate) fn observe(&self, response: &HeaderMap) {
+        self.1.iter().for_each(|visit| visit.observe(response));
+    }
+}
+
+impl PartialEq for Bearer {
+    fn eq(&self, other: &Bearer) -> bool {
+        self.0 == other.0
     }
 }
 

@@ -10,6 +10,7 @@
 //! node, so it ends the call after each node has been tried once and none has responded.
 
 mod attempt_log;
+mod strangers;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -25,9 +26,11 @@ use self::attempt_log::AttemptLog;
 use crate::backoff::Backoff;
 use crate::credentials::{Bearer, Credentials};
 use crate::error::Code;
+use crate::home::Home;
 use crate::latency::{rounded, until};
 use crate::leader_hint::{Node, Nodes, Trust};
 use crate::metrics::Metrics;
+use crate::positions::Positions;
 use crate::transport::call::{Call, Reply, Request};
 use crate::transport::grpc::PING_INTERVAL;
 use crate::transport::{ByteStream, Connections, Failure};
@@ -69,6 +72,8 @@ pub(crate) struct Dispatcher {
     pub(crate) limit_max: Duration,
     /// Whether the client's own changes to instances carry an idempotency key, and so are repeated.
     pub(crate) numbers_writes: bool,
+    pub(crate) home: Arc<Home>,
+    pub(crate) positions: Arc<Positions>,
     nodes: Mutex<Nodes>,
     seen: Mutex<LastSeen>,
     /// A unique client id. Together with a `sequence` number, it forms the idempotency key of a write.
@@ -109,6 +114,8 @@ impl Dispatcher {
         let credentials = &connections.credentials;
         let trust = Trust::new(&nodes, credentials.tls.is_some(), credentials.has_token());
         Dispatcher {
+            home: Home::new(nodes.clone(), credentials.has_ca, connections.metrics.strangers.clone()),
+            positions: Arc::default(),
             metrics: connections.metrics.clone(),
             connections,
             identity: format!("{name}-{:016x}", fastrand::u64(..)),
@@ -135,7 +142,12 @@ impl Dispatcher {
         let configured = nodes.order_configured(Instant::now());
         let dispatcher =
             Dispatcher::new(configured, self.connections.separate(), self.name.clone(), self.limit);
-        Dispatcher { nodes: Mutex::new(nodes), limit_max: self.limit_max, ..dispatcher }
+        Dispatcher {
+            nodes: Mutex::new(nodes),
+            limit_max: self.limit_max,
+            home: Arc::clone(&self.home),
+            ..dispatcher
+        }
     }
 
     /// Returns whether the node that the next call tries first is known to speak gRPC.
@@ -412,12 +424,12 @@ impl Dispatcher {
             }
             let open = async {
                 let transport = self.transport_for(&node).await?;
-                let bearer = self.credentials().bearer();
+                let bearer = self.visiting(&node, &self.credentials().bearer());
                 match self.connections.backup(&node, transport, &bearer).await {
                     Err(failure) if failure.error.is_denial() => {
                         self.credentials().check_token_file().await;
                         let replacement = self.credentials().after_denial(&bearer, failure.error);
-                        let bearer = replacement.map_err(Failure::response)?;
+                        let bearer = self.visiting(&node, &replacement.map_err(Failure::response)?);
                         Box::pin(self.connections.backup(&node, transport, &bearer)).await
                     }
                     result => result,
@@ -448,6 +460,10 @@ impl Dispatcher {
     pub(crate) async fn transport_for(&self, node: &Node) -> Result<Transport, Failure> {
         let detection = timeout(PROBE_WAIT, self.connections.transport_for(node)).await;
         let detection = detection.map_err(|_| Failure::no_response(connect_timed_out()))??;
+        let probed = detection.members.as_ref().and_then(|members| members.header.as_ref());
+        if self.home.is_stranger(node) || probed.is_some_and(|it| self.home.differs_from(&it.cluster_id)) {
+            Box::pin(self.check_cluster(node, detection.transport)).await?;
+        }
         if let Some(members) = detection.members {
             self.learn(&members);
         }
@@ -473,7 +489,7 @@ impl Dispatcher {
             (failure, open)
         };
         // The call is not sent until the transport is known, so any call can still fail over at this point.
-        let transport = match self.connections.cached(node) {
+        let transport = match self.connections.cached(node).filter(|_| !self.home.is_stranger(node)) {
             Some(transport) => transport,
             None => timeout_at(deadline().min(Instant::now() + timeouts.attempt), self.transport_for(node))
                 .await
@@ -510,7 +526,7 @@ impl Dispatcher {
         call: &dyn Request,
         limit: Duration,
     ) -> Result<Reply, Failure> {
-        let reply = self.connections.call(&node, transport, &bearer, call, limit).await?;
+        let reply = self.call_at_home(&node, transport, &bearer, call, limit).await?;
         self.nodes().answered(&node, leader_of(&reply.header).as_ref());
         Ok(reply)
     }
@@ -545,6 +561,7 @@ async fn late_reply(overdue: &mut FuturesUnordered<Attempt<'_>>) -> Reply {
 
 /// Refreshes the member list periodically until the client is dropped.
 async fn refresh_members(dispatcher: Weak<Dispatcher>) {
+    let mut is_first = true;
     loop {
         // Jitter spreads out clients that started together.
         sleep(MEMBER_REFRESH_INTERVAL.mul_f64(0.75 + fastrand::f64() / 2.0)).await;
@@ -552,7 +569,11 @@ async fn refresh_members(dispatcher: Weak<Dispatcher>) {
         // On failure, keep the previous list.
         if let Ok(answer) = dispatcher.call(wire::MembersRequest {}).await {
             dispatcher.learn(&answer.value);
+            if std::mem::take(&mut is_first) {
+                dispatcher.survey(&answer.value).await;
+            }
         }
+        dispatcher.review_strangers().await;
     }
 }
 

@@ -12,6 +12,8 @@ pub use crate::env::is_unset;
 pub use crate::failover::final_error;
 use crate::leader_hint::Node;
 pub use crate::leader_hint::is_loopback;
+pub use crate::participant::{Following, OtherClusters};
+pub use crate::positions::Feed;
 pub use crate::transport::call::Call;
 use crate::{Answer, Builder, Client, Error};
 

@@ -15,6 +15,7 @@ mod env;
 mod error;
 mod failover;
 mod follower;
+mod home;
 mod instance;
 #[doc(hidden)]
 pub mod internal;
@@ -26,6 +27,7 @@ mod log;
 mod metrics;
 mod participant;
 mod pipeline;
+mod positions;
 mod protocol;
 mod registration;
 mod response;

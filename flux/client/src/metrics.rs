@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry};
+use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
 use crate::{Error, Transport};
 
@@ -22,6 +22,8 @@ pub(crate) struct Metrics {
     pub(crate) watch_revision: IntGaugeVec,
     /// The number of connected watches.
     pub(crate) watch_connected: IntGaugeVec,
+    /// The number of known addresses that belong to another cluster.
+    pub(crate) strangers: IntGauge,
 }
 
 /// Measures one attempt.
@@ -50,17 +52,23 @@ impl Metrics {
             registrar_state: IntGaugeVec::new(state, &["instance_id", "service_name"]).expect(valid),
             watch_revision: IntGaugeVec::new(revision, &["service"]).expect(valid),
             watch_connected: IntGaugeVec::new(connected, &["transport"]).expect(valid),
+            strangers: IntGauge::new(
+                "flux_other_cluster_nodes",
+                "Known registry addresses that belong to another cluster",
+            )
+            .expect(valid),
         }
     }
 
     /// Registers all metrics with `registry`. Fails if it already holds another client's metrics.
     pub(crate) fn expose(&self, registry: &Registry) -> Result<(), Error> {
-        let all: [Box<dyn prometheus::core::Collector>; 5] = [
+        let all: [Box<dyn prometheus::core::Collector>; 6] = [
             Box::new(self.calls.clone()),
             Box::new(self.duration.clone()),
             Box::new(self.registrar_state.clone()),
             Box::new(self.watch_revision.clone()),
             Box::new(self.watch_connected.clone()),
+            Box::new(self.strangers.clone()),
         ];
         for collector in all {
             registry.register(collector).map_err(|error| {

@@ -1,24 +1,28 @@
 //! Takes part in deploy barriers: joins the roster, acknowledges what this process has applied, and leaves.
 
 pub mod attempts;
+mod following;
 mod report;
 mod tables;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use flux_records::history::OTHER_CLUSTER_NOTICE_PREFIX;
 use proto::registry::v1 as wire;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use wire::acknowledge_response::Result as Acknowledged;
 
+pub use self::following::{Following, OtherClusters};
 pub use self::report::Report;
 use crate::access_failures::AccessFailures;
 use crate::backoff::{Backoff, retry_pause, retry_timeout, should_log};
 use crate::credentials::Bearer;
 use crate::failover::Dispatcher;
 use crate::log::{debug, info, warn};
+use crate::tables::{Problem, ProblemKind, Table};
 use crate::{Code, Error};
 
 /// The interval between acknowledgements when nothing changes. After a change of leader, barriers wait up to this long.
@@ -88,9 +92,11 @@ impl Participant {
         dispatcher.start_member_refresh();
         let name = name[..name.floor_char_boundary(200)].to_owned();
         let id = format!("{name}-{:012x}", fastrand::u64(..1 << 48));
+        let mut report = Report::default();
+        report.positions = Arc::clone(&dispatcher.positions);
         let shared = Arc::new(Shared {
             join: wire::JoinRequest { id, name, service: service.to_owned() },
-            report: Mutex::default(),
+            report: Mutex::new(report),
             changed: Notify::new(),
             stage: watch::Sender::new(Stage::Joining),
             leaving: CancellationToken::new(),
@@ -243,6 +249,7 @@ impl Task {
                         |error: &Error| error.code() == Code::InvalidArgument && !error.is_access_error();
                     if result.as_ref().map_or_else(is_rejected, |result| *result == Acknowledged::Accepted) {
                         self.shared.report().attempts.finish();
+                        self.dispatcher.positions.forget_earlier(&extended.earlier_histories);
                     }
                     return result;
                 }
@@ -257,11 +264,19 @@ impl Task {
         if base_seq == 0 {
             report.resend_all();
         }
+        let strangers = self.dispatcher.home.strangers().into_iter().map(|(node, reason)| {
+            (
+                format!("{OTHER_CLUSTER_NOTICE_PREFIX}{}", node.rest),
+                Problem { kind: ProblemKind::Notice, reason },
+            )
+        });
+        report.tables.set_problems_below(Table::HISTORY_NOTES, OTHER_CLUSTER_NOTICE_PREFIX, strangers);
         let id = self.shared.join.id.clone();
         let (mut extended, traffic) = (report.tables.take(), report.attempts.batch(Instant::now()));
         if let Some(extended) = &mut extended {
             extended.traffic = traffic;
         }
+        report.add_histories(&mut extended);
         (wire::AcknowledgeRequest { id, seq: self.seq, base_seq, ..report.take() }, extended)
     }
 

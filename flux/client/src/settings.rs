@@ -15,6 +15,7 @@ use crate::backoff::retry_pause;
 use crate::deploy_routing::DeployRouting;
 use crate::failover::Dispatcher;
 use crate::log::debug;
+use crate::positions::{Delivery, Feed, Positions};
 use crate::transport::call::Call;
 use crate::{Answer, Code, Error};
 
@@ -57,7 +58,8 @@ pub struct ServiceSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Settings {
-    /// Increases with every change to the settings of any service. It is independent of the catalog revision.
+    /// Increases with every change to the settings of any service. It is independent of the catalog revision. It may
+    /// decrease if the registry was rolled back.
     pub revision: u64,
     /// The settings by service name. A service that is absent has the defaults.
     pub services: BTreeMap<String, ServiceSettings>,
@@ -141,10 +143,21 @@ where
     New: Call<Reply: From<Old::Reply>> + From<Old>,
     Old: Call + Clone,
 {
-    match dispatcher.call(New::from(request.clone())).await {
-        Err(error) if error.code() == Code::Unimplemented => {
-            Ok(dispatcher.call(request).await?.map(Into::into))
-        }
+    call_either(dispatcher, New::from(request.clone()), request).await
+}
+
+/// Like [`call`], for a `new` request that has more than the `old` one.
+async fn call_either<New, Old>(
+    dispatcher: &Dispatcher,
+    new: New,
+    old: Old,
+) -> Result<Answer<New::Reply>, Error>
+where
+    New: Call<Reply: From<Old::Reply>>,
+    Old: Call,
+{
+    match dispatcher.call(new).await {
+        Err(error) if error.code() == Code::Unimplemented => Ok(dispatcher.call(old).await?.map(Into::into)),
         result => result,
     }
 }
@@ -154,9 +167,21 @@ where
 /// It delivers nothing while the registry is unavailable or too old to have settings. Drop it to stop it.
 #[derive(Debug)]
 pub struct SettingsWatch {
-    latest: watch::Receiver<(String, Settings)>,
+    latest: watch::Receiver<Latest>,
     cluster_id: String,
+    /// [`Latest::losses`] at the last delivery.
+    losses: u64,
+    positions: Arc<Positions>,
     _task: AbortOnDropHandle<()>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Latest {
+    cluster_id: String,
+    settings: Settings,
+    history: String,
+    /// How often the registry has lacked the position of the earlier settings.
+    losses: u64,
 }
 
 impl SettingsWatch {
@@ -166,7 +191,10 @@ impl SettingsWatch {
             // The task ends only when its runtime shuts down.
             return std::future::pending().await;
         }
-        let (cluster_id, settings) = self.latest.borrow_and_update().clone();
+        let Latest { cluster_id, settings, history, losses } = self.latest.borrow_and_update().clone();
+        let history_lost = std::mem::replace(&mut self.losses, losses) != losses;
+        let (revision, is_reset) = (settings.revision, history_lost || self.cluster_id != cluster_id);
+        self.positions.deliver(Feed::Settings, Delivery { revision, history, is_reset, history_lost });
         self.cluster_id = cluster_id;
         settings
     }
@@ -181,14 +209,17 @@ impl SettingsWatch {
         SettingsWatch {
             latest,
             cluster_id: String::new(),
+            losses: 0,
+            positions: Arc::clone(&dispatcher.positions),
             _task: AbortOnDropHandle::new(tokio::spawn(follow(dispatcher, sender))),
         }
     }
 }
 
-async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<(String, Settings)>) {
+async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Latest>) {
     // The cluster and revision of the last delivery.
     let mut held: Option<(String, u64)> = None;
+    let (mut history, mut losses) = (dispatcher.positions.get(Feed::Settings).last.history, 0);
     let (mut access_failures, mut failures) = (AccessFailures::default(), 0u32);
     loop {
         let next = Instant::now() + POLL_GAP;
@@ -199,20 +230,21 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<(String, Sett
             // The shortest wait reads the node's local state, which needs no leader.
             None => wire::ListServiceSettingsRequest { after_revision: 0, wait_ms: 1 },
         };
-        match call::<wire::ListSettingsRequest, _>(&dispatcher, request).await {
-            Ok(answer) => {
+        let mut with_history = wire::ListSettingsRequest::from(request);
+        with_history.history.clone_from(&history);
+        match call_either(&dispatcher, with_history, request).await {
+            Ok(Answer { cluster_id, value, .. }) => {
                 failures = 0;
                 access_failures.clear("settings");
-                let revision = answer.value.settings_revision;
-                if held
-                    .as_ref()
-                    .is_none_or(|(cluster, held)| *cluster != answer.cluster_id || *held < revision)
-                {
-                    latest.send_replace((
-                        answer.cluster_id.clone(),
-                        Settings::new(revision, answer.value.settings),
-                    ));
-                    held = Some((answer.cluster_id, revision));
+                let revision = value.settings_revision;
+                let is_other_cluster = held.as_ref().is_some_and(|(cluster, _)| *cluster != cluster_id);
+                let is_lost = value.history_lost && !is_other_cluster;
+                losses += u64::from(is_lost);
+                history = value.history;
+                if is_lost || is_other_cluster || held.as_ref().is_none_or(|(_, held)| *held < revision) {
+                    held = Some((cluster_id.clone(), revision));
+                    let settings = Settings::new(revision, value.settings);
+                    latest.send_replace(Latest { cluster_id, settings, history: history.clone(), losses });
                 }
                 sleep_until(next).await;
             }

@@ -11,6 +11,7 @@ mod other_server;
 mod probe;
 pub(crate) mod rest;
 pub(crate) mod rest_request;
+pub(crate) mod watch_message;
 
 use std::collections::HashMap;
 use std::pin::Pin;

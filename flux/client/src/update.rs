@@ -10,7 +10,7 @@ use crate::Instance;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
     /// A snapshot that replaces all previous state. It is the first update, and is sent again if the registry cannot
-    /// replay the missed events or is now a different cluster.
+    /// replay the missed events, was rolled back or is now a different cluster.
     #[doc(alias = "snapshot")]
     Reset {
         /// The revision of the snapshot.

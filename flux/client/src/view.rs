@@ -14,7 +14,7 @@ mod tests;
 #[doc(alias = "cache")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    /// `instances` reflects all events up to this revision. It decreases only on a reset from a different cluster.
+    /// `instances` reflects all events up to this revision. It decreases only on a reset from another cluster or history.
     revision: u64,
     instances: BTreeMap<String, Arc<Instance>>,
 }

@@ -27,6 +27,8 @@ use crate::failover::{Dispatcher, is_exhausted, leader_of};
 use crate::latency::{Latency, STREAM_INTERVAL, until};
 use crate::leader_hint::Node;
 use crate::log::{debug, info, warn};
+use crate::positions::Delivery;
+use crate::transport::watch_message::{WatchMessage, Watcher};
 use crate::transport::{Failure, grpc};
 use crate::{Error, Participant, Transport, Update, participant};
 
@@ -68,10 +70,11 @@ pub struct WatchStatus {
 
 /// A stream of changes to one service or to all services. Created by [`Client::watch`](crate::Client::watch).
 ///
-/// Updates arrive in order and without gaps, and the revision never decreases within a cluster. After a connection
+/// Updates arrive in order and without gaps, and the revision does not decrease within a cluster. After a connection
 /// failure, or 3 s without data, the watch resumes at its revision, on another node if necessary. It waits longer for a
 /// node that has shown to be slow, and ignores nodes that are behind that revision. If the missed events are no longer
-/// available, it delivers an [`Update::Reset`].
+/// available, it delivers an [`Update::Reset`]. So it does after the registry's data was rolled back, which is the only
+/// case in which the revision can decrease.
 ///
 /// A watch never fails. While no node is reachable, it keeps reconnecting and delivers nothing, so the application
 /// keeps its last known instances. Use [`Watch::status`] to detect this. Drop the watch to stop it.
@@ -133,6 +136,7 @@ impl Watch {
             last_leaderless_move: None,
             tried: Vec::new(),
             latency: Arc::default(),
+            node: None,
             participant,
             access_error: watch::Sender::new(None),
             access_failures: AccessFailures::default(),
@@ -164,6 +168,8 @@ struct WatchTask {
     tried: Vec<Node>,
     /// The response time of the current node.
     latency: Arc<Latency>,
+    /// The node of the current or most recent stream.
+    node: Option<Node>,
     /// The participant that acknowledges the updates.
     participant: Option<Arc<participant::Shared>>,
     /// The token of the current or most recent stream.
@@ -268,6 +274,7 @@ impl WatchTask {
         }
         self.bearer = bearer;
         self.latency = self.dispatcher.connections.latencies.of(node);
+        self.node = Some(node.clone());
         self.status.send_modify(|status| status.endpoint = node.rest.to_string());
         let transport = self.dispatcher.transport_for(node).await?;
         let endpoint = if transport == Transport::Rest { &node.rest } else { &node.grpc };
@@ -283,10 +290,11 @@ impl WatchTask {
 
     async fn open(&mut self, node: &Node) -> StreamResult {
         let open = self.cursor.open(&self.service, &self.dispatcher.name, self.dispatcher.last_seen());
+        let bearer = self.dispatcher.visiting(node, &self.bearer);
         let began = tokio::time::Instant::now();
         let opening = until(
             || began + self.latency.idle_timeout(),
-            self.dispatcher.connections.grpc().watch(node, &self.bearer, open, self.kind()),
+            self.dispatcher.connections.grpc().watch(node, &bearer, open, self.watcher()),
         );
         let stream = opening.await.ok_or_else(|| Disconnect::node("the node is not responding"))??;
         self.latency.record(began.elapsed(), Duration::ZERO);
@@ -296,7 +304,7 @@ impl WatchTask {
     /// Reads a stream to its end.
     async fn read(
         &mut self,
-        stream: impl Stream<Item = Result<wire::WatchResponse, tonic::Status>>,
+        stream: impl Stream<Item = Result<impl Into<WatchMessage>, tonic::Status>>,
     ) -> StreamResult {
         let mut stream = pin!(stream);
         let mut _connected = None;
@@ -325,7 +333,7 @@ impl WatchTask {
                 .dispatcher
                 .connections
                 .rest()
-                .poll(node, &self.bearer, &open, self.kind(), POLL_WAIT)
+                .poll(node, &self.dispatcher.visiting(node, &self.bearer), &open, self.watcher(), POLL_WAIT)
                 .await?;
             _connected.get_or_insert_with(|| self.connected(Transport::Rest));
             for message in messages {
@@ -342,16 +350,29 @@ impl WatchTask {
         }
     }
 
-    async fn take(&mut self, message: wire::WatchResponse) -> Result<(), Disconnect> {
-        let header = message.header.clone().unwrap_or_default();
+    async fn take(&mut self, message: impl Into<WatchMessage>) -> Result<(), Disconnect> {
+        let message = message.into();
+        let header = message.response.header.clone().unwrap_or_default();
+        if let Some(node) = &self.node {
+            let admitted = self.dispatcher.home.admit(node, &header.cluster_id);
+            admitted.map_err(|error| Disconnect::stream(error.to_string()))?;
+        }
+        let history_lost = message.history.history_lost;
         let action = self.cursor.take(message);
         if let Action::Disconnect(why) = action {
             return Err(Disconnect::stream(why));
         }
         self.record_contact(&header);
         if let Action::Deliver(update) = action {
+            if history_lost {
+                warn!(service = %self.service, "the registry lacks the watch's position, as after a rollback; starting over");
+            }
             if let Some(participant) = &self.participant {
-                participant.report().received(&header.cluster_id, self.cursor.revision());
+                let (revision, history) = (self.cursor.revision(), self.cursor.history().to_owned());
+                let is_reset = matches!(update, Update::Reset { .. });
+                participant
+                    .report()
+                    .receive(&header.cluster_id, Delivery { revision, history, is_reset, history_lost });
             }
             self.updates.send(update).await.map_err(|_| Disconnect::stream("the watch was dropped"))?;
         }
@@ -401,9 +422,9 @@ impl WatchTask {
         )
     }
 
-    /// Tells the node how to send the instances of internal services.
-    fn kind(&self) -> &'static str {
-        if self.participant.is_some() { flux_records::internal::PARTICIPANT } else { "client" }
+    fn watcher(&self) -> Watcher {
+        let kind = if self.participant.is_some() { flux_records::internal::PARTICIPANT } else { "client" };
+        Watcher { kind, history: self.cursor.history().to_owned() }
     }
 
     fn service_label(&self) -> &str {

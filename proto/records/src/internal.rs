@@ -13,6 +13,9 @@ pub const FEATURE: &str = "internal";
 /// The metadata key of a [`Mark`].
 pub const MARK_KEY: &str = "flux.internal";
 
+/// The metadata key of the history position at which a supervisor took its [`Mark`].
+pub const MARK_HISTORY_KEY: &str = "flux.internal-history";
+
 /// The header with which the SDK opens a watch. Releases without internal services lack it.
 pub const WATCHER_HEADER: &str = "flux-watcher";
 
@@ -36,6 +39,11 @@ impl Mark {
     pub fn parse(text: &str) -> Option<Mark> {
         let (cluster_id, revision) = text.rsplit_once(':')?;
         Some(Mark { cluster_id: cluster_id.to_owned(), revision: revision.parse().ok()? })
+    }
+
+    /// Returns a mark that no settings reach, for a service whose setting was lost in a rollback of `cluster_id`.
+    pub fn lost(cluster_id: &str) -> Mark {
+        Mark { cluster_id: format!("{cluster_id}/lost"), revision: 0 }
     }
 
     /// Returns whether the settings at `other` include those at this mark.

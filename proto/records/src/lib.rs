@@ -4,6 +4,7 @@
 pub mod certificates;
 mod deploys;
 pub mod follow;
+pub mod history;
 pub mod internal;
 pub mod level_5;
 pub mod observations;

@@ -47,6 +47,9 @@ impl Table {
     /// and the instance's id. Older nodes accept such notices, and no barrier waits for them.
     pub const INSTANCE_NOTES: Table = Table::Deploys;
 
+    /// The table under which a balancer reports the notices of [`history`](crate::history). No barrier waits for it.
+    pub const HISTORY_NOTES: Table = Table::Claims;
+
     /// All tables, in the order of the variants.
     pub const ALL: [Table; 7] = [
         Table::Routes,

@@ -121,6 +121,17 @@ pub static ADMISSION_JOIN_HOST: Call = Call {
     compresses: false,
 };
 
+/// `Alarms.ClearAlarm`.
+pub static ALARMS_CLEAR_ALARM: Call = Call {
+    grpc: Some("/registry.v1.Alarms/ClearAlarm"),
+    rest: &[Route { method: "POST", path: "/v1/alarm/clear" }],
+    label: Some("clear_alarm"),
+    is_legacy: false,
+    grant: Grant::Admin,
+    limit: Limit::None,
+    compresses: false,
+};
+
 /// `Auth.CreateToken`.
 pub static AUTH_CREATE_TOKEN: Call = Call {
     grpc: Some("/registry.v1.Auth/CreateToken"),
@@ -1124,6 +1135,7 @@ pub static ALL: &[&Call] = &[
     &ADMIN_STATUS,
     &ADMIN_TRANSFER_LEADERSHIP,
     &ADMISSION_JOIN_HOST,
+    &ALARMS_CLEAR_ALARM,
     &AUTH_CREATE_TOKEN,
     &AUTH_LIST_TOKENS,
     &AUTH_RESTORE_TOKENS,
@@ -1220,6 +1232,7 @@ pub static ALL: &[&Call] = &[
 pub static SERVICES: &[&str] = &[
     "registry.v1.Admin",
     "registry.v1.Admission",
+    "registry.v1.Alarms",
     "registry.v1.Auth",
     "registry.v1.Backups",
     "registry.v1.Catalog",

@@ -6619,6 +6619,334 @@ pub mod overview_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClearAlarmRequest {}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClearAlarmResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether the alarm was raised.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+}
+/// The fields that each `WatchResponse` also has if the watch was opened with the metadata `flux-history`. Decode the
+/// same bytes as both messages.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchHistory {
+    /// The history position of the message. Send it as `flux-history` to resume. Empty below feature level 8.
+    #[prost(string, tag = "14")]
+    pub history: ::prost::alloc::string::String,
+    /// Set on a reset if the cluster's history lacks the position that the watch resumed from. The revision of the reset
+    /// may then be lower than the watcher's.
+    #[prost(bool, tag = "15")]
+    pub history_lost: bool,
+}
+/// Generated client implementations.
+pub mod alarms_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Ends the alarm that the registry raises when it finds that its data was rolled back.
+    #[derive(Debug, Clone)]
+    pub struct AlarmsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl AlarmsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> AlarmsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AlarmsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            AlarmsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Clears the rollback alarm. Repeating the call changes nothing.
+        pub async fn clear_alarm(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClearAlarmRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClearAlarmResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Alarms/ClearAlarm",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Alarms", "ClearAlarm"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod alarms_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with AlarmsServer.
+    #[async_trait]
+    pub trait Alarms: std::marker::Send + std::marker::Sync + 'static {
+        /// Clears the rollback alarm. Repeating the call changes nothing.
+        async fn clear_alarm(
+            &self,
+            request: tonic::Request<super::ClearAlarmRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClearAlarmResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Ends the alarm that the registry raises when it finds that its data was rolled back.
+    #[derive(Debug)]
+    pub struct AlarmsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> AlarmsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for AlarmsServer<T>
+    where
+        T: Alarms,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/registry.v1.Alarms/ClearAlarm" => {
+                    #[allow(non_camel_case_types)]
+                    struct ClearAlarmSvc<T: Alarms>(pub Arc<T>);
+                    impl<T: Alarms> tonic::server::UnaryService<super::ClearAlarmRequest>
+                    for ClearAlarmSvc<T> {
+                        type Response = super::ClearAlarmResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClearAlarmRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Alarms>::clear_alarm(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ClearAlarmSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for AlarmsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "registry.v1.Alarms";
+    impl<T> tonic::server::NamedService for AlarmsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A machine that has run `registryctl init` or `registryctl join`.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8535,6 +8863,9 @@ pub struct WatchKeysRequest {
     /// How long to wait for a change. More than 60 s counts as 60 s.
     #[prost(uint32, tag = "5")]
     pub wait_ms: u32,
+    /// The `history` of the previous response. If the cluster's history lacks it, the response is `compacted`.
+    #[prost(string, tag = "6")]
+    pub history: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8550,6 +8881,9 @@ pub struct WatchKeysResponse {
     /// The changes are not available. Read the keys again, and watch from the revision of that read.
     #[prost(bool, tag = "4")]
     pub compacted: bool,
+    /// The history position of `revision`. Empty below feature level 8, and with `compacted`.
+    #[prost(string, tag = "5")]
+    pub history: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11455,9 +11789,12 @@ pub struct SettingsResponse {
     /// Increases with every change to the settings of any service. It is independent of the catalog revision.
     #[prost(uint64, tag = "3")]
     pub settings_revision: u64,
+    /// The history position of the response. Empty below feature level 8, and in the response to a change.
+    #[prost(string, tag = "4")]
+    pub history: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSettingsRequest {
     /// With `wait_ms`, the node waits up to that long (at most 60 s) for a settings revision above `after_revision`, and
     /// then responds from its local state. Without it, the read is linearizable.
@@ -11465,6 +11802,9 @@ pub struct ListSettingsRequest {
     pub after_revision: u64,
     #[prost(uint32, tag = "2")]
     pub wait_ms: u32,
+    /// The `history` of the previous response.
+    #[prost(string, tag = "3")]
+    pub history: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -11475,6 +11815,12 @@ pub struct ListSettingsResponse {
     pub settings: ::prost::alloc::vec::Vec<SettingsEntry>,
     #[prost(uint64, tag = "3")]
     pub settings_revision: u64,
+    /// The history position of the response. Empty below feature level 8.
+    #[prost(string, tag = "4")]
+    pub history: ::prost::alloc::string::String,
+    /// The cluster's history lacks the position of the request. Use these settings even if their revision is not higher.
+    #[prost(bool, tag = "5")]
+    pub history_lost: bool,
 }
 /// The part of a backup's settings frame that `BackupSettings` lacks. proto/src/backup.rs describes the file format.
 #[non_exhaustive]
@@ -15133,6 +15479,9 @@ pub struct ReadRowsRequest {
     /// Without a cursor, also return the deletions that the table remembers, which are its last 4,096.
     #[prost(bool, tag = "5")]
     pub with_deleted: bool,
+    /// Without a cursor, the `history` of the rows that the caller already has, in order to learn `history_lost`.
+    #[prost(string, tag = "6")]
+    pub history: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -15140,7 +15489,7 @@ pub struct ReadRowsResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
     /// Whether to discard all rows of earlier responses. This is so if the cursor is missing or too old, or belongs to
-    /// another cluster, prefix or set of grants.
+    /// another cluster, history, prefix or set of grants.
     #[prost(bool, tag = "2")]
     pub reset_rows: bool,
     /// The rows that the caller may read, in the order of their changes.
@@ -15154,6 +15503,12 @@ pub struct ReadRowsResponse {
     pub table_revision: u64,
     #[prost(string, tag = "6")]
     pub cursor: ::prost::alloc::string::String,
+    /// The history position of the response. Empty below feature level 8.
+    #[prost(string, tag = "7")]
+    pub history: ::prost::alloc::string::String,
+    /// The cluster's history lacks the position of the request, so the rows may be older than the caller's.
+    #[prost(bool, tag = "8")]
+    pub history_lost: bool,
 }
 /// A change to one row. With neither `value` nor `delete`, it only checks `expected`.
 #[non_exhaustive]
@@ -15282,6 +15637,9 @@ pub struct TablePosition {
     pub cluster_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
     pub revision: u64,
+    /// In a report, the history position that came with the revision.
+    #[prost(string, tag = "4")]
+    pub history: ::prost::alloc::string::String,
 }
 /// What keeps a participant from serving a row.
 #[non_exhaustive]
@@ -15365,6 +15723,16 @@ pub struct ReportRequest {
     /// The scheme and port of each listener for HTTP clients, such as `https:443`. The limits are those of `features`.
     #[prost(string, repeated, tag = "5")]
     pub listeners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The history positions that came with the acknowledged revisions of the catalog and of the settings. A revision
+    /// whose position was lost confirms nothing. A report with a position and no features counts as a plain
+    /// acknowledgement.
+    #[prost(string, tag = "11")]
+    pub history: ::prost::alloc::string::String,
+    #[prost(string, tag = "12")]
+    pub settings_history: ::prost::alloc::string::String,
+    /// At most 8 positions that the participant has held before. A lost one raises the rollback alarm.
+    #[prost(string, repeated, tag = "13")]
+    pub earlier_histories: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The attempts that the participant has made at instances.
     #[prost(message, optional, tag = "10")]
     pub traffic: ::core::option::Option<TrafficBatch>,

@@ -4186,6 +4186,190 @@ impl<'de> serde::Deserialize<'de> for Change {
         deserializer.deserialize_struct("registry.v1.Change", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for ClearAlarmRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let len = 0;
+        let struct_ser = serializer.serialize_struct("registry.v1.ClearAlarmRequest", len)?;
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ClearAlarmRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                            Ok(GeneratedField::__SkipField__)
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ClearAlarmRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ClearAlarmRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ClearAlarmRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                while map_.next_key::<GeneratedField>()?.is_some() {
+                    let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                }
+                Ok(ClearAlarmRequest {
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ClearAlarmRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ClearAlarmResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.header.is_some() {
+            len += 1;
+        }
+        if self.found {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ClearAlarmResponse", len)?;
+        if let Some(v) = self.header.as_ref() {
+            struct_ser.serialize_field("header", v)?;
+        }
+        if self.found {
+            struct_ser.serialize_field("found", &self.found)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ClearAlarmResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "header",
+            "found",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Header,
+            Found,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "header" => Ok(GeneratedField::Header),
+                            "found" => Ok(GeneratedField::Found),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ClearAlarmResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ClearAlarmResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ClearAlarmResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut header__ = None;
+                let mut found__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Header => {
+                            if header__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("header"));
+                            }
+                            header__ = map_.next_value()?;
+                        }
+                        GeneratedField::Found => {
+                            if found__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("found"));
+                            }
+                            found__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(ClearAlarmResponse {
+                    header: header__,
+                    found: found__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ClearAlarmResponse", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for Confirmation {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -20380,6 +20564,9 @@ impl serde::Serialize for ListSettingsRequest {
         if self.wait_ms != 0 {
             len += 1;
         }
+        if !self.history.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ListSettingsRequest", len)?;
         if self.after_revision != 0 {
             #[allow(clippy::needless_borrow)]
@@ -20388,6 +20575,9 @@ impl serde::Serialize for ListSettingsRequest {
         }
         if self.wait_ms != 0 {
             struct_ser.serialize_field("waitMs", &self.wait_ms)?;
+        }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
         }
         struct_ser.end()
     }
@@ -20403,12 +20593,14 @@ impl<'de> serde::Deserialize<'de> for ListSettingsRequest {
             "afterRevision",
             "wait_ms",
             "waitMs",
+            "history",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             AfterRevision,
             WaitMs,
+            History,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -20433,6 +20625,7 @@ impl<'de> serde::Deserialize<'de> for ListSettingsRequest {
                         match value {
                             "afterRevision" | "after_revision" => Ok(GeneratedField::AfterRevision),
                             "waitMs" | "wait_ms" => Ok(GeneratedField::WaitMs),
+                            "history" => Ok(GeneratedField::History),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -20454,6 +20647,7 @@ impl<'de> serde::Deserialize<'de> for ListSettingsRequest {
             {
                 let mut after_revision__ = None;
                 let mut wait_ms__ = None;
+                let mut history__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::AfterRevision => {
@@ -20472,6 +20666,12 @@ impl<'de> serde::Deserialize<'de> for ListSettingsRequest {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -20480,6 +20680,7 @@ impl<'de> serde::Deserialize<'de> for ListSettingsRequest {
                 Ok(ListSettingsRequest {
                     after_revision: after_revision__.unwrap_or_default(),
                     wait_ms: wait_ms__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
                 })
             }
         }
@@ -20503,6 +20704,12 @@ impl serde::Serialize for ListSettingsResponse {
         if self.settings_revision != 0 {
             len += 1;
         }
+        if !self.history.is_empty() {
+            len += 1;
+        }
+        if self.history_lost {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ListSettingsResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
@@ -20514,6 +20721,12 @@ impl serde::Serialize for ListSettingsResponse {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("settingsRevision", ToString::to_string(&self.settings_revision).as_str())?;
+        }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
+        }
+        if self.history_lost {
+            struct_ser.serialize_field("historyLost", &self.history_lost)?;
         }
         struct_ser.end()
     }
@@ -20529,6 +20742,9 @@ impl<'de> serde::Deserialize<'de> for ListSettingsResponse {
             "settings",
             "settings_revision",
             "settingsRevision",
+            "history",
+            "history_lost",
+            "historyLost",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -20536,6 +20752,8 @@ impl<'de> serde::Deserialize<'de> for ListSettingsResponse {
             Header,
             Settings,
             SettingsRevision,
+            History,
+            HistoryLost,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -20561,6 +20779,8 @@ impl<'de> serde::Deserialize<'de> for ListSettingsResponse {
                             "header" => Ok(GeneratedField::Header),
                             "settings" => Ok(GeneratedField::Settings),
                             "settingsRevision" | "settings_revision" => Ok(GeneratedField::SettingsRevision),
+                            "history" => Ok(GeneratedField::History),
+                            "historyLost" | "history_lost" => Ok(GeneratedField::HistoryLost),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -20583,6 +20803,8 @@ impl<'de> serde::Deserialize<'de> for ListSettingsResponse {
                 let mut header__ = None;
                 let mut settings__ = None;
                 let mut settings_revision__ = None;
+                let mut history__ = None;
+                let mut history_lost__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -20605,6 +20827,18 @@ impl<'de> serde::Deserialize<'de> for ListSettingsResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::HistoryLost => {
+                            if history_lost__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("historyLost"));
+                            }
+                            history_lost__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -20614,6 +20848,8 @@ impl<'de> serde::Deserialize<'de> for ListSettingsResponse {
                     header: header__,
                     settings: settings__.unwrap_or_default(),
                     settings_revision: settings_revision__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
+                    history_lost: history_lost__.unwrap_or_default(),
                 })
             }
         }
@@ -25386,6 +25622,9 @@ impl serde::Serialize for ReadRowsRequest {
         if self.with_deleted {
             len += 1;
         }
+        if !self.history.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ReadRowsRequest", len)?;
         if !self.table.is_empty() {
             struct_ser.serialize_field("table", &self.table)?;
@@ -25401,6 +25640,9 @@ impl serde::Serialize for ReadRowsRequest {
         }
         if self.with_deleted {
             struct_ser.serialize_field("withDeleted", &self.with_deleted)?;
+        }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
         }
         struct_ser.end()
     }
@@ -25419,6 +25661,7 @@ impl<'de> serde::Deserialize<'de> for ReadRowsRequest {
             "waitMs",
             "with_deleted",
             "withDeleted",
+            "history",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -25428,6 +25671,7 @@ impl<'de> serde::Deserialize<'de> for ReadRowsRequest {
             Cursor,
             WaitMs,
             WithDeleted,
+            History,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -25455,6 +25699,7 @@ impl<'de> serde::Deserialize<'de> for ReadRowsRequest {
                             "cursor" => Ok(GeneratedField::Cursor),
                             "waitMs" | "wait_ms" => Ok(GeneratedField::WaitMs),
                             "withDeleted" | "with_deleted" => Ok(GeneratedField::WithDeleted),
+                            "history" => Ok(GeneratedField::History),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -25479,6 +25724,7 @@ impl<'de> serde::Deserialize<'de> for ReadRowsRequest {
                 let mut cursor__ = None;
                 let mut wait_ms__ = None;
                 let mut with_deleted__ = None;
+                let mut history__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Table => {
@@ -25513,6 +25759,12 @@ impl<'de> serde::Deserialize<'de> for ReadRowsRequest {
                             }
                             with_deleted__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -25524,6 +25776,7 @@ impl<'de> serde::Deserialize<'de> for ReadRowsRequest {
                     cursor: cursor__.unwrap_or_default(),
                     wait_ms: wait_ms__.unwrap_or_default(),
                     with_deleted: with_deleted__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
                 })
             }
         }
@@ -25556,6 +25809,12 @@ impl serde::Serialize for ReadRowsResponse {
         if !self.cursor.is_empty() {
             len += 1;
         }
+        if !self.history.is_empty() {
+            len += 1;
+        }
+        if self.history_lost {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ReadRowsResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
@@ -25577,6 +25836,12 @@ impl serde::Serialize for ReadRowsResponse {
         if !self.cursor.is_empty() {
             struct_ser.serialize_field("cursor", &self.cursor)?;
         }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
+        }
+        if self.history_lost {
+            struct_ser.serialize_field("historyLost", &self.history_lost)?;
+        }
         struct_ser.end()
     }
 }
@@ -25595,6 +25860,9 @@ impl<'de> serde::Deserialize<'de> for ReadRowsResponse {
             "table_revision",
             "tableRevision",
             "cursor",
+            "history",
+            "history_lost",
+            "historyLost",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -25605,6 +25873,8 @@ impl<'de> serde::Deserialize<'de> for ReadRowsResponse {
             More,
             TableRevision,
             Cursor,
+            History,
+            HistoryLost,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -25633,6 +25903,8 @@ impl<'de> serde::Deserialize<'de> for ReadRowsResponse {
                             "more" => Ok(GeneratedField::More),
                             "tableRevision" | "table_revision" => Ok(GeneratedField::TableRevision),
                             "cursor" => Ok(GeneratedField::Cursor),
+                            "history" => Ok(GeneratedField::History),
+                            "historyLost" | "history_lost" => Ok(GeneratedField::HistoryLost),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -25658,6 +25930,8 @@ impl<'de> serde::Deserialize<'de> for ReadRowsResponse {
                 let mut more__ = None;
                 let mut table_revision__ = None;
                 let mut cursor__ = None;
+                let mut history__ = None;
+                let mut history_lost__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -25698,6 +25972,18 @@ impl<'de> serde::Deserialize<'de> for ReadRowsResponse {
                             }
                             cursor__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::HistoryLost => {
+                            if history_lost__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("historyLost"));
+                            }
+                            history_lost__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -25710,6 +25996,8 @@ impl<'de> serde::Deserialize<'de> for ReadRowsResponse {
                     more: more__.unwrap_or_default(),
                     table_revision: table_revision__.unwrap_or_default(),
                     cursor: cursor__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
+                    history_lost: history_lost__.unwrap_or_default(),
                 })
             }
         }
@@ -27663,6 +27951,15 @@ impl serde::Serialize for ReportRequest {
         if !self.listeners.is_empty() {
             len += 1;
         }
+        if !self.history.is_empty() {
+            len += 1;
+        }
+        if !self.settings_history.is_empty() {
+            len += 1;
+        }
+        if !self.earlier_histories.is_empty() {
+            len += 1;
+        }
         if self.traffic.is_some() {
             len += 1;
         }
@@ -27682,6 +27979,15 @@ impl serde::Serialize for ReportRequest {
         if !self.listeners.is_empty() {
             struct_ser.serialize_field("listeners", &self.listeners)?;
         }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
+        }
+        if !self.settings_history.is_empty() {
+            struct_ser.serialize_field("settingsHistory", &self.settings_history)?;
+        }
+        if !self.earlier_histories.is_empty() {
+            struct_ser.serialize_field("earlierHistories", &self.earlier_histories)?;
+        }
         if let Some(v) = self.traffic.as_ref() {
             struct_ser.serialize_field("traffic", v)?;
         }
@@ -27700,6 +28006,11 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
             "tables",
             "problems",
             "listeners",
+            "history",
+            "settings_history",
+            "settingsHistory",
+            "earlier_histories",
+            "earlierHistories",
             "traffic",
         ];
 
@@ -27710,6 +28021,9 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
             Tables,
             Problems,
             Listeners,
+            History,
+            SettingsHistory,
+            EarlierHistories,
             Traffic,
             __SkipField__,
         }
@@ -27738,6 +28052,9 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                             "tables" => Ok(GeneratedField::Tables),
                             "problems" => Ok(GeneratedField::Problems),
                             "listeners" => Ok(GeneratedField::Listeners),
+                            "history" => Ok(GeneratedField::History),
+                            "settingsHistory" | "settings_history" => Ok(GeneratedField::SettingsHistory),
+                            "earlierHistories" | "earlier_histories" => Ok(GeneratedField::EarlierHistories),
                             "traffic" => Ok(GeneratedField::Traffic),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
@@ -27763,6 +28080,9 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                 let mut tables__ = None;
                 let mut problems__ = None;
                 let mut listeners__ = None;
+                let mut history__ = None;
+                let mut settings_history__ = None;
+                let mut earlier_histories__ = None;
                 let mut traffic__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -27796,6 +28116,24 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                             }
                             listeners__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::SettingsHistory => {
+                            if settings_history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("settingsHistory"));
+                            }
+                            settings_history__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::EarlierHistories => {
+                            if earlier_histories__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("earlierHistories"));
+                            }
+                            earlier_histories__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::Traffic => {
                             if traffic__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("traffic"));
@@ -27813,6 +28151,9 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                     tables: tables__.unwrap_or_default(),
                     problems: problems__.unwrap_or_default(),
                     listeners: listeners__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
+                    settings_history: settings_history__.unwrap_or_default(),
+                    earlier_histories: earlier_histories__.unwrap_or_default(),
                     traffic: traffic__,
                 })
             }
@@ -34173,6 +34514,9 @@ impl serde::Serialize for SettingsResponse {
         if self.settings_revision != 0 {
             len += 1;
         }
+        if !self.history.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.SettingsResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
@@ -34184,6 +34528,9 @@ impl serde::Serialize for SettingsResponse {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("settingsRevision", ToString::to_string(&self.settings_revision).as_str())?;
+        }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
         }
         struct_ser.end()
     }
@@ -34199,6 +34546,7 @@ impl<'de> serde::Deserialize<'de> for SettingsResponse {
             "settings",
             "settings_revision",
             "settingsRevision",
+            "history",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -34206,6 +34554,7 @@ impl<'de> serde::Deserialize<'de> for SettingsResponse {
             Header,
             Settings,
             SettingsRevision,
+            History,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -34231,6 +34580,7 @@ impl<'de> serde::Deserialize<'de> for SettingsResponse {
                             "header" => Ok(GeneratedField::Header),
                             "settings" => Ok(GeneratedField::Settings),
                             "settingsRevision" | "settings_revision" => Ok(GeneratedField::SettingsRevision),
+                            "history" => Ok(GeneratedField::History),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -34253,6 +34603,7 @@ impl<'de> serde::Deserialize<'de> for SettingsResponse {
                 let mut header__ = None;
                 let mut settings__ = None;
                 let mut settings_revision__ = None;
+                let mut history__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -34275,6 +34626,12 @@ impl<'de> serde::Deserialize<'de> for SettingsResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -34284,6 +34641,7 @@ impl<'de> serde::Deserialize<'de> for SettingsResponse {
                     header: header__,
                     settings: settings__,
                     settings_revision: settings_revision__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
                 })
             }
         }
@@ -35515,6 +35873,9 @@ impl serde::Serialize for TablePosition {
         if self.revision != 0 {
             len += 1;
         }
+        if !self.history.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.TablePosition", len)?;
         if !self.table.is_empty() {
             struct_ser.serialize_field("table", &self.table)?;
@@ -35526,6 +35887,9 @@ impl serde::Serialize for TablePosition {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("revision", ToString::to_string(&self.revision).as_str())?;
+        }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
         }
         struct_ser.end()
     }
@@ -35541,6 +35905,7 @@ impl<'de> serde::Deserialize<'de> for TablePosition {
             "cluster_id",
             "clusterId",
             "revision",
+            "history",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -35548,6 +35913,7 @@ impl<'de> serde::Deserialize<'de> for TablePosition {
             Table,
             ClusterId,
             Revision,
+            History,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -35573,6 +35939,7 @@ impl<'de> serde::Deserialize<'de> for TablePosition {
                             "table" => Ok(GeneratedField::Table),
                             "clusterId" | "cluster_id" => Ok(GeneratedField::ClusterId),
                             "revision" => Ok(GeneratedField::Revision),
+                            "history" => Ok(GeneratedField::History),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -35595,6 +35962,7 @@ impl<'de> serde::Deserialize<'de> for TablePosition {
                 let mut table__ = None;
                 let mut cluster_id__ = None;
                 let mut revision__ = None;
+                let mut history__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Table => {
@@ -35617,6 +35985,12 @@ impl<'de> serde::Deserialize<'de> for TablePosition {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -35626,6 +36000,7 @@ impl<'de> serde::Deserialize<'de> for TablePosition {
                     table: table__.unwrap_or_default(),
                     cluster_id: cluster_id__.unwrap_or_default(),
                     revision: revision__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
                 })
             }
         }
@@ -39349,6 +39724,119 @@ impl<'de> serde::Deserialize<'de> for WatchEvents {
         deserializer.deserialize_struct("registry.v1.WatchEvents", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for WatchHistory {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.history.is_empty() {
+            len += 1;
+        }
+        if self.history_lost {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.WatchHistory", len)?;
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
+        }
+        if self.history_lost {
+            struct_ser.serialize_field("historyLost", &self.history_lost)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for WatchHistory {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "history",
+            "history_lost",
+            "historyLost",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            History,
+            HistoryLost,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "history" => Ok(GeneratedField::History),
+                            "historyLost" | "history_lost" => Ok(GeneratedField::HistoryLost),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = WatchHistory;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.WatchHistory")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<WatchHistory, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut history__ = None;
+                let mut history_lost__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::HistoryLost => {
+                            if history_lost__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("historyLost"));
+                            }
+                            history_lost__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(WatchHistory {
+                    history: history__.unwrap_or_default(),
+                    history_lost: history_lost__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.WatchHistory", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for WatchKeysRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -39372,6 +39860,9 @@ impl serde::Serialize for WatchKeysRequest {
         if self.wait_ms != 0 {
             len += 1;
         }
+        if !self.history.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.WatchKeysRequest", len)?;
         if !self.key.is_empty() {
             struct_ser.serialize_field("key", &self.key)?;
@@ -39389,6 +39880,9 @@ impl serde::Serialize for WatchKeysRequest {
         }
         if self.wait_ms != 0 {
             struct_ser.serialize_field("waitMs", &self.wait_ms)?;
+        }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
         }
         struct_ser.end()
     }
@@ -39408,6 +39902,7 @@ impl<'de> serde::Deserialize<'de> for WatchKeysRequest {
             "clusterId",
             "wait_ms",
             "waitMs",
+            "history",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -39417,6 +39912,7 @@ impl<'de> serde::Deserialize<'de> for WatchKeysRequest {
             AfterRevision,
             ClusterId,
             WaitMs,
+            History,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -39444,6 +39940,7 @@ impl<'de> serde::Deserialize<'de> for WatchKeysRequest {
                             "afterRevision" | "after_revision" => Ok(GeneratedField::AfterRevision),
                             "clusterId" | "cluster_id" => Ok(GeneratedField::ClusterId),
                             "waitMs" | "wait_ms" => Ok(GeneratedField::WaitMs),
+                            "history" => Ok(GeneratedField::History),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -39468,6 +39965,7 @@ impl<'de> serde::Deserialize<'de> for WatchKeysRequest {
                 let mut after_revision__ = None;
                 let mut cluster_id__ = None;
                 let mut wait_ms__ = None;
+                let mut history__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Key => {
@@ -39504,6 +40002,12 @@ impl<'de> serde::Deserialize<'de> for WatchKeysRequest {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -39515,6 +40019,7 @@ impl<'de> serde::Deserialize<'de> for WatchKeysRequest {
                     after_revision: after_revision__.unwrap_or_default(),
                     cluster_id: cluster_id__.unwrap_or_default(),
                     wait_ms: wait_ms__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
                 })
             }
         }
@@ -39541,6 +40046,9 @@ impl serde::Serialize for WatchKeysResponse {
         if self.compacted {
             len += 1;
         }
+        if !self.history.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.WatchKeysResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
@@ -39556,6 +40064,9 @@ impl serde::Serialize for WatchKeysResponse {
         if self.compacted {
             struct_ser.serialize_field("compacted", &self.compacted)?;
         }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
+        }
         struct_ser.end()
     }
 }
@@ -39570,6 +40081,7 @@ impl<'de> serde::Deserialize<'de> for WatchKeysResponse {
             "revision",
             "changes",
             "compacted",
+            "history",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -39578,6 +40090,7 @@ impl<'de> serde::Deserialize<'de> for WatchKeysResponse {
             Revision,
             Changes,
             Compacted,
+            History,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -39604,6 +40117,7 @@ impl<'de> serde::Deserialize<'de> for WatchKeysResponse {
                             "revision" => Ok(GeneratedField::Revision),
                             "changes" => Ok(GeneratedField::Changes),
                             "compacted" => Ok(GeneratedField::Compacted),
+                            "history" => Ok(GeneratedField::History),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -39627,6 +40141,7 @@ impl<'de> serde::Deserialize<'de> for WatchKeysResponse {
                 let mut revision__ = None;
                 let mut changes__ = None;
                 let mut compacted__ = None;
+                let mut history__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -39655,6 +40170,12 @@ impl<'de> serde::Deserialize<'de> for WatchKeysResponse {
                             }
                             compacted__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -39665,6 +40186,7 @@ impl<'de> serde::Deserialize<'de> for WatchKeysResponse {
                     revision: revision__.unwrap_or_default(),
                     changes: changes__.unwrap_or_default(),
                     compacted: compacted__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
                 })
             }
         }

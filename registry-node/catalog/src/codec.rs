@@ -23,6 +23,7 @@ pub use self::{
 use super::{
     metadata::Metadata,
     types::keys::{commands::KeyCommand, outcomes::KeyOutcome},
+    types::lineage::LineageCommand,
     types::rows::Table,
     types::{Command, Foreign, Health, Invalid, Outcome, Proposal, Refusal, Status, Traffic},
 };
@@ -71,6 +72,7 @@ pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let (identity, foreign) = (proposal.cause.identity.as_str(), proposal.command.foreign());
     let version = match proposal.command {
         Command::Keys(ref command) if matches!(**command, KeyCommand::SetRemaining { .. }) => 9,
+        Command::Lineage(_) => 9,
         Command::Keys(_) => 8,
         Command::CreateToken { ref token, .. } if token.grants.needs_level_7() => 8,
         _ if foreign.and_then(Foreign::level_4_feature).is_some() => 5,
@@ -135,6 +137,7 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 /// Returns the lowest version that can encode `outcome`.
 pub fn outcome_version(outcome: &Outcome) -> u16 {
     match outcome {
+        Outcome::Lineage { .. } => 9,
         Outcome::Keys(_) => 8,
         _ if outcome.foreign().and_then(Foreign::level_4_feature).is_some() => 5,
         Outcome::SettingsSet { settings, .. } if settings.needs_level_6() => 7,
@@ -318,6 +321,8 @@ pub enum CommandV1<'a> {
     },
     /// Since version 8.
     Keys(Arc<KeyCommand>),
+    /// Since version 9.
+    Lineage(Cow<'a, LineageCommand>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -434,6 +439,10 @@ pub enum OutcomeV1<'a> {
     },
     /// Since version 8.
     Keys(Cow<'a, KeyOutcome>),
+    /// Since version 9.
+    Lineage {
+        changed: bool,
+    },
 }
 
 /// Settings that have one of the last two fields.

@@ -23,6 +23,10 @@ impl Catalog {
                 let (outcome, batch) = self.execute_keys(entry_term, command, &cause.identity);
                 return (outcome, Vec::new(), batch);
             }
+            Command::Lineage(command) => {
+                let (outcome, batch) = self.execute_lineage(entry_term, command);
+                return (outcome, Vec::new(), batch);
+            }
             Command::Register { spec, expected } => self.register(spec, hash, *expected, cause),
             Command::Deregister { id, reg_rev } => self.deregister(id, *reg_rev, cause),
             Command::SetStatus { id, status, reg_rev } => self.set_status(id, *status, *reg_rev, cause),

@@ -40,6 +40,7 @@ impl Catalog {
             Command::Expire { .. }
             | Command::SetFeatureLevel { .. }
             | Command::Keys(_)
+            | Command::Lineage(_)
             | Command::CreateToken { .. }
             | Command::RevokeToken { .. } => false,
         }

@@ -10,7 +10,8 @@
 //! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order, with
 //! `conflict` for the names that services share. [`routes`] decides which service owns a host. `revisions`
 //! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs. `cow_map`
-//! is the map that makes a catalog cheap to clone. [`keys`] is the store of keys, sessions and locks.
+//! is the map that makes a catalog cheap to clone. [`keys`] is the store of keys, sessions and locks. [`lineage`] tells
+//! this catalog's history from one that a rollback has lost.
 //!
 //! [`history`] (recent events), [`lessor`] (lease deadlines), [`barriers`] (acknowledgements) and [`traffic`] are pure too, but are
 //! not replicated.
@@ -26,6 +27,7 @@ mod hash;
 pub mod history;
 pub mod keys;
 pub mod lessor;
+pub mod lineage;
 mod lookup;
 mod maintenance;
 mod metadata;
@@ -100,6 +102,7 @@ pub struct Catalog {
     tokens: TokenTable,
     tables: Tables,
     keys: keys::Keys,
+    lineage: lineage::Lineage,
     /// Wrapping sum of [`hash::record_hash`] over `records`. It is independent of order, and a removal subtracts from
     /// it.
     records_hash: u64,
@@ -143,6 +146,9 @@ impl Catalog {
             Some(refusal) => (Outcome::Refused(refusal), Vec::new(), None),
             None => self.execute(entry_term, command, spec, cause),
         };
+        if self.feature_level >= LEVEL_8 {
+            self.lineage.count(entry_term, command, cause);
+        }
         if self.feature_level >= HEALTH_LEVEL {
             events.iter().for_each(|event| self.update_service_revision(event));
         }
@@ -306,6 +312,7 @@ impl Catalog {
             self.revisions.hash(),
             self.tables.hash(),
             self.keys.hash(),
+            self.lineage.hash(),
         ];
         hash::mix(parts.into_iter().fold(0, u64::wrapping_add))
     }

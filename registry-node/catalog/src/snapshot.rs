@@ -14,6 +14,7 @@ pub use self::encode::Chunks;
 use self::items::{HeaderV1, ItemV1};
 use super::{
     Catalog, codec, hash,
+    lineage::Lineage,
     roster::Participant,
     sessions::Done,
     settings::Settings,
@@ -174,6 +175,7 @@ impl Restoring {
                         pieces.clear();
                     }
                 }
+                ItemV1::Lineage { past, proposals } => catalog.lineage = Lineage::from_parts(past, proposals),
                 ItemV1::DeletedRow { table, key, revision } => {
                     catalog.tables.get_mut(table).insert_deletion(revision, key.into());
                 }

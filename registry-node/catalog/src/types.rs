@@ -5,6 +5,7 @@
 mod commands;
 mod foreign;
 pub(crate) mod keys;
+pub(crate) mod lineage;
 pub(crate) mod routes;
 pub(crate) mod rows;
 

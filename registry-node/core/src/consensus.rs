@@ -45,10 +45,10 @@ mod tests;
 mod types;
 mod writes;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use registry_catalog::{InstanceId, Proposal};
+use registry_catalog::{InstanceId, Proposal, lineage::Position};
 use tokio::time::Instant;
 
 pub use self::{
@@ -278,6 +278,11 @@ impl Consensus {
     /// Returns the reason if this node is in quarantine.
     pub fn quarantined(&self) -> Option<String> {
         self.0.node.quarantine().reason()
+    }
+
+    /// Returns the peers that have committed another history than this node, with their positions.
+    pub(crate) fn diverged_peers(&self) -> BTreeMap<u64, Position> {
+        self.0.integrity.history.diverged_peers()
     }
 
     /// Forwards heartbeats to the leader, if that is another node. Returns false for each lost lease.

@@ -7,6 +7,7 @@
 mod availability;
 mod drain;
 mod latency;
+mod lineage;
 mod logs;
 mod message;
 mod nodes;
@@ -39,6 +40,7 @@ use tracing::{info, warn};
 
 use self::{latency::Observed, readers::Readers, relay::Relay};
 pub(crate) use self::{
+    lineage::{log_rollback, rollback_command},
     logs::PAGE_WAIT,
     message::{Call, LogCall, Reply, Response, RolloutCall, RolloutResponse},
 };
@@ -234,7 +236,8 @@ impl Coordinator {
         Ok(Reply { revision: inner.watchable.revision(), result })
     }
 
-    /// Tracks silent participants, removes those that are overdue, advances deploys and expires sessions. Never returns.
+    /// Tracks silent participants, removes those that are overdue, advances deploys, expires sessions and keeps the
+    /// lineage. Never returns.
     pub async fn run(self) {
         let inner = &*self.0;
         let watch = async {
@@ -250,7 +253,7 @@ impl Coordinator {
                 inner.remove_overdue().await;
             }
         };
-        tokio::join!(biased; watch, remove, Box::pin(inner.drive_deploys()), Box::pin(inner.sessions.run(&inner.audit)));
+        tokio::join!(biased; watch, remove, Box::pin(inner.drive_deploys()), Box::pin(inner.sessions.run(&inner.audit)), Box::pin(inner.keep_lineage()));
     }
 }
 

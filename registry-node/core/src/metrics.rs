@@ -49,6 +49,8 @@ pub struct Metrics {
     read_rounds_seen: [AtomicU64; 2],
     /// 1 while this node needs operator action.
     alarm: IntGauge,
+    /// 1 while that alarm is about a rollback.
+    rolled_back: IntGauge,
     /// The catalog's revision.
     revision: IntGauge,
     /// Registered instances.
@@ -239,6 +241,10 @@ impl Metrics {
             read_rounds_seen: Default::default(),
             watch_wake_ups_seen: AtomicU64::default(),
             alarm: gauge("registry_alarm", "1 while operator action is required: see alarm in /v1/status"),
+            rolled_back: gauge(
+                "registry_rolled_back",
+                "1 while the rollback alarm is raised, or this node keeps lost writes",
+            ),
             revision: gauge("registry_revision", "The catalog's revision"),
             instances: gauge("registry_instances", "Registered instances"),
             term: gauge("registry_raft_term", "Raft's term"),
@@ -400,6 +406,7 @@ impl Metrics {
         self.ready.set(facts.ready.into());
         self.quarantined.set(facts.quarantined.into());
         self.alarm.set(facts.alarm.into());
+        self.rolled_back.set(facts.rolled_back.into());
         for ((asked, rounds), seen) in facts.read_rounds.into_iter().zip(&self.read_rounds_seen) {
             self.read_rounds.with_label_values(&[asked]).inc_by(new_in(rounds, seen));
         }
@@ -469,6 +476,8 @@ pub struct NodeGauges {
     pub quarantined: bool,
     /// Whether the node needs operator action.
     pub alarm: bool,
+    /// Whether the cluster's rollback alarm is raised, or the node keeps writes that the cluster has lost.
+    pub rolled_back: bool,
     /// Read index rounds since startup, by target.
     pub read_rounds: [(&'static str, u64); 2],
     /// Open watch streams and long polls.

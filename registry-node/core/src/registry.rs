@@ -16,6 +16,7 @@ mod checks;
 mod conflicts;
 mod gate;
 mod handle;
+mod histories;
 mod hosts;
 mod internal;
 mod keys;
@@ -50,6 +51,7 @@ pub use self::{
     barriers::{Drained, Revised, WAIT_MAX},
     gate::Gate,
     handle::{Client, Registry},
+    histories::{Histories, Source},
     hosts::HostFiles,
     internal::Audience,
     keys::{

@@ -7,7 +7,7 @@ use std::{
     pin::pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Poll, Waker},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 tokio::task_local! {
@@ -107,6 +107,11 @@ pub fn wall_ms() -> u64 {
     let real = |_| SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_millis() as u64);
     // All simulated readings have 19 digits, so that the size of a JSON message does not depend on them.
     CONTEXT.try_with(|scope| scope.state().clock.u64(10_u64.pow(18)..10_u64.pow(19))).unwrap_or_else(real)
+}
+
+/// Returns the time since the Unix epoch, or `None` in a simulated process, whose clock must decide nothing.
+pub fn real_time() -> Option<Duration> {
+    CONTEXT.try_with(|_| ()).is_err().then(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 /// Returns a random number generator for timing, seeded from the calling task's simulated process if there is one.

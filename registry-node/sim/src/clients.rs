@@ -9,7 +9,7 @@ use std::{
 };
 
 use registry_catalog::{InstanceId, Origin, ServiceName, Spec, Status};
-use registry_core::registry::{Caller, Consistency, Error, Update};
+use registry_core::registry::{Caller, Consistency, Error, Source, Update};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -423,7 +423,15 @@ impl Client {
             let from = resume.map(|revision| revision - early);
             // A restarted watch must not begin before a revision that the client has received.
             let least = if resume.is_none() { self.seen } else { 0 };
-            let opened = node.call(registry.watch(service.clone(), &cluster_id, from, least, None)).await;
+            let opened = node
+                .call(registry.watch(
+                    service.clone(),
+                    Source { cluster_id: &cluster_id, history: None },
+                    from,
+                    least,
+                    None,
+                ))
+                .await;
             self.trace.note(&[12, self.number, node.id, resume.unwrap_or(0)], result(&opened));
             let Some(Ok(mut watcher)) = opened else { continue };
             let mut held = resume;
@@ -448,13 +456,22 @@ impl Client {
         }
     }
 
-    /// W9: a watch cannot resume from a future revision.
+    /// W9: a watch cannot resume from a future revision. It is refused, or starts with a reset.
     async fn watch_future_revision(&self, node: &Process) {
         let (registry, cluster_id) = (node.registry.clone(), node.consensus.cluster_id());
         let ahead = self.checker().floor() + 1_000;
-        let opened = node.call(registry.watch(None, &cluster_id, Some(ahead), 0, None)).await;
+        let opened = node
+            .call(registry.watch(
+                None,
+                Source { cluster_id: &cluster_id, history: None },
+                Some(ahead),
+                0,
+                None,
+            ))
+            .await;
         self.trace.note(&[15, self.number, node.id], result(&opened));
-        if let Some(Ok(_)) = opened {
+        // Only a watcher that has a revision can report progress.
+        if matches!(opened, Some(Ok(watcher)) if watcher.current_progress().is_ok()) {
             self.checker().violated(format!("W9: a watch resumed from future revision {ahead}"));
         }
     }

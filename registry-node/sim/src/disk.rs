@@ -22,7 +22,7 @@ type Pair = (Vec<u8>, Vec<u8>);
 #[derive(Clone)]
 pub struct SimDisk(Arc<Mutex<State>>);
 
-#[derive(Default)]
+#[derive(Default, Clone)]
 struct State {
     /// The contents visible to reads.
     seen: BTreeMap<Key, Vec<u8>>,
@@ -130,6 +130,19 @@ impl SimDisk {
             write_at(&mut state.durable_manifest, *offset, &bytes[..survives]);
         }
         state.restart();
+    }
+
+    /// Returns a copy of everything that has been written, like a snapshot of a virtual machine.
+    pub fn copy(&self) -> SimDisk {
+        let copy = Self(Arc::new(Mutex::new(self.state().clone())));
+        copy.kill_process();
+        copy
+    }
+
+    /// Returns the disk of a stopped node to an earlier copy.
+    pub fn roll_back(&self, copy: &SimDisk) {
+        let mut state = self.state();
+        *state = State { power: state.power, ..copy.state().clone() };
     }
 
     /// Simulates a process kill. The kernel keeps running, so all writes survive.

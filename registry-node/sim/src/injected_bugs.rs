@@ -31,6 +31,8 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::DrainSkipsSilent => 200,
         Bug::KeyWatchSkipsDeletes | Bug::FenceRestarts => 50,
         Bug::StaleKeyRead | Bug::KeysNotLoaded => 200,
+        Bug::LostPositionResumes | Bug::LostAckCounts | Bug::RollbackKeepsFences => 50,
+        Bug::HistoriesNotCompared => 100,
         Bug::NoSessionGrace | Bug::RenewalKeepsRecord => 300,
         Bug::VoteNotPersisted => 500,
         Bug::ReadPointReused => 1_000,

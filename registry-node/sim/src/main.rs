@@ -29,6 +29,7 @@ mod injected_fault;
 mod keys;
 mod net;
 mod params;
+mod rollback;
 mod rollouts;
 mod run;
 mod tables;
@@ -318,6 +319,7 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.faults.torn), "in the middle of a write"),
         (sum(|r| r.faults.kills), "kills"),
         (sum(|r| r.faults.flips), "bit flips"),
+        (sum(|r| r.faults.rollbacks), "rollbacks"),
         (sum(|r| r.faults.pauses), "pauses"),
         (sum(|r| r.faults.cuts), "partitions"),
         (sum(|r| r.faults.network_changes), "network changes"),

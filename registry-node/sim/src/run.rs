@@ -25,6 +25,7 @@ use crate::{
     keys::Keys,
     net::{Net, NetworkConditions},
     params::TTL,
+    rollback,
     rollouts::{Rollouts, SETTLES_WITHIN},
     tables,
     world::{Faults, RECOVERY, RunOptions, TICK, World},
@@ -56,8 +57,19 @@ pub struct Report {
     pub faults: Faults,
 }
 
-/// Runs a seed to completion.
+/// Runs a seed to completion. Some seeds then run a second cluster, whose disks are rolled back.
 pub fn run(seed: u64, how: RunOptions) -> Report {
+    let mut report = run_world(seed, how, async |world| world.play(seed).await);
+    if seed.is_multiple_of(rollback::EVERY) && how.fault.is_none() {
+        let second = run_world(seed, how, rollback::play);
+        report.violations.extend(second.violations);
+        report.hash ^= second.hash.rotate_left(1);
+        report.faults.rollbacks = second.faults.rollbacks;
+    }
+    report
+}
+
+fn run_world(seed: u64, how: RunOptions, play: impl AsyncFnOnce(&mut World)) -> Report {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -65,7 +77,7 @@ pub fn run(seed: u64, how: RunOptions) -> Report {
         .expect("failed to build the runtime");
     runtime.block_on(async {
         let mut world = World::new(seed, how);
-        world.play(seed).await;
+        play(&mut world).await;
         world.report(seed)
     })
 }

@@ -40,6 +40,7 @@ async fn read(actor: &mut Actor, cursor: &str, wait: Duration) -> Option<RowsPag
         cursor: cursor.into(),
         wait,
         with_deleted: false,
+        history: String::new(),
     };
     let read = async |registry: Registry| registry.read_rows(request, None).await;
     Some(actor.call("read rows", wait, read).await?.value)

@@ -31,6 +31,7 @@ pub struct Faults {
     pub kills: u64,
     pub torn: u64,
     pub flips: u64,
+    pub rollbacks: u64,
     pub pauses: u64,
     pub cuts: u64,
     pub network_changes: u64,

@@ -12,6 +12,7 @@ mod rest;
 
 mod admin;
 mod admission;
+mod alarms;
 mod auth;
 mod backups;
 mod catalog;

@@ -8,6 +8,7 @@ use axum::{
     middleware::Next,
     response::Response,
 };
+use flux_records::history::CLUSTER_HEADER;
 use futures_util::FutureExt;
 use proto::calls::{self, Call};
 use tokio::sync::{OwnedSemaphorePermit, TryAcquireError};
@@ -40,6 +41,10 @@ pub async fn run<F: Future<Output = Response>>(
 ) -> Response {
     let begun = Instant::now();
     let grpc = is_grpc(request.headers());
+    if let Some(refusal) = api.cluster.refusal(&api.gate, request.headers(), grpc) {
+        return refusal;
+    }
+    let names_cluster = request.headers().contains_key(CLUSTER_HEADER);
     let call = called.map(|(call, _)| call);
     let has_limit = |limit| call.is_some_and(|call| call.limit == limit);
     let permit = has_limit(calls::Limit::Stream).then(|| permit(&request)).flatten();
@@ -65,13 +70,16 @@ pub async fn run<F: Future<Output = Response>>(
             if has_limit(calls::Limit::Large) { response.map(slow_consumer::in_chunks) } else { response };
         if let Some(permit) = permit { overload::hold_permit(permit, response) } else { response }
     });
-    let response = match AssertUnwindSafe(deadline::enforce(limit, served)).catch_unwind().await {
+    let mut response = match AssertUnwindSafe(deadline::enforce(limit, served)).catch_unwind().await {
         Ok(response) => reconnect.apply(response),
         Err(_) => {
             tracing::error!(operation = call.and_then(|call| call.label), "a request panicked");
             reply::refuse(grpc, Code::Internal, Problem::internal("a bug on this node"))
         }
     };
+    if names_cluster {
+        api.cluster.confirm(&mut response);
+    }
     if let Some((Call { label: Some(operation), is_legacy, .. }, protocol)) = called {
         let protocol = if *is_legacy { "legacy" } else { protocol };
         api.metrics.request(operation, protocol, result(&response), begun.elapsed());

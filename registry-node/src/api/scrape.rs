@@ -64,6 +64,7 @@ fn node_gauges(registry: &Registry) -> Result<NodeGauges, Error> {
         ready: status.not_ready.is_none(),
         quarantined: status.quarantined,
         alarm: status.alarm.is_some(),
+        rolled_back: status.rolled_back,
         read_rounds: [("quorum", status.quorum_rounds), ("leader", status.leader_rounds)],
         watchers: status.watchers,
         watch_ring_bytes: history_bytes,

@@ -20,6 +20,7 @@ use axum::{
     response::Response,
 };
 use bytes::{BufMut, Bytes, BytesMut};
+use flux_records::history::{HISTORY_HEADER, NO_HISTORY};
 use futures_util::{
     Stream, StreamExt,
     stream::{self, BoxStream},
@@ -32,7 +33,7 @@ use prost::{
 use proto::registry::v1 as pb;
 use registry_core::{
     consensus,
-    registry::{Batch, Error, Header, Shared, Snapshot, Update, Watcher},
+    registry::{Batch, Error, Header, Shared, Snapshot, Source, Update, Watcher},
 };
 use tokio::{
     sync::OwnedSemaphorePermit,
@@ -82,6 +83,7 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     let registry = auth::registry(&parts.extensions)?;
     let connection = Connection::of(&parts.extensions).cloned();
     let audience = super::audience::of(&parts.headers, true);
+    let history = history_of(&parts.headers).map(str::to_owned);
     drop(parts); // otherwise it would live as long as the watch
     let mut inbound = Streaming::new_request(Requests, body, encoding, Some(api.limits.message_bytes_max));
     let open = timeout(OPEN_TIMEOUT, inbound.message()).await;
@@ -92,7 +94,8 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     let service = convert::service_filter(open.service).map_err(|error| api.status(error))?;
     let peer = connection.as_ref().map(|connection| connection.peer.ip());
     let after = Some(open.after_revision).filter(|revision| *revision > 0);
-    let watcher = registry.watch(service, &open.cluster_id, after, open.min_revision, peer).await;
+    let source = Source { cluster_id: &open.cluster_id, history: history.as_deref().map(position) };
+    let watcher = registry.watch(service, source, after, open.min_revision, peer).await;
     let watcher = watcher.map_err(|error| api.status(error))?.for_audience(audience);
     let stop = connection.map(|connection| connection.stop).unwrap_or_default();
     let messages = Messages {
@@ -105,16 +108,29 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     Ok(WatchBody(slow_consumer::track_reads(messages).boxed()))
 }
 
-/// Streams the updates of a watch, each with its header, followed by the status that ended the watch.
+/// Returns the header with which a watch sends its history position. A value that is not text fails as a position.
+pub fn history_of(headers: &HeaderMap) -> Option<&str> {
+    headers.get(HISTORY_HEADER).map(|value| value.to_str().unwrap_or("?"))
+}
+
+/// Returns the position in the `history` of a watch, which is empty if the watch only asks for one.
+pub fn position(history: &str) -> &str {
+    if history == NO_HISTORY { "" } else { history }
+}
+
+/// Streams the updates of a watch, each with its envelope, followed by the status that ended the watch.
 fn updates(
     api: Api,
     watcher: Watcher,
     stop: CancellationToken,
-) -> impl Stream<Item = Result<(Arc<Head>, Update), Status>> + Send {
+) -> impl Stream<Item = Result<(Envelope, Update), Status>> + Send {
     stream::unfold(Some((api, watcher, stop)), async |state| {
         let (api, mut watcher, stop) = state?;
         match stop.run_until_cancelled(watcher.next()).await {
-            Some(Ok(update)) => Some((Ok((api.heads.now(&api), update)), Some((api, watcher, stop)))),
+            Some(Ok(update)) => {
+                let envelope = Envelope::new(api.heads.now(&api), watcher.history(&update));
+                Some((Ok((envelope, update)), Some((api, watcher, stop))))
+            }
             Some(Err(error)) => Some((Err(api.status(error)), None)),
             None => Some((
                 Err(api.status(Error::Consensus(consensus::Error::NotReady {
@@ -150,7 +166,7 @@ impl HttpBody for WatchBody {
 
 /// The stream of byte chunks sent to a watcher. It ends with a status.
 struct Messages {
-    updates: BoxStream<'static, Result<(Arc<Head>, Update), Status>>,
+    updates: BoxStream<'static, Result<(Envelope, Update), Status>>,
     /// The client's messages. `None` after the client half-closes, which does not end the watch.
     inbound: Option<Streaming<pb::WatchRequest>>,
     /// The snapshot that is being sent.
@@ -162,7 +178,7 @@ struct Messages {
 
 /// A snapshot that is being sent in parts. It holds a permit that other watchers may be waiting for.
 struct Reset {
-    head: Arc<Head>,
+    head: Envelope,
     snapshot: Arc<Snapshot>,
     part: usize,
     _turn: OwnedSemaphorePermit,
@@ -253,7 +269,7 @@ impl Reset {
 }
 
 /// Builds an events message. The events are copied, which is cheaper than sending many small chunks.
-fn events(head: &Head, revision: u64, batches: &[Arc<Shared>]) -> Bytes {
+fn events(head: &Envelope, revision: u64, batches: &[Arc<Shared>]) -> Bytes {
     let wires = || batches.iter().map(|shared| shared.wire(encode_events));
     let bytes = wires().map(Bytes::len).sum();
     let mut message = begin(head, revision, 3, bytes, bytes);
@@ -268,15 +284,17 @@ fn encode_events(batch: &Batch) -> Bytes {
 
 /// Writes the start of a message: the gRPC compression flag and length, the header, and the key and length of field
 /// `kind`. `body` is the length of that field, and `capacity` bytes are reserved for it.
-fn begin(head: &Head, revision: u64, kind: u32, body: usize, capacity: usize) -> BytesMut {
+fn begin(envelope: &Envelope, revision: u64, kind: u32, body: usize, capacity: usize) -> BytesMut {
     const PREFIX: usize = 5;
+    let Envelope { head, history } = envelope;
     let head_bytes = head.bytes(revision);
-    let bytes = field_bytes(head_bytes) + head_bytes + field_bytes(body) + body;
+    let bytes = field_bytes(head_bytes) + head_bytes + history.len() + field_bytes(body) + body;
     let mut message = BytesMut::with_capacity(PREFIX + bytes - body + capacity);
     message.put_u8(0);
     message.put_u32(u32::try_from(bytes).expect("updates are split into messages far below 4 GiB"));
     field(1, head_bytes, &mut message);
     head.write(revision, &mut message);
+    message.put_slice(history);
     field(kind, body, &mut message);
     message
 }
@@ -289,6 +307,21 @@ fn field(tag: u32, bytes: usize, into: &mut impl BufMut) {
 
 fn field_bytes(bytes: usize) -> usize {
     1 + encoded_len_varint(bytes as u64)
+}
+
+/// What a message has besides its update.
+struct Envelope {
+    head: Arc<Head>,
+    /// The encoded `WatchHistory`, or nothing if the client knows no positions.
+    history: Vec<u8>,
+}
+
+impl Envelope {
+    fn new(head: Arc<Head>, history: Option<(String, bool)>) -> Envelope {
+        let mut fields = pb::WatchHistory::default();
+        (fields.history, fields.history_lost) = history.unwrap_or_default();
+        Envelope { head, history: fields.encode_to_vec() }
+    }
 }
 
 /// The header fields that all watch messages share for a short time.

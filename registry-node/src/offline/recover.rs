@@ -10,8 +10,8 @@
 //! DIR.before-recover-N      the old one, kept             -    -    -    old
 //! ```
 //!
-//! The new cluster has a new id, so no old node can join it and every watcher restarts from a snapshot. Revisions
-//! continue above any that the old cluster can have issued. They are the fencing tokens of registrations, and a reused
+//! The new cluster has a new id, so no old node can join it and every watcher restarts from a snapshot. It
+//! remembers the old id, so that the old cluster's clients may follow it. Revisions continue above any that the old cluster can have issued. They are the fencing tokens of registrations, and a reused
 //! one would let a client deregister another client's instance.
 
 use std::{
@@ -22,6 +22,7 @@ use std::{
     process::ExitCode,
 };
 
+use registry_catalog::lineage::REVISION_GAP;
 use registry_core::consensus::{Address, EntryId, Identity, NewCluster, StoreReport, force_new_cluster};
 use registry_storage::{StoreKind, hold};
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags, renameat_with};
@@ -33,9 +34,6 @@ use crate::{
     exit_code::{EX_CONFIG, EX_IOERR, EX_USAGE},
 };
 
-/// Added to the last revision on this node. The lost nodes may have issued later revisions, but not this many: it
-/// equals more than an hour at 250,000 writes per second.
-pub(super) const REVISION_GAP: u64 = 1_000_000_000;
 /// A marker file in the new directory, removed after the swap.
 const UNFINISHED: &str = "unfinished";
 
@@ -153,6 +151,7 @@ impl Plan {
         let revision = catalog.revision().saturating_add(REVISION_GAP);
         let mut beginning = catalog.clone();
         beginning.skip_to(revision);
+        beginning.descend_from(&survivor.cluster_id);
         beginning.recover_keys((registry_core::sim_context::wall_ms() + 1) * 1_000);
         Ok(Self {
             lost: lost(report, last),

@@ -237,6 +237,7 @@ fn command(command: &Command) -> Value {
         }
         Command::RevokeToken { name } => json!({ "do": "revoke_token", "name": name }),
         Command::Keys(command) => key_command(command),
+        Command::Lineage(command) => json!({ "do": command.name() }),
         Command::SetRoutes(change) => {
             let routes: Vec<_> =
                 change.put.iter().map(|route| json!({ "id": route.id, "name": route.name })).collect();
@@ -282,6 +283,8 @@ fn outcome(outcome: &Outcome) -> &'static str {
         Outcome::Left { found: false } => "not_found",
         Outcome::SettingsSet { .. } => "settings_set",
         Outcome::RowsWritten(_) => "rows_written",
+        Outcome::Lineage { changed: true } => "changed",
+        Outcome::Lineage { changed: false } => "unchanged",
         Outcome::Keys(outcome) => match outcome.result {
             KeyResult::Failed(_) | KeyResult::Refused(_) => "refused",
             KeyResult::Ended { found: false } => "not_found",

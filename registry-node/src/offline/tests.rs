@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{
     found,
-    recover::{Plan, REVISION_GAP, Step, beside, execute, was_interrupted},
+    recover::{Plan, Step, beside, execute, was_interrupted},
     show,
 };
 
@@ -356,7 +356,7 @@ fn assert_usable(dir: &Path, cluster: &str, crash: Step) {
     let (at, catalog) = report.catalog.as_ref().expect("exists");
     assert_eq!((at.map(|at| at.index), catalog.len()), (Some(4), 2), "after {crash:?}");
     if cluster != "old" {
-        assert_eq!(catalog.revision(), 4 + REVISION_GAP);
+        assert_eq!(catalog.revision(), 4 + registry_catalog::lineage::REVISION_GAP);
         assert_eq!(report.members.iter().map(|peer| (peer.id, peer.voter)).collect::<Vec<_>>(), [(3, true)]);
     }
     // A running node would open it too.

@@ -71,11 +71,15 @@ mod reads;
 #[cfg(feature = "system-tests")]
 mod registryctl;
 #[cfg(feature = "system-tests")]
+mod rollbacks;
+#[cfg(feature = "system-tests")]
 mod rollouts;
 #[cfg(feature = "system-tests")]
 mod slow;
 #[cfg(feature = "system-tests")]
 mod startup;
+#[cfg(feature = "system-tests")]
+mod strangers;
 #[cfg(feature = "system-tests")]
 mod systemd;
 #[cfg(feature = "system-tests")]

@@ -133,9 +133,10 @@ async fn stopping_node_ends_watches_with_not_ready() {
     assert_eq!(info.metadata["retryable"], "true");
 }
 
-/// A node waits a limited time for a revision that it has not applied, then returns `NOT_READY`.
+/// A watch that is ahead of the leader gets a reset. A node waits a limited time for a `min_revision`, then returns
+/// `NOT_READY`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn watch_from_a_future_revision_waits_and_is_refused() {
+async fn watch_from_a_future_revision_is_reset_and_one_for_it_waits() {
     let mut cluster = Cluster::start(3, &[]).await;
     let follower = cluster.follower().await;
     let node = &cluster.nodes[follower];
@@ -143,15 +144,8 @@ async fn watch_from_a_future_revision_waits_and_is_refused() {
     let cluster_id = status["header"]["clusterId"].as_str().expect("an id").to_owned();
     let mut client =
         RegistryClient::connect(node.grpc.clone()).await.expect("the node should accept the connection");
-    let refused = match open(&mut client, "w", &cluster_id, 1_000_000).await {
-        Err(status) => status,
-        Ok((mut stream, _)) => stream.message().await.expect_err("the revision does not exist yet"),
-    };
-    assert_eq!(refused.code(), Code::Unavailable);
-    let info = refused.get_details_error_info().expect("an ErrorInfo");
-    assert_eq!((info.reason.as_str(), info.metadata["retryable"].as_str()), ("NOT_READY", "true"));
-    assert!(info.metadata["leader_grpc"].starts_with("http://"));
-    // The same applies to `min_revision`, unless it belongs to another cluster.
+    let (mut stream, _open) = open(&mut client, "w", &cluster_id, 1_000_000).await.expect("a watch");
+    assert!(matches!(message(&mut stream).await.kind, Some(Kind::Reset(_))));
     let at_least = |cluster_id: &str| pb::WatchOpen {
         service: "w".to_owned(),
         cluster_id: cluster_id.to_owned(),
@@ -164,17 +158,20 @@ async fn watch_from_a_future_revision_waits_and_is_refused() {
     };
     assert_eq!(refused.code(), Code::Unavailable);
     assert!(refused.message().contains("the watch needs 1000000"), "{refused}");
+    let info = refused.get_details_error_info().expect("an ErrorInfo");
+    assert_eq!((info.reason.as_str(), info.metadata["retryable"].as_str()), ("NOT_READY", "true"));
+    assert!(info.metadata["leader_grpc"].starts_with("http://"));
     let (mut stream, _open) = open_with(&mut client, at_least("another")).await.expect("a watch");
     assert!(matches!(message(&mut stream).await.kind, Some(Kind::Reset(_))));
     let poll = call("GET", &format!("{}/v1/watch?service=w&min_revision=1000000", node.rest), "").await;
     assert_eq!((poll.status, poll.json()["code"].as_str()), (503, Some("NOT_READY")));
     // The revision is written while the watch waits. If the write is slow, the watch is retried.
     let mut soon = client.clone();
-    let id = cluster_id.clone();
+    let first = pb::WatchOpen { min_revision: 1, ..at_least(&cluster_id) };
     let waits = tokio::spawn(async move {
         loop {
             let begun = Instant::now();
-            match open(&mut soon, "w", &id, 1).await {
+            match open_with(&mut soon, first.clone()).await {
                 Err(refused) if refused.code() == Code::Unavailable => {
                     assert!(
                         begun.elapsed() > Duration::from_secs(1),

@@ -28,6 +28,10 @@ export class Watch {
   leaders = [];
   /** @type {Catalog | undefined} A snapshot that is still arriving. */
   #partial;
+  /** The history position of `header`, with which the node notices that it was rolled back. */
+  #history = "none";
+  /** The position in the id of the event that is being read. */
+  #nextHistory = "none";
 
   /**
    * Reconnects and resumes until `signal` aborts.
@@ -52,7 +56,8 @@ export class Watch {
     let watchdog = setTimeout(() => connection.abort(), SILENCE_MAX_MS);
     try {
       const { clusterId = "", revision = "0" } = this.header ?? {};
-      const response = await send(`watch?${new URLSearchParams({ cluster_id: clusterId, since: revision })}`, {
+      const position = new URLSearchParams({ cluster_id: clusterId, since: revision, history: this.#history });
+      const response = await send(`watch?${position}`, {
         accept: "text/event-stream",
         signal: AbortSignal.any([signal, connection.signal]),
       });
@@ -74,6 +79,7 @@ export class Watch {
 
   /** @param {string} line */
   #read(line) {
+    if (line.startsWith("id:")) this.#nextHistory = line.split(":")[3] || "none";
     if (line.startsWith("data:")) return this.#apply(JSON.parse(line.slice("data:".length)));
     // A node that cannot serve the watch yet gives the reason in a comment.
     const refusal = /^: ([A-Z_]+): (.*)/.exec(line);
@@ -100,6 +106,7 @@ export class Watch {
       this.leaders.splice(ELECTIONS_MAX);
     }
     this.header = header;
+    this.#history = this.#nextHistory;
     this.error = undefined;
     this.currentAt = Date.now() - toNumber(header.ageMs);
     redrawSoon();

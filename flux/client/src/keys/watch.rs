@@ -14,7 +14,7 @@ use super::entry::{KeyEntry, check_key};
 use super::polls::Poller;
 use crate::backoff::{Backoff, should_log};
 use crate::log::warn;
-use crate::{Code, Error};
+use crate::{Answer, Code, Error};
 
 /// How long a poll waits over gRPC, whose pings detect a dead node. Long polls keep idle watches cheap.
 const GRPC_WAIT_MS: u32 = 50_000;
@@ -90,7 +90,7 @@ impl KeyUpdate {
 /// A stream of changes to keys. Created by [`Keys::watch`]. Drop it to stop it.
 ///
 /// Changes arrive in order and without gaps. After a failure, the watch resumes at its revision, on another node if
-/// necessary. If the registry no longer has the missed changes, the watch delivers a [reset](KeyUpdate::reset).
+/// necessary. If the registry no longer has the missed changes, or was rolled back, the watch delivers a [reset](KeyUpdate::reset).
 #[derive(Debug)]
 pub struct KeyWatch {
     updates: mpsc::Receiver<Result<KeyUpdate, Error>>,
@@ -127,7 +127,8 @@ impl Keys {
     }
 
     /// Like [`Keys::watch`], but starts with the changes after the `revision` of an earlier read or update. An empty
-    /// `cluster_id` stands for the current cluster.
+    /// `cluster_id` stands for the current cluster. A revision does not name its history, so a rollback of the registry
+    /// before the watch starts is noticed only while the store is behind `revision`.
     pub fn watch_after(&self, selector: KeySelector, cluster_id: &str, revision: u64) -> KeyWatch {
         self.begin_watch(selector, Some((cluster_id.to_owned(), revision)))
     }
@@ -136,7 +137,8 @@ impl Keys {
         // A stale reset could take the watch backwards.
         let keys = Keys { consistency: wire::Consistency::Linearizable, ..self.clone() };
         self.shared.dispatcher.start_member_refresh();
-        let reader = Reader { keys, poller: self.shared.polls.reserve(), selector, position };
+        let reader =
+            Reader { keys, poller: self.shared.polls.reserve(), selector, position, history: String::new() };
         let ((sender, updates), (errors, outage)) = (mpsc::channel(1), watch::channel(None));
         KeyWatch { updates, outage, _task: AbortOnDropHandle::new(tokio::spawn(reader.run(sender, errors))) }
     }
@@ -148,6 +150,8 @@ struct Reader {
     selector: KeySelector,
     /// The cluster id and the revision of the last update.
     position: Option<(String, u64)>,
+    /// The history position of that revision. Empty below feature level 8.
+    history: String,
 }
 
 impl Reader {
@@ -197,26 +201,13 @@ impl Reader {
         }
     }
 
-    async fn read(&self, waits: bool) -> Result<KeyUpdate, Error> {
+    async fn read(&mut self, waits: bool) -> Result<KeyUpdate, Error> {
         let Some((cluster_id, after)) = self.position.clone() else { return self.reset().await };
-        let (mut request, dispatcher) = (wire::WatchKeysRequest::default(), &self.poller.dispatcher);
-        if self.selector.is_prefix {
-            request.prefix = self.selector.text.clone();
-        } else {
-            // In the protocol, an empty key selects all keys.
-            check_key(&self.selector.text)?;
-            request.key = self.selector.text.clone();
-        }
-        (request.cluster_id, request.after_revision) = (cluster_id, after);
-        if waits {
-            let longest = if dispatcher.uses_grpc() { GRPC_WAIT_MS } else { REST_WAIT_MS };
-            // Jitter spreads out watches that started together.
-            request.wait_ms = fastrand::u32(longest / 2..=longest);
-        }
-        let answer = dispatcher.call(request).await?;
+        let answer = self.poll(cluster_id, after, &self.history, waits).await?;
         if answer.value.compacted {
             return self.reset().await;
         }
+        self.history = answer.value.history;
         let change = |it: wire::KeyChange| KeyChange {
             revision: it.revision,
             key: it.key,
@@ -230,12 +221,39 @@ impl Reader {
         })
     }
 
-    async fn reset(&self) -> Result<KeyUpdate, Error> {
+    async fn poll(
+        &self,
+        cluster_id: String,
+        after: u64,
+        history: &str,
+        waits: bool,
+    ) -> Result<Answer<wire::WatchKeysResponse>, Error> {
+        let (mut request, dispatcher) = (wire::WatchKeysRequest::default(), &self.poller.dispatcher);
+        if self.selector.is_prefix {
+            request.prefix = self.selector.text.clone();
+        } else {
+            // In the protocol, an empty key selects all keys.
+            check_key(&self.selector.text)?;
+            request.key = self.selector.text.clone();
+        }
+        (request.cluster_id, request.after_revision) = (cluster_id, after);
+        history.clone_into(&mut request.history);
+        if waits {
+            let longest = if dispatcher.uses_grpc() { GRPC_WAIT_MS } else { REST_WAIT_MS };
+            // Jitter spreads out watches that started together.
+            request.wait_ms = fastrand::u32(longest / 2..=longest);
+        }
+        dispatcher.call(request).await
+    }
+
+    async fn reset(&mut self) -> Result<KeyUpdate, Error> {
         let answer = if self.selector.is_prefix {
             self.keys.list(&self.selector.text).await?
         } else {
             self.keys.get(&self.selector.text).await?.map(Vec::from_iter)
         };
+        // A read has no history position, and the first long poll may not return before a rollback.
+        self.history = self.poll(answer.cluster_id.clone(), answer.revision, "", false).await?.value.history;
         let change = |it: KeyEntry| KeyChange { revision: it.mod_rev, key: it.key.clone(), entry: Some(it) };
         let changes = answer.value.into_iter().map(change).collect();
         Ok(KeyUpdate { cluster_id: answer.cluster_id, revision: answer.revision, reset: true, changes })

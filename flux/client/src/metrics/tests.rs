@@ -20,6 +20,9 @@ fn names_and_labels_are_stable() {
     let timed = |line: &str| line.contains("_bucket{") || line.contains("_sum{");
     let shown: String = text.lines().filter(|line| !timed(line)).map(|line| format!("{line}\n")).collect();
     expect![[r##"
+        # HELP flux_other_cluster_nodes Known registry addresses that belong to another cluster
+        # TYPE flux_other_cluster_nodes gauge
+        flux_other_cluster_nodes 0
         # HELP flux_registrar_state 1 while the registration is acknowledged, else 0
         # TYPE flux_registrar_state gauge
         flux_registrar_state{instance_id="pay-1",service_name="pay"} 1

@@ -1,12 +1,14 @@
 //! The state that a participant acknowledges, and its division into calls. Does no I/O.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use proto::registry::v1 as wire;
 use wire::obstacle::Kind;
 
 use super::attempts::{AttemptCounts, AttemptTarget, Outbox};
 use super::tables::TablesReport;
+use crate::positions::{Delivery, Feed, Held, Positions};
 use crate::tables::{Position, Problem, Table};
 
 #[cfg(test)]
@@ -29,10 +31,14 @@ const REASON_BYTES_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub struct Report {
     cluster_id: String,
-    /// The newest revision that the watch has received from that cluster.
-    received: u64,
+    /// The last update that the watch has received from that cluster.
+    pub(super) received: Held,
     revision: u64,
     settings_revision: u64,
+    /// The history positions of those two revisions.
+    history: String,
+    settings_history: String,
+    pub(super) positions: Arc<Positions>,
     obstacles: HashMap<String, (Kind, String)>,
     /// The instances whose obstacle has not been sent since it changed.
     changed: BTreeSet<String>,
@@ -72,6 +78,8 @@ impl Report {
     /// Sets the revision of a table that is served everywhere in this process.
     pub fn set_table_position(&mut self, position: &Position) {
         self.tables.set_position(position);
+        let history = self.tables.histories.entry(position.table).or_default();
+        self.positions.get(Feed::Table(position.table)).label(position.revision, history);
     }
 
     /// Sets or ends the problem of one row.
@@ -98,14 +106,16 @@ impl Report {
 impl Report {
     /// Sets the catalog revision that has been applied everywhere in this process.
     pub fn set_revision(&mut self, revision: u64) {
-        // A higher revision is a late report about the cluster that the watch followed before.
-        if revision <= self.received {
+        // A higher revision is a late report about the cluster or the history that the watch followed before.
+        if revision <= self.received.last.revision {
+            self.received.label(revision, &mut self.history);
             self.revision_changed |= std::mem::replace(&mut self.revision, revision) != revision;
         }
     }
 
     /// Sets the settings revision that has been applied everywhere in this process.
     pub fn set_settings_revision(&mut self, revision: u64) {
+        self.positions.get(Feed::Settings).label(revision, &mut self.settings_history);
         self.revision_changed |= std::mem::replace(&mut self.settings_revision, revision) != revision;
     }
 
@@ -162,12 +172,23 @@ impl Report {
     }
 
     /// Records the position of the watch. Revisions of different clusters are not comparable.
-    pub(crate) fn received(&mut self, cluster_id: &str, revision: u64) {
+    pub(crate) fn receive(&mut self, cluster_id: &str, delivery: Delivery) {
         if self.cluster_id != cluster_id {
             cluster_id.clone_into(&mut self.cluster_id);
             (self.revision, self.revision_changed) = (0, true);
         }
-        self.received = revision;
+        self.received.advance(delivery, &self.positions);
+    }
+
+    /// Adds the history positions to the extension of an acknowledgement. They need one even without features.
+    pub(super) fn add_histories(&self, extension: &mut Option<wire::ReportRequest>) {
+        let earlier = self.positions.earlier();
+        if extension.is_some() || !self.history.is_empty() || !earlier.is_empty() {
+            let request = extension.get_or_insert_default();
+            (request.history, request.settings_history) =
+                (self.history.clone(), self.settings_history.clone());
+            request.earlier_histories = earlier;
+        }
     }
 
     /// Returns whether anything has changed since the last call to [`Report::take`].

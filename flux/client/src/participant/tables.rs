@@ -21,6 +21,8 @@ pub(super) struct TablesReport {
     pub(super) listeners: Vec<String>,
     /// The followed tables. A position is `None` until the table is served.
     positions: BTreeMap<Table, Option<Position>>,
+    /// The history positions of those revisions.
+    pub(super) histories: BTreeMap<Table, String>,
     problems: BTreeMap<(Table, String), Problem>,
     /// The rows whose problem has not been sent since it changed.
     changed: BTreeSet<(Table, String)>,
@@ -66,7 +68,18 @@ impl TablesReport {
         table: Table,
         problems: impl IntoIterator<Item = (String, Problem)>,
     ) {
-        let known = self.problems.keys().filter(|(of, _)| *of == table);
+        self.set_problems_below(table, "", problems);
+    }
+
+    /// Replaces the problems of a table whose keys start with `prefix`.
+    pub(super) fn set_problems_below(
+        &mut self,
+        table: Table,
+        prefix: &str,
+        problems: impl IntoIterator<Item = (String, Problem)>,
+    ) {
+        let later = self.problems.range((table, prefix.to_owned())..).map(|(key, _)| key);
+        let known = later.take_while(|(of, key)| *of == table && key.starts_with(prefix));
         let mut ended: BTreeSet<String> = known.map(|(_, key)| key.clone()).collect();
         for (key, problem) in problems {
             ended.remove(clip_key(&key));
@@ -108,6 +121,7 @@ impl TablesReport {
             sent.table = table.as_str().to_owned();
             if let Some(position) = position.as_ref().filter(|_| self.changed.is_empty()) {
                 (sent.cluster_id, sent.revision) = (position.cluster_id.clone(), position.revision);
+                sent.history = self.histories.get(table).cloned().unwrap_or_default();
             }
             request.tables.push(sent);
         }

@@ -498,7 +498,7 @@ async fn open(dispatcher: &Dispatcher, node: &Node, bearer: &Bearer) -> Result<O
             let why = format!("{}: unreachable over gRPC, which a pipeline requires", node.grpc);
             return Err(Failure::response(Error::new(Code::Unavailable, why)));
         }
-        dispatcher.connections.grpc().pipeline(node, bearer, outbound).await
+        dispatcher.connections.grpc().pipeline(node, &dispatcher.visiting(node, bearer), outbound).await
     };
     let responses = until(|| began + limit(), responses).await.ok_or_else(timed_out)??;
     let (node, bearer) = (node.clone(), bearer.clone());

@@ -16,6 +16,7 @@ use crate::access_failures::AccessFailures;
 use crate::backoff::retry_pause;
 use crate::failover::Dispatcher;
 use crate::log::debug;
+use crate::positions::{Delivery, Feed, Positions};
 use crate::{Code, Error};
 
 /// How long a poll waits for a change. It also bounds the time spent on a node that is cut off from the leader.
@@ -36,13 +37,22 @@ pub(super) struct Reader {
     /// The pages since the last whole revision.
     reset: bool,
     rows: BTreeMap<String, Option<Row>>,
+    /// The history of the pages since the last delivery.
+    delivery: Delivery,
 }
 
 impl Reader {
     pub(super) fn new(dispatcher: Arc<Dispatcher>, table: Table, prefix: &str) -> Reader {
         let mut request = wire::ReadRowsRequest::default();
         (request.table, request.prefix) = (table.as_str().to_owned(), prefix.to_owned());
-        Reader { dispatcher, table, request, reset: false, rows: BTreeMap::new() }
+        Reader {
+            dispatcher,
+            table,
+            request,
+            reset: false,
+            rows: BTreeMap::new(),
+            delivery: Delivery::default(),
+        }
     }
 
     /// Returns the changes since the last success, after waiting up to `wait_ms` for one.
@@ -60,7 +70,14 @@ impl Reader {
                     _ => self.rows.insert(key, (!deleted).then_some(Row { value, mod_rev })),
                 };
             }
-            self.request.cursor = page.cursor;
+            (self.request.cursor, self.request.history) = (page.cursor, String::new());
+            let history_lost = self.delivery.history_lost || page.history_lost;
+            self.delivery = Delivery {
+                revision: page.table_revision,
+                history: page.history,
+                is_reset: self.reset,
+                history_lost,
+            };
             if !page.more {
                 let (cluster_id, revision) = (answer.cluster_id, page.table_revision);
                 return Ok(TableUpdate {
@@ -78,7 +95,9 @@ impl Reader {
 /// It delivers nothing while the registry is unavailable or too old to have tables. Drop it to stop it.
 #[derive(Debug)]
 pub struct TableWatch {
-    updates: mpsc::Receiver<TableUpdate>,
+    updates: mpsc::Receiver<(TableUpdate, Delivery)>,
+    /// Set if the watch has all rows of the table.
+    positions: Option<Arc<Positions>>,
     is_denied: Arc<AtomicBool>,
     refusal: CancellationToken,
     _task: AbortOnDropHandle<()>,
@@ -89,7 +108,12 @@ impl TableWatch {
     /// cancel-safe.
     pub async fn next(&mut self) -> TableUpdate {
         match self.updates.recv().await {
-            Some(update) => update,
+            Some((update, delivery)) => {
+                if let Some(positions) = &self.positions {
+                    positions.deliver(Feed::Table(update.position.table), delivery);
+                }
+                update
+            }
             // The task ends only when its runtime shuts down.
             None => std::future::pending().await,
         }
@@ -108,18 +132,20 @@ impl TableWatch {
     pub(super) fn begin(reader: Reader) -> TableWatch {
         let (sender, updates) = mpsc::channel(1);
         let (is_denied, refusal) = (Arc::new(AtomicBool::new(false)), CancellationToken::new());
+        let positions = reader.request.prefix.is_empty().then(|| Arc::clone(&reader.dispatcher.positions));
         let task = tokio::spawn(follow(reader, sender, is_denied.clone(), refusal.clone()));
-        TableWatch { updates, is_denied, refusal, _task: AbortOnDropHandle::new(task) }
+        TableWatch { updates, positions, is_denied, refusal, _task: AbortOnDropHandle::new(task) }
     }
 }
 
 async fn follow(
     mut reader: Reader,
-    updates: mpsc::Sender<TableUpdate>,
+    updates: mpsc::Sender<(TableUpdate, Delivery)>,
     is_denied: Arc<AtomicBool>,
     refusal: CancellationToken,
 ) {
     let (table, mut delivered) = (reader.table.as_str(), None);
+    reader.request.history = reader.dispatcher.positions.get(Feed::Table(reader.table)).last.history;
     let (mut access_failures, mut failures) = (AccessFailures::default(), 0u32);
     // A slow receiver delays the next poll, which then covers all changes so far.
     while let Ok(slot) = updates.reserve().await {
@@ -131,7 +157,7 @@ async fn follow(
                 is_denied.store(false, Ordering::Relaxed);
                 if update.reset || delivered.as_ref() != Some(&update.position) {
                     delivered = Some(update.position.clone());
-                    slot.send(update);
+                    slot.send((update, std::mem::take(&mut reader.delivery)));
                 }
                 sleep_until(next).await;
             }

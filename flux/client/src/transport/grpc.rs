@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use flux_records::internal::WATCHER_HEADER;
 use http::uri::PathAndQuery;
+use prost::Message as _;
 use proto::codec::BytesCodec;
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc;
@@ -23,6 +23,7 @@ use wire::registry_client::RegistryClient;
 use super::call::{Encoded, Reply, Request};
 use super::connector::{Alpn, Connector};
 use super::grpc_channel::Channel;
+use super::watch_message::{WatchMessage, Watcher};
 use super::{ByteStream, Failure, NOT_A_REGISTRY, RESPONSE_BYTES_MAX};
 use crate::Error;
 use crate::credentials::{Bearer, Tls};
@@ -58,16 +59,9 @@ impl Grpc {
         call: &dyn Request,
         limit: Duration,
     ) -> Result<Reply, Failure> {
-        let mut client = tonic::client::Grpc::new(self.channel(node, bearer)?)
-            .max_decoding_message_size(RESPONSE_BYTES_MAX);
-        let path =
-            PathAndQuery::from_static(call.policy().call.grpc.expect("the SDK's calls are gRPC methods"));
+        let (mut client, path) = self.client(node, bearer, call.policy().call).await?;
         let mut request = tonic::Request::new(call.protobuf());
         request.set_timeout(limit);
-        client
-            .ready()
-            .await
-            .map_err(|error| failure(&Status::unknown(format!("the connection is not ready: {error}"))))?;
         let response = client.unary(request, path, BytesCodec).await.map_err(|status| failure(&status))?;
         call.decode(Encoded::Protobuf(response.get_ref())).map_err(|why| failure(&Status::internal(why)))
     }
@@ -78,21 +72,38 @@ impl Grpc {
         node: &Node,
         bearer: &Bearer,
         open: wire::WatchOpen,
-        kind: &'static str,
-    ) -> Result<impl Stream<Item = Result<wire::WatchResponse, Status>> + use<>, Failure> {
-        let open = wire::WatchRequest { kind: Some(wire::watch_request::Kind::Open(open)) };
+        watcher: Watcher,
+    ) -> Result<impl Stream<Item = Result<WatchMessage, Status>> + use<>, Failure> {
+        let open = wire::WatchRequest { kind: Some(wire::watch_request::Kind::Open(open)) }.encode_to_vec();
         // hyper resets the HTTP/2 stream only once the requests have ended too, so the responses own the sender.
         let (sender, rest) = mpsc::unbounded_channel();
         let mut requests =
             tonic::Request::new(tokio_stream::once(open).chain(UnboundedReceiverStream::new(rest)));
-        requests.metadata_mut().insert(WATCHER_HEADER, tonic::metadata::MetadataValue::from_static(kind));
-        match registry(self.channel(node, bearer)?).watch(requests).await {
-            Ok(reply) => Ok(reply.into_inner().map(move |response| {
+        watcher.add_to(requests.metadata_mut().as_mut());
+        let (mut client, path) = self.client(node, bearer, &proto::calls::REGISTRY_WATCH).await?;
+        match client.streaming(requests, path, BytesCodec).await {
+            Ok(reply) => Ok(reply.into_inner().map(move |bytes| {
                 let _owned = &sender;
-                response
+                WatchMessage::decode(bytes?).map_err(|error| Status::internal(error.to_string()))
             })),
             Err(status) => Err(failure(&status)),
         }
+    }
+
+    /// Returns a client that is ready for `call`, and the call's path.
+    async fn client(
+        &self,
+        node: &Node,
+        bearer: &Bearer,
+        call: &proto::calls::Call,
+    ) -> Result<(tonic::client::Grpc<Channel>, PathAndQuery), Failure> {
+        let mut client = tonic::client::Grpc::new(self.channel(node, bearer)?)
+            .max_decoding_message_size(RESPONSE_BYTES_MAX);
+        client
+            .ready()
+            .await
+            .map_err(|error| failure(&Status::unknown(format!("the connection is not ready: {error}"))))?;
+        Ok((client, PathAndQuery::from_static(call.grpc.expect("the SDK's calls are gRPC methods"))))
     }
 
     /// Opens a pipeline stream. Requests that are queued together are written together.

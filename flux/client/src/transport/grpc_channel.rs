@@ -2,6 +2,8 @@
 
 use std::task::{Context, Poll};
 
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use tonic::body::Body;
 use tonic::transport;
 use tower::Service;
@@ -18,7 +20,7 @@ pub(crate) struct Channel {
 impl Service<http::Request<Body>> for Channel {
     type Response = http::Response<Body>;
     type Error = transport::Error;
-    type Future = transport::channel::ResponseFuture;
+    type Future = BoxFuture<'static, Result<Self::Response, transport::Error>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), transport::Error>> {
         self.connection.poll_ready(context)
@@ -26,6 +28,7 @@ impl Service<http::Request<Body>> for Channel {
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         self.bearer.add_to(request.headers_mut());
-        self.connection.call(request)
+        let bearer = self.bearer.clone();
+        self.connection.call(request).inspect_ok(move |response| bearer.observe(response.headers())).boxed()
     }
 }

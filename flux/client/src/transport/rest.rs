@@ -6,8 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use flux_records::internal::WATCHER_HEADER;
-use http::{HeaderValue, StatusCode, header};
+use http::{StatusCode, header};
 use http_body_util::{BodyDataStream, BodyExt, Full, Limited};
 use hyper::body::{Frame, Incoming};
 use hyper_util::client::legacy::Client;
@@ -21,6 +20,7 @@ use tokio_stream::StreamExt;
 use super::call::{self, Encoded, Reply, from_json};
 use super::connector::{Alpn, Connector};
 use super::rest_request::Request;
+use super::watch_message::{WatchMessage, Watcher};
 use super::{Failure, NOT_A_REGISTRY, RESPONSE_BYTES_MAX, other_server};
 use crate::Error;
 use crate::credentials::{Bearer, Tls};
@@ -47,8 +47,13 @@ pub(crate) struct Rest {
 
 /// The response to a long poll.
 #[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Poll {
     pub(crate) updates: Vec<wire::WatchResponse>,
+    #[serde(default)]
+    history: String,
+    #[serde(default)]
+    history_lost: bool,
 }
 
 /// An RFC 9457 problem with the registry's extension members. A body without the required ones did not come from the
@@ -114,9 +119,9 @@ impl Rest {
         node: &Node,
         bearer: &Bearer,
         open: &wire::WatchOpen,
-        kind: &'static str,
+        watcher: Watcher,
         wait: Duration,
-    ) -> Result<Vec<wire::WatchResponse>, Failure> {
+    ) -> Result<Vec<WatchMessage>, Failure> {
         let request = Request::new(&calls::REGISTRY_WATCH, &[])
             .query("service", &open.service)
             .query("cluster_id", &open.cluster_id)
@@ -124,14 +129,21 @@ impl Rest {
             .query("since", &Some(open.after_revision).filter(|_| open.min_revision == 0))
             .query("min_revision", &open.min_revision)
             .query("wait", &format!("{}s", wait.as_secs()));
-        let request = Request { watcher: Some(kind), ..request };
+        let request = Request { watcher: Some(watcher), ..request };
         let (latency, began) = (self.latencies.of(node), Instant::now());
         let response = with_idle_timeout(&latency, self.open(node, bearer, request)).await;
         let (status, body) =
             read(response.map_err(Failure::no_response)?, &latency).await.map_err(Failure::no_response)?;
         let body = successful(status, &body)?;
         latency.record(began.elapsed(), wait);
-        Ok(from_json::<Poll>(body).map_err(not_a_registry)?.updates)
+        let poll = from_json::<Poll>(body).map_err(not_a_registry)?;
+        let mut history = wire::WatchHistory::default();
+        (history.history, history.history_lost) = (poll.history, poll.history_lost);
+        Ok(poll
+            .updates
+            .into_iter()
+            .map(|response| WatchMessage { response, history: history.clone() })
+            .collect())
     }
 
     /// Opens a backup stream.
@@ -176,12 +188,13 @@ impl Rest {
             .body(Full::new(request.body))
             .map_err(|error| Error::invalid(format!("{}: {error}", node.rest)))?;
         bearer.add_to(request.headers_mut());
-        if let Some(kind) = watcher {
-            request.headers_mut().insert(WATCHER_HEADER, HeaderValue::from_static(kind));
+        if let Some(watcher) = watcher {
+            watcher.add_to(request.headers_mut());
         }
         self.pool(node)
             .request(request)
             .await
+            .inspect(|response| bearer.observe(response.headers()))
             .map_err(|error| Error::new(Code::Unavailable, cause(&error)).no_effect(Some(error.is_connect())))
     }
 

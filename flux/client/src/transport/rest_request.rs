@@ -8,6 +8,8 @@ use proto::calls::Call;
 use proto::registry::v1::Consistency;
 use serde::Serialize;
 
+use super::watch_message::Watcher;
+
 /// The bytes to percent-encode in path segments and query values: all but the unreserved characters of RFC 3986.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
@@ -17,8 +19,8 @@ pub struct Request {
     pub(super) method: &'static str,
     pub(super) path_and_query: String,
     pub(super) body: Bytes,
-    /// The kind of watcher, if this is a watch.
-    pub(super) watcher: Option<&'static str>,
+    /// Set if this is a watch.
+    pub(super) watcher: Option<Watcher>,
 }
 
 /// A field that can be sent in a query.

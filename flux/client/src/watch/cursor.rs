@@ -1,6 +1,6 @@
 //! Tracks the position of a watch and validates each message against it. Does no I/O.
 //!
-//! This module guarantees that a watch has no gaps and never goes backwards. The position advances only on complete
+//! This module guarantees that a watch has no gaps and never goes backwards within one history. The position advances only on complete
 //! messages and snapshots. Any other message is skipped or ends the stream, so the guarantee does not depend on the
 //! node resuming at the right position.
 
@@ -10,6 +10,7 @@ use proto::registry::v1 as wire;
 use wire::watch_response::Kind;
 
 use crate::failover::LastSeen;
+use crate::transport::watch_message::WatchMessage;
 use crate::{Event, Instance, Update};
 
 /// Whether a test has enabled the named `failpoints::Bug`.
@@ -35,6 +36,8 @@ pub(crate) struct Cursor {
     cluster_id: String,
     /// All events up to this revision have been delivered.
     revision: u64,
+    /// The history position of that revision. Empty below feature level 8.
+    history: String,
     /// The instances received so far of an incomplete snapshot.
     snapshot: Option<Vec<Arc<Instance>>>,
     /// Whether the next stream must start with a snapshot.
@@ -55,6 +58,10 @@ pub(crate) enum Action {
 impl Cursor {
     pub(crate) fn revision(&self) -> u64 {
         self.revision
+    }
+
+    pub(crate) fn history(&self) -> &str {
+        &self.history
     }
 
     /// Makes the next stream start with a snapshot that is at least as recent as this position.
@@ -84,10 +91,19 @@ impl Cursor {
     }
 
     /// Processes one message.
-    pub(crate) fn take(&mut self, message: wire::WatchResponse) -> Action {
+    pub(crate) fn take(&mut self, message: impl Into<WatchMessage>) -> Action {
+        let WatchMessage { response, history } = message.into();
+        let action = self.advance(response, history.history_lost);
+        if let Action::Deliver(_) = action {
+            self.history = history.history;
+        }
+        action
+    }
+
+    fn advance(&mut self, message: wire::WatchResponse, history_lost: bool) -> Action {
         let header = message.header.unwrap_or_default();
         match message.kind {
-            Some(Kind::Reset(reset)) => self.reset(header, reset),
+            Some(Kind::Reset(reset)) => self.reset(header, reset, history_lost),
             _ if header.cluster_id != self.cluster_id || self.cluster_id.is_empty() => {
                 Action::Disconnect("received changes without a preceding snapshot")
             }
@@ -99,12 +115,12 @@ impl Cursor {
         }
     }
 
-    fn reset(&mut self, header: wire::ResponseHeader, reset: wire::WatchReset) -> Action {
+    fn reset(&mut self, header: wire::ResponseHeader, reset: wire::WatchReset, history_lost: bool) -> Action {
         if header.cluster_id.is_empty() {
             return Action::Disconnect("the snapshot has no cluster id");
         }
         let older = header.cluster_id == self.cluster_id && header.revision < self.revision;
-        if older && !injected_bug!(OlderSnapshotAccepted) {
+        if older && !history_lost && !injected_bug!(OlderSnapshotAccepted) {
             return Action::Disconnect("the node's snapshot is older than the watch's revision");
         }
         if reset.first {

@@ -350,6 +350,7 @@ fn watch_task() -> (WatchTask, mpsc::Receiver<Update>) {
         last_leaderless_move: None,
         tried: Vec::new(),
         latency: Arc::default(),
+        node: None,
         participant: None,
         bearer: Bearer::default(),
         access_error: watch::Sender::new(None),

@@ -8,10 +8,11 @@ use clap::{Args, Subcommand};
 use flux_client::{Answer, Client, Code, Error, Member, NodeStatus, Role};
 use futures_util::future::join_all;
 use proto::registry::v1 as wire;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::commands::peer_view::PeerViews;
-use crate::output::{FromPeers, MemberStatus};
+use crate::output::{FromPeers, MemberStatus, line};
 use crate::{CliError, Session, repeat};
 
 /// A node that does not return its status within this time is shown as unreachable. A slow node gets longer once
@@ -69,6 +70,10 @@ pub(crate) enum Command {
         /// Id or name of the new leader [default: the most up-to-date voter].
         node: Option<String>,
     },
+    /// Clear the alarm that the registry was rolled back to older data.
+    ///
+    /// Run it after you have repeated the changes that were lost, such as deploys, routes and revocations of tokens.
+    ClearAlarm,
 }
 
 #[derive(Debug, Args)]
@@ -88,6 +93,7 @@ impl WaitArgs {
 pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
     let members = match command {
         Command::Status => return status(session).await,
+        Command::ClearAlarm => return clear_alarm(session).await,
         Command::Join { url } => join(session, url).await?,
         Command::Promote { node, wait } => {
             let id = find_member(&members(session).await?.value, node)?.id;
@@ -104,6 +110,16 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         Command::Transfer { node } => transfer(session, node.as_deref()).await?,
     };
     session.print(&session.output.members(&members))
+}
+
+async fn clear_alarm(session: &mut Session<'_>) -> Result<(), CliError> {
+    let answer = session.call(wire::ClearAlarmRequest::default()).await;
+    let found = answer.map_err(|error| CliError::call("cannot clear the alarm", error))?.value.found;
+    session.print(&match (session.output.json, found) {
+        (true, _) => line(&json!({ "cleared": found })),
+        (false, true) => "cleared the rollback alarm\n".to_owned(),
+        (false, false) => "the registry has no rollback alarm\n".to_owned(),
+    })
 }
 
 async fn status(session: &mut Session<'_>) -> Result<(), CliError> {

@@ -4,6 +4,7 @@ mod acme;
 mod backups;
 mod checks;
 mod copies;
+mod history;
 mod key_store;
 mod policies;
 mod routes;
@@ -75,6 +76,7 @@ pub(crate) async fn run(
                 Box::pin(Overview::read(&session.client)),
             );
             let mut findings = checks::judge(&cluster);
+            findings.extend(history::judge(&cluster));
             findings.extend(backups::judge(&cluster));
             findings.extend(key_store::judge(&cluster));
             findings.extend(copies::judge(&services));
@@ -84,6 +86,7 @@ pub(crate) async fn run(
             findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
             findings.extend(Box::pin(routes::examine(&session.client)).await);
             findings.extend(Box::pin(policies::examine(&session.client)).await);
+            findings.extend(Box::pin(history::examine(&session.client)).await);
             findings
         }
         Err(error) => {

@@ -5,8 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use flux_client::{Client, Error, SettingsChange};
-use flux_records::internal::{Mark, SUFFIX};
+use flux_records::internal::{MARK_HISTORY_KEY, MARK_KEY, Mark, SUFFIX};
 use futures_util::future::join_all;
+use proto::registry::v1 as wire;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -28,6 +29,16 @@ pub(crate) async fn make_internal(client: &Client, service: &str) -> Result<Mark
         answer = client.set_service_settings(service, SettingsChange::default().internal(true)).await?;
     }
     Ok(Mark { cluster_id: answer.cluster_id, revision: answer.value.revision })
+}
+
+/// Makes `service` internal, and returns the metadata that keeps its instances private if the registry loses the setting.
+pub(super) async fn internal_marks(client: &Client, service: &str) -> Result<Vec<(String, String)>, Error> {
+    let mut marks = vec![(MARK_KEY.to_owned(), make_internal(client, service).await?.to_string())];
+    let mut request = wire::GetSettingsRequest::default();
+    service.clone_into(&mut request.service);
+    let history = flux_client::internal::call(client, request).await?.value.history;
+    marks.extend((!history.is_empty()).then(|| (MARK_HISTORY_KEY.to_owned(), history)));
+    Ok(marks)
 }
 
 /// Returns the variables of `--uses`, apart from those that the user has set.

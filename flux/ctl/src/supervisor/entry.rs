@@ -8,12 +8,11 @@ use flux_client::internal::{lengthen, within};
 use flux_client::{
     BarrierOutcome, BarrierReport, Code, Error, ErrorKind, Instance, Registration, RegistrationState, Status,
 };
-use flux_records::internal::MARK_KEY;
 use proto::registry::v1 as wire;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::calls::make_internal;
+use super::calls::internal_marks;
 use super::flags::Run;
 use super::launch::Launch;
 use super::slot::Slot;
@@ -130,9 +129,9 @@ impl<'a, 's> Entry<'a, 's> {
     /// at a registry that has lost its data.
     async fn become_internal(&mut self) -> Result<(), CliError> {
         loop {
-            match make_internal(&self.session.client, &self.instance.service).await {
-                Ok(mark) => {
-                    self.instance.metadata.insert(MARK_KEY.to_owned(), mark.to_string());
+            match internal_marks(&self.session.client, &self.instance.service).await {
+                Ok(marks) => {
+                    self.instance.metadata.extend(marks);
                     return Ok(());
                 }
                 Err(error)

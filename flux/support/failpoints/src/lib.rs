@@ -88,6 +88,14 @@ bugs! {
     StaleKeyRead = "stale-key-read",
     /// A node that loads a snapshot or its database leaves out the keys.
     KeysNotLoaded = "keys-not-loaded",
+    /// A position counts as part of the history although its leadership ended before it.
+    LostPositionResumes = "lost-position-resumes",
+    /// An acknowledgement from a lost history confirms barriers.
+    LostAckCounts = "lost-ack-counts",
+    /// A recorded rollback leaves the sessions and the fencing numbers as they are.
+    RollbackKeepsFences = "rollback-keeps-fences",
+    /// Nodes do not compare their histories, so one with lost writes is overwritten or stays out without a reason.
+    HistoriesNotCompared = "histories-not-compared",
     /// A watch of keys does not report deletions.
     KeyWatchSkipsDeletes = "key-watch-skips-deletes",
     /// Fencing numbers start again when a key is deleted.

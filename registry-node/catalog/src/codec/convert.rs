@@ -90,6 +90,7 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
             Command::CreateToken { token, restored } => {
                 CommandV1::CreateToken { token: Box::new(token.as_ref().into()), restored: *restored }
             }
+            Command::Lineage(command) => CommandV1::Lineage(Cow::Borrowed(command)),
             Command::Keys(command) => CommandV1::Keys(command.clone()),
             Command::SetRoutes(change) => CommandV1::SetRoutes(Box::new(change.as_ref().into())),
             Command::WriteRows { table, writes } => {
@@ -178,6 +179,7 @@ impl CommandV1<'_> {
             CommandV1::CreateToken { token, restored } => {
                 Command::CreateToken { token: Arc::new((*token).try_into()?), restored }
             }
+            CommandV1::Lineage(command) => Command::Lineage(command.into_owned()),
             CommandV1::Keys(command) => Command::Keys(command),
             CommandV1::SetRoutes(change) => Command::SetRoutes(Arc::new((*change).try_into()?)),
             CommandV1::WriteRows { table, writes } => {
@@ -333,6 +335,7 @@ impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
             Outcome::RowsWritten(Written { revision, mod_revs }) => {
                 OutcomeV1::RowsWritten { revision: *revision, mod_revs: Cow::Borrowed(mod_revs) }
             }
+            Outcome::Lineage { changed } => OutcomeV1::Lineage { changed: *changed },
             Outcome::Keys(outcome) => OutcomeV1::Keys(Cow::Borrowed(outcome)),
             Outcome::TokenCreated => OutcomeV1::TokenCreated,
             Outcome::TokenRevoked { found } => OutcomeV1::TokenRevoked { found: *found },
@@ -367,6 +370,7 @@ impl OutcomeV1<'_> {
             OutcomeV1::RowsWritten { revision, mod_revs } => {
                 Outcome::RowsWritten(Written { revision, mod_revs: mod_revs.into_owned() })
             }
+            OutcomeV1::Lineage { changed } => Outcome::Lineage { changed },
             OutcomeV1::Keys(outcome) => Outcome::Keys(outcome.into_owned()),
             OutcomeV1::TokenCreated => Outcome::TokenCreated,
             OutcomeV1::TokenRevoked { found } => Outcome::TokenRevoked { found },

@@ -17,11 +17,16 @@ impl Catalog {
         &self.keys
     }
 
-    /// Prepares the key store of a surviving node for a new cluster. The lost nodes may have given any lock to another
+    /// Prepares the key store after a recovery or a rollback. The lost history may have given any lock to another
     /// session, so all sessions end, the revision passes the Unix time `now_us`, and the wait starts.
     pub fn recover_keys(&mut self, now_us: u64) {
+        self.recover_keys_waiting(now_us, 0);
+    }
+
+    /// Like [`Catalog::recover_keys`], with a wait of at least `wait_ms`.
+    pub(crate) fn recover_keys_waiting(&mut self, now_us: u64, wait_ms: u32) -> Option<KeyBatch> {
         if self.feature_level < LEVEL_7 {
-            return;
+            return None;
         }
         let ids: Vec<SessionId> = self.keys.sessions().map(|session| session.id.clone()).collect();
         let mut change = Change::new(&mut self.keys);
@@ -29,8 +34,8 @@ impl Catalog {
         for id in ids {
             change.end_session(&id, End::Recovered, 0);
         }
-        change.start_wait(change.keys.longest_lifetime_ms());
-        change.finish();
+        change.start_wait(change.keys.longest_lifetime_ms().max(wait_ms));
+        change.finish()
     }
 
     pub(crate) fn execute_keys(

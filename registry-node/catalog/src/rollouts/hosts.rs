@@ -70,7 +70,8 @@ pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Depl
     let mut hosts = Hosts::new();
     for (id, follower) in followers.iter().filter(|(_, it)| !it.has(|profile| profile.fixed)) {
         let (name, has_vanished) = (follower.report.host.as_str(), follower.has_vanished(now));
-        let is_behind = follower.report.revision < revision;
+        // A higher revision is from a history that a rollback has lost.
+        let is_behind = follower.report.revision != revision;
         let host =
             Host { name, follower: Some(follower), has_vanished, is_behind, standby, ..Host::default() };
         hosts.insert(HostKey::Follower(id.clone()), host);

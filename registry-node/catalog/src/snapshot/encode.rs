@@ -52,7 +52,7 @@ impl Iterator for Chunks<'_> {
 impl Catalog {
     /// Encodes the catalog as chunks of at most 2 KiB. A larger item gets its own chunk. The order is header, records
     /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings, tokens, service
-    /// revisions, tables, keys. Equal catalogs produce equal chunks.
+    /// revisions, tables, keys, lineage. Equal catalogs produce equal chunks.
     pub fn chunks(&self) -> Chunks<'_> {
         Chunks { version: self.snapshot_version(), items: Box::new(self.items().fuse()), payload: Vec::new() }
     }
@@ -64,6 +64,10 @@ impl Catalog {
 
     /// Returns the lowest version from 2 that has all items that this catalog can have.
     fn snapshot_version(&self) -> u16 {
+        // A recovered catalog has a lineage at any level.
+        if self.lineage.parts().is_some() {
+            return 10;
+        }
         // From level 3, the level decides, which saves a pass over the items.
         if self.feature_level >= LEVEL_8 {
             return 10;
@@ -103,6 +107,7 @@ impl Catalog {
             .chain(only_if(self.feature_level >= HEALTH_LEVEL, self.revision_items()))
             .chain(Table::ALL.into_iter().flat_map(|table| self.table_items(table)))
             .chain(self.keys.encode_items().flat_map(key_pieces))
+            .chain(self.lineage.parts().map(|(past, proposals)| ItemV1::Lineage { past, proposals }))
     }
 
     fn table_items(&self, table: Table) -> impl Iterator<Item = ItemV1<'_>> {

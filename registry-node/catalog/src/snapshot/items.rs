@@ -1,12 +1,13 @@
 //! The frozen encoding of the items of a snapshot: version 1, except where noted.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     codec::{ForeignV4, OutcomeV1, RecordV1, SettingsV5, SettingsV7, TokenV3},
     keys::Value,
+    lineage::Past,
     tables::Table,
     types::Traffic,
 };
@@ -115,6 +116,11 @@ pub enum ItemV1<'a> {
         bytes: Value,
         is_last: bool,
     },
+    /// Since version 10.
+    Lineage {
+        past: Arc<Past>,
+        proposals: u64,
+    },
 }
 
 impl ItemV1<'_> {
@@ -132,6 +138,7 @@ impl ItemV1<'_> {
             Self::SettingsV5 { .. } | Self::Table { .. } | Self::Row { .. } | Self::DeletedRow { .. } => 6,
             Self::SettingsV7 { .. } => 8,
             Self::KeyPiece { .. } => 9,
+            Self::Lineage { .. } => 10,
         }
     }
 }

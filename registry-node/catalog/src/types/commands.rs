@@ -11,6 +11,7 @@ use crate::{
         commands::KeyCommand,
         outcomes::{KeyBatch, KeyOutcome, KeyRefusal, KeyResult},
     },
+    types::lineage::LineageCommand,
     types::routes::RoutesChange,
     types::rows::{RowWrite, Table, Written},
 };
@@ -126,6 +127,8 @@ pub enum Command {
     SetRoutes(Arc<RoutesChange>),
     /// Changes the key store. Needs feature level 7.
     Keys(Arc<KeyCommand>),
+    /// Changes the lineage. Needs feature level 8.
+    Lineage(LineageCommand),
 }
 
 impl From<KeyCommand> for Command {
@@ -220,6 +223,11 @@ pub enum Outcome {
     RowsWritten(Written),
     /// The result of a command of the key store.
     Keys(KeyOutcome),
+    /// A command of the lineage was applied.
+    Lineage {
+        /// False if it had nothing to change.
+        changed: bool,
+    },
 }
 
 impl Outcome {

@@ -1,6 +1,7 @@
 //! Detects that this node's state is wrong, and takes the node out of service until its peers have repaired it.
 
 pub mod corruption_check;
+mod history_check;
 pub mod repair;
 
 use std::sync::{Arc, Mutex};
@@ -8,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use registry_storage::{self as storage, Store};
 use tracing::error;
 
-use self::repair::Repair;
+use self::{history_check::HistoryCheck, repair::Repair};
 use super::{
     codec,
     leadership::Leadership,
@@ -27,6 +28,7 @@ pub struct Integrity {
     /// This node's catalog hashes, for the corruption check.
     checkpoints: HashCheckpoints,
     alarm: Alarm,
+    pub history: HistoryCheck,
 }
 
 impl Integrity {
@@ -37,12 +39,24 @@ impl Integrity {
         store: Store,
         checkpoints: HashCheckpoints,
     ) -> Arc<Self> {
-        Arc::new(Self { node, leadership, reads, store, checkpoints, alarm: Alarm::default() })
+        let history = HistoryCheck::new(node.clone(), leadership.clone());
+        Arc::new(Self { node, leadership, reads, store, checkpoints, alarm: Alarm::default(), history })
     }
 
-    /// Describes an unresolved hash mismatch, if there is one.
+    /// Describes an unresolved hash mismatch or a rollback of the cluster, if there is one.
     pub fn alarm(&self) -> Option<String> {
-        self.alarm.get()
+        self.alarm.get().or_else(|| {
+            let witness = self.node.watchable().read(|it| Some(it.lineage().alarm()?.witness.clone()))?;
+            Some(format!(
+                "the registry was rolled back to older data: {witness} has seen writes that it no longer has. Repeat \
+                 the lost changes, including revocations of tokens, and then run `registryctl cluster clear-alarm`"
+            ))
+        })
+    }
+
+    /// Returns whether the cluster's rollback alarm is raised, or this node keeps writes that the cluster has lost.
+    pub fn is_rolled_back(&self) -> bool {
+        self.history.holds_lost_writes() || self.node.watchable().read(|it| it.lineage().alarm().is_some())
     }
 
     /// Returns this node's hash checkpoints. A quarantined node has none: its catalog is known to be wrong or incomplete.

@@ -385,6 +385,7 @@ impl raft_server::Raft for PeerServer {
         }
         self.0.store.space().for_replication(meta.total_bytes).map_err(full)?;
         let snapshot = Snapshot { meta: described, snapshot: receive(&mut stream, meta.total_bytes).await? };
+        consensus.0.integrity.history.admit_snapshot(&snapshot.snapshot).await?;
         let answer = consensus.0.node.raft().install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
         Ok(Response::new(pb::SnapshotAck { vote: Some(to_vote(&answer.vote)) }))
     }
@@ -452,6 +453,7 @@ impl raft_server::Raft for PeerServer {
         request: Request<pb::CatalogMarksRequest>,
     ) -> Result<Response<pb::CatalogMarksResponse>, Status> {
         let understood = metadata::feature_level(request.metadata());
+        let position = metadata::position(request.metadata());
         let (sender, header) = (Sender::of(&request), request.into_inner().header);
         let consensus = self.member(sender, header.as_ref())?;
         consensus.0.members.level().admit(header.map_or(0, |header| header.from), understood)?;
@@ -460,6 +462,8 @@ impl raft_server::Raft for PeerServer {
         let mut answer = Response::new(pb::CatalogMarksResponse { hash_version: HASH_VERSION, marks });
         metadata::set_feature_level(answer.metadata_mut(), self.0.config.feature_level);
         metadata::set_has_space(answer.metadata_mut(), consensus.0.disk.has_space_to_lead());
+        metadata::set_position(answer.metadata_mut(), consensus.0.integrity.history.position());
+        metadata::set_excludes_asker(answer.metadata_mut(), consensus.0.integrity.history.excludes(position));
         Ok(answer)
     }
 

@@ -75,6 +75,8 @@ pub struct NodeStatus {
     pub links: Vec<LinkState>,
     /// A condition that needs an operator.
     pub alarm: Option<String>,
+    /// Whether the cluster's rollback alarm is raised, or this node keeps writes that the cluster has lost.
+    pub rolled_back: bool,
     /// Read index rounds that this node ran as the leader.
     pub quorum_rounds: u64,
     /// Read index requests that it sent to a remote leader.
@@ -187,6 +189,7 @@ impl Consensus {
             stalled_for: self.0.health.waited(),
             links: self.0.node.peers().links().all().values().map(|link| link.state).collect(),
             alarm: self.alarm(),
+            rolled_back: self.0.integrity.is_rolled_back(),
             quorum_rounds,
             leader_rounds,
         }
@@ -202,8 +205,8 @@ impl Consensus {
         causes.into_iter().flatten().fold(symptom, |all, cause| format!("{all}; {cause}"))
     }
 
-    /// Returns a condition that needs an operator: a halt, a quarantine, a catalog hash mismatch, a flag that
-    /// disagrees with the membership, or a bad link.
+    /// Returns a condition that needs an operator: a halt, a quarantine, a catalog hash mismatch, a rollback, a
+    /// flag that disagrees with the membership, or a bad link.
     pub fn alarm(&self) -> Option<String> {
         let halted = self.0.node.halted().map(str::to_owned).or_else(|| self.quarantined());
         halted

@@ -13,6 +13,7 @@ fn facts(watch_wake_ups: u64) -> NodeGauges {
         ready: true,
         quarantined: false,
         alarm: false,
+        rolled_back: false,
         read_rounds: [("quorum", 0), ("leader", 0)],
         watchers: 0,
         watch_ring_bytes: 0,

@@ -239,14 +239,17 @@ impl Registry {
 
     /// Returns the settings of all readable services that have any. With a zero `wait` the read is linearizable.
     /// Otherwise it waits for a settings revision above `after_revision`, and then reads this node's state.
+    /// The flag is set if the cluster's history lacks the position `history` or `after_revision`.
     pub async fn all_settings(
         &self,
         after_revision: u64,
+        history: &str,
         wait: Duration,
-    ) -> Result<Answer<Revised<Vec<(ServiceName, Settings)>>>, Error> {
+    ) -> Result<(Answer<Revised<Vec<(ServiceName, Settings)>>>, bool), Error> {
         let core = self.authorize("list_settings", Need::read(None))?;
         core.require_deploys().await?;
-        if wait.is_zero() {
+        let history_lost = core.lacks_history(history).await?;
+        if wait.is_zero() || history_lost {
             core.fresh(Consistency::Linearizable, 0).await?;
         } else {
             core.consensus.caught_up()?;
@@ -255,14 +258,17 @@ impl Registry {
             self.while_valid(changed.map(Ok)).await?;
             core.consensus.check_serving()?;
         }
-        Ok(core.read(|catalog| {
+        // A client that knows no positions ignores the result, so it must not be spared the wait above.
+        let is_ahead = core.is_ahead(|catalog| catalog.settings().revision() < after_revision).await;
+        let answer = core.read(|catalog| {
             let readable =
                 catalog.settings().iter().filter(|(service, _)| self.identity().allows(Role::Read, service));
             let settings: Vec<_> =
                 readable.map(|(service, settings)| (service.clone(), settings.clone())).collect();
             let deploys = versions_of(catalog, settings.iter().map(|(service, _)| service));
             Revised { settings, deploys, revision: catalog.settings().revision() }
-        }))
+        });
+        Ok((answer, history_lost || is_ahead.unwrap_or(false)))
     }
 
     /// Fails unless the caller has one of `roles` for the service of instance `id`. Returns the record that it checked,

@@ -91,6 +91,11 @@ impl Gate {
         self.0.core.header()
     }
 
+    /// Returns whether this cluster was recovered from the cluster `cluster_id`.
+    pub fn descends_from(&self, cluster_id: &str) -> bool {
+        self.0.core.watchable.read(|catalog| catalog.lineage().descends_from(cluster_id))
+    }
+
     /// Checks readiness by performing a linearizable read. The error is the reason that the node is not ready.
     pub async fn ready(&self) -> Result<(), String> {
         self.0.core.ready().await

@@ -133,6 +133,11 @@ impl Registry {
         self.0.core.header()
     }
 
+    /// Returns the history position that covers everything read so far. It is empty below feature level 8.
+    pub fn history_position(&self) -> String {
+        self.0.core.history()
+    }
+
     /// Records that the caller has read the instances of `service`, or of all services, so that drains can name it.
     pub fn note_read(&self, api: ReadApi, service: Option<&str>) {
         let Session { core, client, identity, .. } = &*self.0;

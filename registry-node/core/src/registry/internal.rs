@@ -2,11 +2,15 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use flux_records::internal::{FEATURE, MARK_KEY, Mark};
-use registry_catalog::{Catalog, Event, EventKind, Record, ServiceName, barriers::State};
+use flux_records::internal::{FEATURE, MARK_HISTORY_KEY, MARK_KEY, Mark};
+use registry_catalog::{
+    Catalog, Event, EventKind, Record, ServiceName,
+    barriers::State,
+    lineage::{Lineage, Relation},
+};
 use tokio::time::{Instant, sleep};
 
-use super::{Core, Error};
+use super::{Core, Error, histories::parse_history};
 use crate::{
     consensus,
     watch::{Batch, Shared, Snapshot, Update},
@@ -34,16 +38,19 @@ pub(super) struct InternalFilter {
     services: BTreeSet<ServiceName>,
     /// The settings that `services` reflects.
     mark: Mark,
+    lineage: Lineage,
 }
 
 impl InternalFilter {
     pub(super) fn new(audience: Audience, cluster_id: String) -> InternalFilter {
-        InternalFilter { audience, services: BTreeSet::new(), mark: Mark { cluster_id, revision: 0 } }
+        let mark = Mark { cluster_id, revision: 0 };
+        InternalFilter { audience, services: BTreeSet::new(), mark, lineage: Lineage::default() }
     }
 
     /// Reads the settings, and returns whether the internal services have changed. Call it after taking an update, so
     /// that the settings are at least as new.
     pub(super) fn refresh(&mut self, catalog: &Catalog) -> bool {
+        self.lineage = catalog.lineage().clone();
         let settings = catalog.settings();
         if std::mem::replace(&mut self.mark.revision, settings.revision()) == settings.revision() {
             return false;
@@ -53,9 +60,6 @@ impl InternalFilter {
     }
 
     pub(super) fn apply(&self, update: Update) -> Update {
-        if self.services.is_empty() && self.audience == Audience::Balancer {
-            return update;
-        }
         match update {
             Update::Reset { snapshot, turn } => {
                 let all = || (0..snapshot.parts()).flat_map(|part| snapshot.part(part));
@@ -81,8 +85,17 @@ impl InternalFilter {
     fn concerns(&self, record: &Record) -> bool {
         let own_mark = || record.spec.metadata.get(MARK_KEY).and_then(Mark::parse);
         self.services.contains(record.service())
+            || self.has_lost_mark(record)
             || self.audience != Audience::Balancer
                 && own_mark().is_some_and(|mark| !mark.is_reached_by(&self.mark))
+    }
+
+    /// Returns whether the record's own mark may be from a history that a rollback has lost. Later settings would otherwise
+    /// pass for the end of the setting.
+    fn has_lost_mark(&self, record: &Record) -> bool {
+        let history = record.spec.metadata.get(MARK_HISTORY_KEY);
+        let position = history.and_then(|text| parse_history(text, &self.mark.cluster_id).ok()?);
+        position.is_some_and(|position| self.lineage.relation(position) != Relation::Included)
     }
 
     fn batch(&self, shared: Arc<Shared>) -> Option<Arc<Shared>> {
@@ -104,7 +117,11 @@ impl InternalFilter {
             return Some(record.clone());
         }
         (self.audience == Audience::Balancer).then(|| {
-            let (mut marked, mark) = (Record::clone(record), self.mark.to_string());
+            let mark = match self.services.contains(record.service()) {
+                true => self.mark.to_string(),
+                false => Mark::lost(&self.mark.cluster_id).to_string(),
+            };
+            let mut marked = Record::clone(record);
             let others = record.spec.metadata.iter().filter(|(key, _)| *key != MARK_KEY);
             Arc::make_mut(&mut marked.spec).metadata = others.chain([(MARK_KEY, mark.as_str())]).collect();
             Arc::new(marked)

@@ -5,7 +5,7 @@ use std::{collections::HashSet, net::IpAddr, sync::Arc, time::Duration};
 use registry_catalog::{Catalog, Check, Event, EventKind, Protocol, Record, Role, Scope, ServiceName};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Answer, Batch, Consistency, Error, Registry, watches::WATCH_CATCH_UP};
+use super::{Answer, Batch, Consistency, Error, Registry, histories::WATCH_CATCH_UP};
 use crate::{access::Need, watch::Recent};
 
 /// The largest number of revisions that [`Registry::recent_changes`] scans without the blocking thread.

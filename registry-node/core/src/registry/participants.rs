@@ -9,7 +9,7 @@ use registry_catalog::{
 };
 use tokio::time::Instant;
 
-use super::{Answer, Caller, Consistency, Core, Error, Registry, barriers::unexpected};
+use super::{Answer, Caller, Consistency, Core, Error, Histories, Registry, barriers::unexpected};
 use crate::{
     access::{self, Need},
     consensus,
@@ -98,15 +98,17 @@ impl Registry {
         cluster_id: &str,
         ack: Acknowledgement,
     ) -> Result<Answer<Receipt>, Error> {
-        self.report(cluster_id, ack, None).await
+        self.report(cluster_id, ack, None, &Histories::default()).await
     }
 
-    /// Like [`Registry::acknowledge`], and passes on `extension` if the cluster is at feature level 4.
+    /// Like [`Registry::acknowledge`], and passes on `extension` if the cluster is at feature level 4. A revision
+    /// whose position in `histories` is lost confirms nothing.
     pub async fn report(
         &self,
         cluster_id: &str,
         mut ack: Acknowledgement,
-        extension: Option<Extension>,
+        mut extension: Option<Extension>,
+        histories: &Histories,
     ) -> Result<Answer<Receipt>, Error> {
         let core = self.authorize("acknowledge", Need::Any(Role::Balance))?;
         core.require_deploys().await?;
@@ -124,6 +126,7 @@ impl Registry {
         if *cluster_id != *core.consensus.cluster_id() {
             (ack.revision, ack.settings_revision) = (0, 0);
         }
+        Box::pin(self.discount_lost(core, &mut ack, extension.as_mut(), histories)).await?;
         let level = core.watchable.read(Catalog::feature_level);
         let traffic = extension.as_ref().and_then(|extension| extension.traffic.as_ref());
         let observations = traffic.map(|batch| batch.observations()).unwrap_or_default();

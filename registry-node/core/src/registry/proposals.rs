@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use registry_catalog::{
     Catalog, Command, Effect, Guard, InstanceId, Outcome, Proposal, Refusal, Role, ServiceName, Spec, Status,
-    routes::route_key, tables::RowChange,
+    lineage::LineageCommand, routes::route_key, tables::RowChange,
 };
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -257,6 +257,7 @@ fn operation(command: &Command) -> &'static str {
         Command::WriteRows { .. } => "write_rows",
         Command::SetRoutes(_) => "set_routes",
         Command::Keys(command) => command.name(),
+        Command::Lineage(command) => command.name(),
         Command::Expire { .. } => "expire",
         Command::SetFeatureLevel { .. } => "set_feature_level",
     }
@@ -326,6 +327,9 @@ fn describe(core: &Core, command: &Command) -> Value {
                 "deleted": keys(|change| *change == RowChange::Delete),
             })
         }
-        Command::Expire { .. } | Command::SetFeatureLevel { .. } | Command::Keys(_) => json!({}),
+        Command::Lineage(LineageCommand::RecordRollback { witness, .. }) => json!({ "witness": witness }),
+        Command::Expire { .. } | Command::SetFeatureLevel { .. } | Command::Keys(_) | Command::Lineage(_) => {
+            json!({})
+        }
     }
 }

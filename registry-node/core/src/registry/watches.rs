@@ -10,7 +10,8 @@ use registry_catalog::{Event, Grants, Role, ServiceName};
 use tokio::time::Instant;
 
 use super::{
-    Core, Error, Registry,
+    Core, Error, Registry, Source,
+    histories::WATCH_CATCH_UP,
     internal::{Audience, InternalFilter},
     quota,
 };
@@ -20,9 +21,6 @@ use crate::{
     watch::{self, Batch, Shared, Snapshot, Update},
 };
 
-/// How long a watch waits for a revision that this node has not applied yet.
-pub(super) const WATCH_CATCH_UP: Duration = Duration::from_secs(2);
-
 /// How long a watcher may receive nothing while only services that it cannot read change. With the next progress update,
 /// that stays below the 3 s of silence after which clients close a stream.
 const HIDDEN_SILENCE_MAX: Duration = Duration::from_millis(500);
@@ -30,11 +28,11 @@ const HIDDEN_SILENCE_MAX: Duration = Duration::from_millis(500);
 impl Registry {
     /// Starts a watch on one or all services for the client at `peer`. A watch that cannot resume (different cluster,
     /// no revision, or a compacted revision) starts with a reset at `min_revision` or later. A node that is behind the
-    /// client waits to catch up.
+    /// client waits to catch up. If the cluster's history lacks the client's position, the reset has the current revision.
     pub async fn watch(
         &self,
         service: Option<ServiceName>,
-        cluster_id: &str,
+        Source { cluster_id, history }: Source<'_>,
         after_revision: Option<u64>,
         min_revision: u64,
         peer: Option<IpAddr>,
@@ -46,7 +44,11 @@ impl Registry {
         let resume = after_revision.filter(|_| ours);
         // Revisions of another cluster do not apply to this one.
         let known = if ours || cluster_id.is_empty() { min_revision } else { 0 };
-        let needed = resume.unwrap_or(0).max(known);
+        // A client that knows no positions may ask for a revision that is still to be written.
+        let seen = resume.unwrap_or(0).max(if history.is_some() { known } else { 0 });
+        let history_lost = core.lacks_history(history.unwrap_or_default()).await?
+            || core.is_ahead(|catalog| catalog.revision() < seen).await?;
+        let (resume, needed) = if history_lost { (None, 0) } else { (resume, known) };
         core.watchable.reached(needed, Instant::now() + WATCH_CATCH_UP).await.map_err(|at| consensus::Error::NotReady {
             why: format!(
                 "the applied revision is {at}, but the watch needs {needed}; if that revision is from another cluster, send its cluster_id too"
@@ -61,6 +63,8 @@ impl Registry {
             filter: is_filtered.then(|| identity.grants().clone()),
             ended: identity.is_authenticated().then(|| self.ended().boxed()),
             internal: None,
+            sends_history: history.is_some(),
+            history_lost,
             _permit: permit,
         })
     }
@@ -89,6 +93,9 @@ pub struct Watcher {
     /// Set if the cursor returns services that the caller may not read.
     filter: Option<Grants>,
     internal: Option<Box<InternalFilter>>,
+    sends_history: bool,
+    /// Whether the cluster's history lacks the position that the client resumed from.
+    history_lost: bool,
     /// `None` while authentication is off, and once it has completed. The check after each update then suffices.
     ended: Option<BoxFuture<'static, Error>>,
     _permit: quota::Permit,
@@ -140,6 +147,13 @@ impl Watcher {
         self.caller.check_unchanged("watch")?;
         self.caller.count_if_anonymous();
         Ok(update)
+    }
+
+    /// Returns the history position for `update`, and whether that is a reset which follows a lost position. Returns `None`
+    /// if the client knows no positions.
+    pub fn history(&self, update: &Update) -> Option<(String, bool)> {
+        let is_lost = self.history_lost && matches!(update, Update::Reset { .. });
+        self.sends_history.then(|| (self.caller.history_position(), is_lost))
     }
 
     /// Returns a progress update for a client whose wait has ended, or an error if it still needs a snapshot.

@@ -115,6 +115,7 @@ impl WatchableStore {
     ) -> Vec<Effect> {
         let mut effects = Vec::new();
         let (mut notifiers, mut waiting) = (Vec::new(), Vec::new());
+        let mut has_skipped = false;
         let (revision, settings_revision) = {
             let mut state = self.write();
             let before = revisions(&state.catalog);
@@ -122,7 +123,7 @@ impl WatchableStore {
                 state.term = (term, state.catalog.revision());
             }
             for proposal in proposals {
-                let tokens_version = state.catalog.tokens().version();
+                let (tokens_version, revision) = (state.catalog.tokens().version(), state.catalog.revision());
                 let applied = Arc::make_mut(&mut state.catalog).apply(term, proposal);
                 if state.catalog.tokens().version() != tokens_version {
                     state.note_token(&proposal.command);
@@ -137,6 +138,10 @@ impl WatchableStore {
                     state.notify_topics(&batch, &mut notifiers);
                     state.waiters.collect(&batch, &mut waiting);
                     state.history.push(batch);
+                } else if applied.revision > revision {
+                    // A recorded rollback has skipped revisions.
+                    notifiers.extend(state.reset_events(applied.revision));
+                    has_skipped = true;
                 }
                 effects.push(Effect { revision: applied.revision, outcome: applied.outcome });
             }
@@ -154,6 +159,9 @@ impl WatchableStore {
         self.publish(revision, settings_revision);
         notifiers.iter().for_each(|notifier| notifier.send_replace(revision));
         waiting.iter().for_each(|channel| channel.send_replace(()));
+        if has_skipped {
+            self.wake_waiters();
+        }
         effects
     }
 
@@ -179,12 +187,7 @@ impl WatchableStore {
                 drop(state);
                 return self.publish(revision, settings_revision);
             }
-            state.history.reset(revision);
-            state.topics.values_mut().for_each(|topic| topic.reset(revision));
-            // Notify in a fixed order to keep simulations deterministic.
-            let mut topics: Vec<_> = state.topics.iter().collect();
-            topics.sort_unstable_by_key(|(service, _)| *service);
-            topics.into_iter().map(|(_, topic)| topic.notifier().clone()).collect()
+            state.reset_events(revision)
         };
         self.publish(revision, settings_revision);
         notifiers.iter().for_each(|notifier| notifier.send_replace(revision));
@@ -321,6 +324,16 @@ fn revisions(catalog: &Catalog) -> (u64, u64) {
 }
 
 impl State {
+    /// Records that the catalog has moved to `revision` by unknown changes. Returns the notifiers of all topics.
+    fn reset_events(&mut self, revision: u64) -> Vec<ordered_watch::Sender<u64>> {
+        self.history.reset(revision);
+        self.topics.values_mut().for_each(|topic| topic.reset(revision));
+        // Notify in a fixed order to keep simulations deterministic.
+        let mut topics: Vec<_> = self.topics.iter().collect();
+        topics.sort_unstable_by_key(|(service, _)| *service);
+        topics.into_iter().map(|(_, topic)| topic.notifier().clone()).collect()
+    }
+
     /// Adds `batch` to the affected topics and collects their notifiers.
     fn notify_topics(&mut self, batch: &Arc<Batch>, notifiers: &mut Vec<ordered_watch::Sender<u64>>) {
         if self.topics.is_empty() {

@@ -11,7 +11,7 @@ use registry_catalog::{
     EventKind, InstanceId, Record, Status,
     barriers::{Acknowledgement, Obstacle, ObstacleKind, Receipt},
 };
-use registry_core::registry::{Caller, Registry, Update};
+use registry_core::registry::{Caller, Registry, Source, Update};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, sleep_until, timeout},
@@ -115,8 +115,13 @@ impl Balancer {
             let (resume, cluster_id) =
                 (Some(self.state().revision).filter(|at| *at > 0), node.consensus.cluster_id());
             let least = if resume.is_none() { joined } else { 0 };
-            let open =
-                node.call(node.registry.watch(Some(deployed_service()), &cluster_id, resume, least, None));
+            let open = node.call(node.registry.watch(
+                Some(deployed_service()),
+                Source { cluster_id: &cluster_id, history: None },
+                resume,
+                least,
+                None,
+            ));
             let Ok(Some(Ok(mut watcher))) = timeout(Duration::from_secs(1), Box::pin(open)).await else {
                 continue;
             };

@@ -102,7 +102,9 @@ pub(super) async fn watch(mut actor: Actor, history: History) {
             None => list(&mut actor).await,
             Some(after) => {
                 let poll = |registry: Registry| async move {
-                    registry.watch_keys(KeySelector::Prefix(PREFIX.into()), "", after, POLL, None).await
+                    registry
+                        .watch_keys(KeySelector::Prefix(PREFIX.into()), Default::default(), after, POLL, None)
+                        .await
                 };
                 let Some(answer) = actor.call("watch keys", POLL, poll).await else { continue };
                 if answer.value.compacted {

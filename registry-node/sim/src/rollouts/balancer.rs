@@ -45,7 +45,7 @@ pub async fn run(mut actor: Actor, site: Site) {
         });
         extension.traffic = Some(Batch { number: seq, age: Duration::ZERO, samples });
         let send = async |registry: Registry| {
-            registry.report(&registry.header().cluster_id, ack, Some(extension)).await
+            registry.report(&registry.header().cluster_id, ack, Some(extension), &Default::default()).await
         };
         if actor.call("ack", Duration::ZERO, send).await.is_some_and(|it| it.value == Receipt::Accepted) {
             (confirmed, due) = (state, Instant::now() + IDLE);

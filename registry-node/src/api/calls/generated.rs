@@ -27,6 +27,8 @@ pub(super) fn bind(served: &mut Served) {
     served.rest::<v1::TransferLeadershipRequest, v1::TransferLeadershipResponse, _>(&calls::ADMIN_TRANSFER_LEADERSHIP, admin::transfer_leadership, Reads::All);
     served.custom_grpc(&calls::ADMISSION_JOIN_HOST, admission::join_host_over_grpc);
     served.custom_rest(&calls::ADMISSION_JOIN_HOST, admission::join_host_over_rest);
+    served.grpc::<v1::ClearAlarmRequest, v1::ClearAlarmResponse, _>(&calls::ALARMS_CLEAR_ALARM, alarms::clear_alarm);
+    served.rest::<v1::ClearAlarmRequest, v1::ClearAlarmResponse, _>(&calls::ALARMS_CLEAR_ALARM, alarms::clear_alarm, Reads::All);
     served.grpc::<v1::CreateTokenRequest, v1::CreateTokenResponse, _>(&calls::AUTH_CREATE_TOKEN, auth::create_token);
     served.custom_rest(&calls::AUTH_CREATE_TOKEN, auth::create_token_over_rest);
     served.grpc::<v1::ListTokensRequest, v1::ListTokensResponse, _>(&calls::AUTH_LIST_TOKENS, auth::list_tokens);

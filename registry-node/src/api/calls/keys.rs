@@ -9,7 +9,7 @@ use futures_util::future::{join, join_all};
 use proto::registry::v1 as pb;
 use registry_catalog::keys::{Action, Entry, Key, Op};
 use registry_core::registry::{
-    Answer, Caller, Consistency, Error, KeyPageRequest, KeyRead, KeySelector, Transacted,
+    Answer, Caller, Consistency, Error, KeyPageRequest, KeyRead, KeySelector, Source, Transacted,
 };
 
 use super::{client::Client, rest::respond};
@@ -173,12 +173,15 @@ pub async fn watch_keys(
         (false, false) => return Err(invalid("prefix", "is given with key: send only one of them")),
     };
     let wait = Duration::from_millis(request.wait_ms.into()).min(POLL_MAX);
-    let watch =
-        client.registry.watch_keys(selector, &request.cluster_id, request.after_revision, wait, client.peer);
+    let source = Source { cluster_id: &request.cluster_id, history: Some(&request.history) };
+    let watch = client.registry.watch_keys(selector, source, request.after_revision, wait, client.peer);
     let answer = client.until_shutdown(Box::pin(watch)).await?;
     let mut response = pb::WatchKeysResponse::default();
     response.header = Some(header(&answer.header));
     (response.revision, response.compacted) = (answer.value.revision, answer.value.compacted);
+    if !response.compacted {
+        response.history = client.registry.history_position();
+    }
     response.changes = answer.value.events.iter().map(convert::change).collect();
     Ok(response)
 }

@@ -17,7 +17,9 @@ pub async fn get_settings(
     client: Client,
 ) -> Result<pb::SettingsResponse, Error> {
     let service = ServiceName::new(request.service)?;
-    Ok(response(&service, &client.registry.settings(&service).await?))
+    let mut response = response(&service, &client.registry.settings(&service).await?);
+    response.history = client.registry.history_position();
+    Ok(response)
 }
 
 pub async fn update_settings(
@@ -54,8 +56,10 @@ pub async fn list_settings(
     client: Client,
 ) -> Result<pb::ListSettingsResponse, Error> {
     let wait = Duration::from_millis(request.wait_ms.into()).min(POLL_MAX);
-    let answer = client.until_shutdown(client.registry.all_settings(request.after_revision, wait)).await?;
+    let read = client.registry.all_settings(request.after_revision, &request.history, wait);
+    let (answer, history_lost) = client.until_shutdown(Box::pin(read)).await?;
     let mut response = pb::ListSettingsResponse::default();
+    (response.history, response.history_lost) = (client.registry.history_position(), history_lost);
     response.header = Some(header(&answer.header));
     response.settings =
         answer.value.settings.iter().map(|(service, of)| entry(service, of, &answer.value)).collect();

@@ -28,6 +28,7 @@ pub async fn read_rows(request: pb::ReadRowsRequest, client: Client) -> Result<p
         cursor: request.cursor,
         wait,
         with_deleted: request.with_deleted,
+        history: request.history,
     };
     let answer = client.until_shutdown(Box::pin(client.registry.read_rows(request, client.peer))).await?;
     let (mut response, page) = (pb::ReadRowsResponse::default(), answer.value);
@@ -35,6 +36,7 @@ pub async fn read_rows(request: pb::ReadRowsRequest, client: Client) -> Result<p
     response.rows = page.changes.into_iter().map(convert::row).collect();
     (response.reset_rows, response.more) = (page.reset, page.more);
     (response.table_revision, response.cursor) = (page.revision, page.cursor);
+    (response.history, response.history_lost) = (page.history, page.history_lost);
     Ok(response)
 }
 
@@ -103,8 +105,13 @@ pub async fn wait_table(
 pub async fn report(mut request: pb::ReportRequest, client: Client) -> Result<pb::ReportResponse, Error> {
     let mut base = request.acknowledgement.take().ok_or_else(|| invalid("acknowledgement", "is missing"))?;
     let cluster_id = std::mem::take(&mut base.cluster_id);
-    let extension = convert::extension(request, &client.registry.header().cluster_id)?;
-    let answer = receipt(client.registry.report(&cluster_id, acknowledgement(base)?, Some(extension)).await?);
+    let histories = convert::histories(&mut request)?;
+    let is_plain =
+        request.features.is_empty() && !(histories.catalog.is_empty() && histories.earlier.is_empty());
+    let extension =
+        Some(convert::extension(request, &client.registry.header().cluster_id)?).filter(|_| !is_plain);
+    let answer =
+        receipt(client.registry.report(&cluster_id, acknowledgement(base)?, extension, &histories).await?);
     let mut response = pb::ReportResponse::default();
     (response.header, response.result) = (answer.header, answer.result);
     Ok(response)

@@ -49,7 +49,7 @@ fn turn() -> OwnedSemaphorePermit {
 /// Returns the decoded messages that a watcher receives for one update.
 fn sent(head: Arc<Head>, update: Update) -> Vec<pb::WatchResponse> {
     let pieces = Messages {
-        updates: stream::iter([Ok((head, update))]).boxed(),
+        updates: stream::iter([Ok((Envelope::new(head, Some(("c.1-2-3".into(), true))), update))]).boxed(),
         inbound: None,
         reset: None,
         ready: VecDeque::new(),

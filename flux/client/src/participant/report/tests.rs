@@ -2,7 +2,7 @@ use super::*;
 
 fn at(revision: u64) -> Report {
     let mut report = Report::default();
-    report.received("c1", revision);
+    report.receive("c1", Delivery { revision, ..Delivery::default() });
     report.set_revision(revision);
     report
 }
@@ -36,7 +36,7 @@ fn revision_follows_the_last_obstacle() {
 #[test]
 fn revision_of_the_previous_cluster_is_dropped() {
     let mut report = at(100);
-    report.received("c2", 3);
+    report.receive("c2", Delivery { revision: 3, ..Delivery::default() });
     report.set_revision(100);
     let call = report.take();
     assert_eq!((call.cluster_id.as_str(), call.revision), ("c2", 0));

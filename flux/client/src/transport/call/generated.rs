@@ -277,6 +277,33 @@ impl Request for wire::JoinHostRequest {
     }
 }
 
+impl Call for wire::ClearAlarmRequest {
+    type Reply = wire::ClearAlarmResponse;
+}
+
+impl Request for wire::ClearAlarmRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::ALARMS_CLEAR_ALARM,
+            label: "clear_alarm",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::ALARMS_CLEAR_ALARM, &[]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ClearAlarmResponse| &reply.header)
+    }
+}
+
 impl Call for wire::CreateTokenRequest {
     type Reply = wire::CreateTokenResponse;
 }
@@ -1143,6 +1170,7 @@ impl Request for wire::WatchKeysRequest {
             .query("after_revision", &self.after_revision)
             .query("cluster_id", &self.cluster_id)
             .query("wait_ms", &self.wait_ms)
+            .query("history", &self.history)
     }
     fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
         body.decode(|reply: &wire::WatchKeysResponse| &reply.header)
@@ -2094,6 +2122,7 @@ impl Request for wire::ListSettingsRequest {
         RestRequest::new(&calls::SETTINGS_LIST_SETTINGS, &[])
             .query("after_revision", &self.after_revision)
             .query("wait_ms", &self.wait_ms)
+            .query("history", &self.history)
     }
     fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
         body.decode(|reply: &wire::ListSettingsResponse| &reply.header)
@@ -2181,6 +2210,7 @@ impl Request for wire::ReadRowsRequest {
             .query("cursor", &self.cursor)
             .query("wait_ms", &self.wait_ms)
             .query("with_deleted", &self.with_deleted)
+            .query("history", &self.history)
     }
     fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
         body.decode(|reply: &wire::ReadRowsResponse| &reply.header)

@@ -148,7 +148,7 @@ impl Observations {
         }
     }
 
-    fn responding(&self) -> impl Iterator<Item = (&Member, &NodeFacts)> {
+    pub(super) fn responding(&self) -> impl Iterator<Item = (&Member, &NodeFacts)> {
         self.nodes.iter().filter_map(|(member, facts)| Some((member, facts.as_ref().ok()?)))
     }
 }
@@ -167,6 +167,11 @@ impl NodeFacts {
         }
     }
 
+    /// Returns whether the node's alarm is about a rollback, which has a check of its own.
+    pub(super) fn is_rolled_back(&self) -> bool {
+        self.metric("registry_rolled_back") == Some(1.0)
+    }
+
     fn metric(&self, name: &str) -> Option<f64> {
         self.metrics.as_ref().ok()?.get(name).copied()
     }
@@ -175,6 +180,7 @@ impl NodeFacts {
 fn reachability(cluster: &Observations, report: &mut Report) -> String {
     let has_majority =
         cluster.responding().any(|(_, facts)| facts.status.ready && facts.cluster_id == cluster.cluster_id);
+    let is_rolled_back = cluster.responding().any(|(_, facts)| facts.is_rolled_back());
     for (Member { id, name, rest, .. }, facts) in &cluster.nodes {
         let remove_host = format!(
             "replace the host: `registryctl hosts remove {name}`, `registryctl invite`, and `join` on the new one"
@@ -214,7 +220,7 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
             Err(error) => {
                 let (start, start_by_hand) = (format!("run `systemctl start flux-registry` on {name}"), "start the node");
                 // Only a majority that works without this node is known to have every acknowledged write.
-                let remedy = client_remedy(cluster, name, error).unwrap_or_else(|| match (cluster.asked_peers, has_majority) {
+                let remedy = client_remedy(cluster, name, error).unwrap_or_else(|| match (cluster.asked_peers, has_majority && !is_rolled_back) {
                     (true, true) => cluster.remedy(
                         &format!("{start}, or repair its network; only if it is lost for good, {remove_host}"),
                         &format!(
@@ -325,7 +331,7 @@ fn quorum(cluster: &Observations, report: &mut Report) -> String {
             &format!("see `journalctl -u flux-registry` on {name}"),
             &format!("see the log of node {id}, and its /readyz?verbose"),
         );
-        if !alarm.is_empty() && facts.metric("registry_disk_full") != Some(1.0) {
+        if !alarm.is_empty() && !facts.is_rolled_back() && facts.metric("registry_disk_full") != Some(1.0) {
             report.add(Problem, format!("node {id} has an alarm: {alarm}"), &remedy);
         }
         // Without a majority, the finding above is the reason for every node.
@@ -366,7 +372,10 @@ fn versions(cluster: &Observations, report: &mut Report) -> String {
 fn lag(cluster: &Observations, report: &mut Report) -> String {
     let committed = cluster.responding().map(|(_, facts)| facts.status.committed_index).max().unwrap_or(0);
     let mut worst = 0;
-    for (Member { id, .. }, facts) in cluster.responding() {
+    // A node that keeps lost writes has stopped following on purpose.
+    for (Member { id, .. }, facts) in
+        cluster.responding().filter(|(_, it)| it.status.ready || !it.is_rolled_back())
+    {
         let behind = committed.saturating_sub(facts.status.applied_index);
         worst = worst.max(behind);
         if facts.age > LEADER_SILENCE_MAX {

@@ -109,7 +109,7 @@ impl CorruptionCheck {
     }
 
     async fn check(&mut self) {
-        let Integrity { node, leadership, alarm, .. } = &*self.integrity;
+        let Integrity { node, leadership, alarm, history, .. } = &*self.integrity;
         self.level.halt_if_outdated().await;
         if node.check_not_halted().is_err() {
             return;
@@ -123,16 +123,27 @@ impl CorruptionCheck {
         let others = members.iter().filter(|member| member.id != own);
         let asked = others.map(async |Member { id, peer, .. }| {
             let deadline = Instant::now() + ROUND;
-            (*id, node.peers().catalog_marks(*id, peer, supported, deadline).await)
+            (*id, node.peers().catalog_marks(*id, peer, supported, history.position(), deadline).await)
         });
         let mut checkpoints = BTreeMap::from([(own, self.integrity.checkpoints())]);
         // The level that every member supports, or `None` if a member did not respond.
         let mut understood = Some(supported);
         let mut with_space = BTreeSet::new();
+        let mut diverged = BTreeMap::new();
         for (id, answer) in join_all(asked).await {
             match answer {
-                HashResponse::Hashes { checkpoints: theirs, understands, has_space } => {
-                    checkpoints.insert(id, theirs);
+                HashResponse::Hashes {
+                    checkpoints: theirs,
+                    understands,
+                    has_space,
+                    position,
+                    excludes_us,
+                } => {
+                    // The hashes of another history must not outvote this node, whose data would then be set aside.
+                    match position.filter(|_| excludes_us || history.excludes(position)) {
+                        Some(position) => _ = diverged.insert(id, position),
+                        None => _ = checkpoints.insert(id, theirs),
+                    }
                     understood = understood.min(Some(understands));
                     with_space.extend(has_space.then_some(id));
                 }
@@ -140,6 +151,7 @@ impl CorruptionCheck {
                 HashResponse::Silence => understood = None,
             }
         }
+        history.note_round(diverged).await;
         if let Some(level) = understood {
             self.level.raise_level(level, Instant::now() + ROUND).await;
         }

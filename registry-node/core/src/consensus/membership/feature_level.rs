@@ -83,8 +83,8 @@ impl FeatureLevel {
     async fn level_of_all_members(&self, deadline: Instant) -> Option<u32> {
         let (own, members) = (self.node.settings().feature_level, self.node.members());
         let others = members.iter().filter(|member| member.id != self.node.id());
-        let asked =
-            others.map(|member| self.node.peers().catalog_marks(member.id, &member.peer, own, deadline));
+        let asked = others
+            .map(|member| self.node.peers().catalog_marks(member.id, &member.peer, own, None, deadline));
         let mut level = Some(own);
         for response in join_all(asked).await {
             level = match response {

@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use proto::raft::v1::{self as pb, raft_client::RaftClient};
-use registry_catalog::{Effect, HASH_VERSION, InstanceId, decode_outcome};
+use registry_catalog::{Effect, HASH_VERSION, InstanceId, decode_outcome, lineage::Position};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -62,6 +62,10 @@ pub enum HashResponse {
         understands: u32,
         /// Whether the peer has enough disk space to be the leader.
         has_space: bool,
+        /// The peer's history position.
+        position: Option<Position>,
+        /// Whether the peer's history lacks the position in the request.
+        excludes_us: bool,
     },
     /// The peer rejected this node, which was removed or does not support the cluster's feature level.
     Refused(String),
@@ -216,26 +220,32 @@ impl Peers {
         complete(by(deadline, client.heartbeat(request)).await?.renewed, count)
     }
 
-    /// Requests a peer's catalog hashes, and sends it the feature level that this binary supports.
+    /// Requests a peer's catalog hashes, and sends it the feature level that this binary supports and this node's
+    /// history position.
     pub async fn catalog_marks(
         &self,
         id: u64,
         peer: &str,
         understood: u32,
+        own: Option<Position>,
         deadline: Instant,
     ) -> HashResponse {
         let mut request = tonic::Request::new(pb::CatalogMarksRequest { header: self.header(id) });
         metadata::set_feature_level(request.metadata_mut(), understood);
+        metadata::set_position(request.metadata_mut(), own);
         let mut client = self.client(id, peer, Purpose::Forward);
         match tokio::time::timeout_at(deadline, client.catalog_marks(request)).await {
             Ok(Ok(answer)) => {
                 let understands = metadata::feature_level(answer.metadata());
                 let has_space = metadata::has_space(answer.metadata());
+                let position = metadata::position(answer.metadata());
+                let excludes_us = metadata::excludes_asker(answer.metadata());
                 let pb::CatalogMarksResponse { hash_version, marks } = answer.into_inner();
                 let marks =
                     marks.into_iter().map(|pb::CatalogMark { index, hash }| HashCheckpoint { index, hash });
                 let comparable = if hash_version == HASH_VERSION { CHECKPOINTS_MAX } else { 0 };
-                HashResponse::Hashes { checkpoints: marks.take(comparable).collect(), understands, has_space }
+                let checkpoints = marks.take(comparable).collect();
+                HashResponse::Hashes { checkpoints, understands, has_space, position, excludes_us }
             }
             Ok(Err(status)) if status.code() == Code::PermissionDenied => {
                 HashResponse::Refused(status.message().to_owned())

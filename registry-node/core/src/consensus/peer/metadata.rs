@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use registry_catalog::lineage::Position;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 use super::links::Report;
@@ -10,6 +11,10 @@ use super::links::Report;
 const FEATURE_LEVEL: &str = "feature-level";
 /// Present if the sender has enough free disk space to be the leader.
 const HAS_SPACE: &str = "has-room";
+/// The sender's history position.
+const POSITION: &str = "history";
+/// Present in a response if the sender's history lacks the position in the request.
+const EXCLUDES_ASKER: &str = "history-lost";
 /// The ids of the members that the sender knows, separated by commas.
 const MEMBERS: &str = "members";
 /// The length of the leader lease in milliseconds, on an append stream.
@@ -38,6 +43,28 @@ pub fn set_has_space(metadata: &mut MetadataMap, has_space: bool) {
 /// Returns whether the sender has enough free disk space to be the leader.
 pub fn has_space(metadata: &MetadataMap) -> bool {
     metadata.contains_key(HAS_SPACE)
+}
+
+pub fn set_position(metadata: &mut MetadataMap, position: Option<Position>) {
+    if let Some(position) = position {
+        metadata.insert(POSITION, position.to_string().parse().expect("a position is valid metadata"));
+    }
+}
+
+/// Returns the sender's history position, if it has one.
+pub fn position(metadata: &MetadataMap) -> Option<Position> {
+    Position::parse(metadata.get(POSITION)?.to_str().ok()?)
+}
+
+pub fn set_excludes_asker(metadata: &mut MetadataMap, excludes: bool) {
+    if excludes {
+        metadata.insert(EXCLUDES_ASKER, MetadataValue::from_static("yes"));
+    }
+}
+
+/// Returns whether the sender's history lacks the position in the request.
+pub fn excludes_asker(metadata: &MetadataMap) -> bool {
+    metadata.contains_key(EXCLUDES_ASKER)
 }
 
 pub fn set_members(metadata: &mut MetadataMap, ids: impl Iterator<Item = u64>) {

@@ -64,7 +64,7 @@ async fn isolated_leader_stops_serving_and_its_successor_restarts_sessions() {
     sleep(TTL / 2).await;
     cluster.trio.cut(leader.id, true);
     let cut = Instant::now();
-    let watch = old.watch_keys(KeySelector::Key("a".into()), "", 0, TEST_TIMEOUT, None).await;
+    let watch = old.watch_keys(KeySelector::Key("a".into()), Default::default(), 0, TEST_TIMEOUT, None).await;
     assert!(watch.is_err_and(|error| error.is_retryable()) && cut.elapsed() < TTL / 2);
     until("the session expires", || follower.watchable.read(|catalog| catalog.keys().session(&id).is_none()))
         .await;
@@ -79,7 +79,8 @@ async fn only_a_selected_key_wakes_a_watch() {
     let (leader, follower) = cluster.roles().await;
     let (writer, reader) = (cluster.registry(leader), cluster.registry(follower));
     let start = put(writer, "a/0").await.unwrap();
-    let watch = |selector| Box::pin(reader.watch_keys(selector, "", start, TEST_TIMEOUT, None));
+    let watch =
+        |selector| Box::pin(reader.watch_keys(selector, Default::default(), start, TEST_TIMEOUT, None));
     let write = async {
         until("both watches wait", || follower.watchable.watchers() == 2).await;
         for other in ["a", "aé", "b/1"] {

@@ -9,17 +9,17 @@ use tokio::time::Instant;
 use super::READ_ANY;
 use crate::{
     consensus,
-    registry::{Answer, Consistency, Core, Error, Registry},
+    registry::{Answer, Consistency, Core, Error, Registry, Source},
     watch::{KeyChanges, KeySelector, KeyTopic},
 };
 
 impl Registry {
     /// Returns the changes after the revision `after` that the caller may read, and waits up to `wait` for the first.
-    /// `cluster_id` is the cluster that the revision is from, or empty.
+    /// An empty `cluster_id` stands for this cluster.
     pub async fn watch_keys(
         &self,
         selector: KeySelector,
-        cluster_id: &str,
+        Source { cluster_id, history }: Source<'_>,
         mut after: u64,
         wait: Duration,
         peer: Option<IpAddr>,
@@ -29,7 +29,10 @@ impl Registry {
         core.require_keys().await?;
         core.consensus.caught_up()?;
         let is_ours = cluster_id.is_empty() || cluster_id == &*core.consensus.cluster_id();
-        if !is_ours || !core.has_key_revision(after).await? {
+        if !is_ours
+            || core.lacks_history(history.unwrap_or_default()).await?
+            || !core.has_key_revision(after).await?
+        {
             return Ok(core.answer(KeyChanges::compacted(after)));
         }
         let floor = self.key_history_floor();
@@ -67,7 +70,11 @@ impl Registry {
     ) -> Result<(), Error> {
         let core = self.authorize_selector(&selector)?;
         let is_unchanged = || {
+            let skipped_to =
+                core.watchable.read(|it| it.lineage().rollback().map_or(0, |it| it.key_revision));
             core.watchable.read_keys(|keys, history| match &selector {
+                // The index may be from a history that a rollback has lost.
+                _ if index < skipped_to => selector.index(keys) == index,
                 // The index of a missing key moves with every write.
                 KeySelector::Key(key) if keys.get(key).is_none() => {
                     history.changes(keys, &selector, index, |_| true).is_unchanged()

@@ -5,12 +5,13 @@ use std::{net::IpAddr, time::Duration};
 use futures_util::FutureExt;
 use registry_catalog::{
     TokenHash,
+    lineage::Position,
     tables::{Change, Cursor, Page, Table},
 };
 use tokio::time::Instant;
 
 use super::to_read;
-use crate::registry::{Answer, Consistency, Core, Error, Registry};
+use crate::registry::{Answer, Consistency, Core, Error, Registry, histories::Standing};
 
 /// The size from which a page ends. It is built under the catalog's lock.
 const PAGE_BYTES: usize = 256 << 10;
@@ -28,6 +29,8 @@ pub struct RowsRequest {
     pub wait: Duration,
     /// Whether a read without a cursor also returns the remembered deletions.
     pub with_deleted: bool,
+    /// Without a cursor, the history position of the rows that the caller has, or an empty text.
+    pub history: String,
 }
 
 /// A page of a table's changes. The fields are those of [`Page`].
@@ -39,6 +42,10 @@ pub struct RowsPage {
     pub more: bool,
     pub revision: u64,
     pub cursor: String,
+    /// The history position of the page.
+    pub history: String,
+    /// Whether the cluster's history lacks the position of the request.
+    pub history_lost: bool,
 }
 
 impl Registry {
@@ -49,11 +56,14 @@ impl Registry {
         request: RowsRequest,
         peer: Option<IpAddr>,
     ) -> Result<Answer<RowsPage>, Error> {
-        let RowsRequest { table, prefix, cursor, wait, with_deleted } = request;
+        let RowsRequest { table, prefix, cursor, wait, with_deleted, history } = request;
         let core = self.authorize("read_rows", to_read(table))?;
         core.require_tables().await?;
         let (view, deadline) = (self.view(core, table, &prefix), Instant::now() + wait);
-        let mut at = decode(&cursor, &view);
+        let (mut at, position) = decode(&cursor, &view).unzip();
+        let position = position.flatten().or(core.position_in(&history)?);
+        let history_lost = core.standing(position).await? != Standing::Valid;
+        at.take_if(|_| history_lost);
         let applied = core.watchable.read(|catalog| catalog.table(table).revision());
         let is_local = !wait.is_zero() && at.is_some_and(|at| at.seen <= applied);
         core.fresh(if is_local { Consistency::Stale } else { Consistency::Linearizable }, 0).await?;
@@ -68,10 +78,13 @@ impl Registry {
             let is_known = at.is_some_and(|at| at.after == at.seen && (at == cursor || !prefix.is_empty()));
             if reset || !changes.is_empty() || !is_known || Instant::now() >= deadline {
                 let Cursor { after, start, seen } = cursor;
-                let cursor = format!("{view}.{after}.{start}.{seen}");
+                let position = core.watchable.read(|catalog| catalog.lineage().position());
+                let ending = position.map(|position| format!("@{position}")).unwrap_or_default();
+                let cursor = format!("{view}.{after}.{start}.{seen}{ending}");
+                let history = core.history_text(position);
                 return Ok(Answer {
                     header,
-                    value: RowsPage { reset, changes, more, revision: seen, cursor },
+                    value: RowsPage { reset, changes, more, revision: seen, cursor, history, history_lost },
                 });
             }
             let _of_client = core.watcher_permit(peer)?;
@@ -93,9 +106,14 @@ impl Registry {
     }
 }
 
-fn decode(text: &str, view: &str) -> Option<Cursor> {
+/// Reads a cursor, and the history position that it has from feature level 8.
+fn decode(text: &str, view: &str) -> Option<(Cursor, Option<Position>)> {
+    let (text, position) = match text.split_once('@') {
+        Some((text, position)) => (text, Some(Position::parse(position)?)),
+        None => (text, None),
+    };
     let numbers = text.strip_prefix(view)?.strip_prefix('.')?.split('.');
     let numbers: Vec<u64> = numbers.map(|number| number.parse().ok()).collect::<Option<_>>()?;
     let [after, start, seen] = numbers[..] else { return None };
-    Some(Cursor { after, start, seen })
+    Some((Cursor { after, start, seen }, position))
 }

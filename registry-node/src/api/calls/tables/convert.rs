@@ -1,11 +1,14 @@
 //! Conversions between the messages of the `Tables` service and the domain types.
 
+use std::mem::take;
+
+use flux_records::history::EARLIER_HISTORIES_MAX;
 use proto::registry::v1::{self as pb, table_problem::Kind};
 use registry_catalog::{
     barriers::{Extension, ParticipantReport, Problem, ProblemKind},
     tables::{Change, KEY_BYTES_MAX, RowChange, RowWrite, Table, WRITES_MAX},
 };
-use registry_core::registry::{Error, Header};
+use registry_core::registry::{Error, Header, Histories};
 
 use crate::api::{calls::traffic, convert::barriers::participant, convert::invalid};
 
@@ -50,6 +53,23 @@ fn check_list(field: &str, texts: &[String], count_max: usize, bytes_max: usize)
         ));
     }
     Ok(())
+}
+
+/// Takes the history positions out of a report.
+pub fn histories(request: &mut pb::ReportRequest) -> Result<Histories, Error> {
+    if request.earlier_histories.len() > EARLIER_HISTORIES_MAX {
+        return Err(invalid(
+            "earlier_histories",
+            format!("may have at most {EARLIER_HISTORIES_MAX} entries"),
+        ));
+    }
+    let table = |it: &mut pb::TablePosition| Some((it.table.parse().ok()?, take(&mut it.history)));
+    Ok(Histories {
+        catalog: take(&mut request.history),
+        settings: take(&mut request.settings_history),
+        tables: request.tables.iter_mut().filter_map(table).collect(),
+        earlier: take(&mut request.earlier_histories),
+    })
 }
 
 /// Converts and validates what a report adds to its acknowledgement. A revision of another cluster counts as 0.

@@ -1,0 +1,118 @@
+//! The history positions of the revisions that a client has delivered. Does no I/O.
+//!
+//! A participant sends each acknowledged revision with its position, so that a revision which a rollback has lost
+//! confirms nothing. It also sends the lost positions that resets have replaced, which are evidence of the rollback.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use flux_records::Table;
+use flux_records::history::EARLIER_HISTORIES_MAX;
+
+/// A feed that a client follows as a whole, apart from the instances.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feed {
+    /// The settings of all services.
+    Settings,
+    /// All rows of a table.
+    Table(Table),
+}
+
+/// The history of one update.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Delivery {
+    pub(crate) revision: u64,
+    /// Empty below feature level 8.
+    pub(crate) history: String,
+    /// Whether the update is unrelated to the earlier ones.
+    pub(crate) is_reset: bool,
+    /// Whether the registry lacks the position of the earlier ones.
+    pub(crate) history_lost: bool,
+}
+
+/// The last update of a feed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Held {
+    pub(crate) last: Delivery,
+    /// The revision of the last reset.
+    since: u64,
+}
+
+impl Held {
+    /// Moves on to `next`. If that follows a lost position, the position is added to the evidence in `positions`.
+    pub(crate) fn advance(&mut self, next: Delivery, positions: &Positions) {
+        if next.history_lost {
+            positions.add_earlier(&self.last.history);
+        }
+        self.since = if next.is_reset { next.revision } else { self.since };
+        self.last = next;
+    }
+
+    /// Sets `history` to the position of `revision`, unless that is from before the last reset.
+    pub(crate) fn label(&self, revision: u64, history: &mut String) {
+        if (self.since..=self.last.revision).contains(&revision) {
+            history.clone_from(&self.last.history);
+        }
+    }
+}
+
+/// The positions of one client.
+#[derive(Debug, Default)]
+pub(crate) struct Positions {
+    feeds: Mutex<BTreeMap<Feed, Held>>,
+    /// The positions that may be lost, and that the registry has not been sent yet.
+    earlier: Mutex<Vec<String>>,
+}
+
+impl Positions {
+    pub(crate) fn get(&self, feed: Feed) -> Held {
+        lock(&self.feeds).get(&feed).cloned().unwrap_or_default()
+    }
+
+    /// Records the update that the application is about to get.
+    pub(crate) fn deliver(&self, feed: Feed, next: Delivery) {
+        lock(&self.feeds).entry(feed).or_default().advance(next, self);
+    }
+
+    pub(crate) fn earlier(&self) -> Vec<String> {
+        lock(&self.earlier).clone()
+    }
+
+    pub(crate) fn add_earlier(&self, history: &str) {
+        let mut earlier = lock(&self.earlier);
+        if !history.is_empty() && earlier.len() < EARLIER_HISTORIES_MAX {
+            earlier.push(history.to_owned());
+        }
+    }
+
+    /// Forgets the earlier positions that the registry has seen.
+    pub(crate) fn forget_earlier(&self, sent: &[String]) {
+        lock(&self.earlier).retain(|history| !sent.contains(history));
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revision_from_before_a_reset_keeps_its_lost_position() {
+        let (positions, mut label) = (Positions::default(), String::new());
+        let deliver = |revision, history: &str, history_lost| {
+            let next = Delivery { revision, history: history.into(), is_reset: history_lost, history_lost };
+            positions.deliver(Feed::Settings, next);
+            positions.get(Feed::Settings)
+        };
+        deliver(9, "lost", false).label(9, &mut label);
+        let held = deliver(4, "new", true);
+        held.label(9, &mut label);
+        assert_eq!((&*label, positions.earlier()), ("lost", vec!["lost".to_owned()]));
+        held.label(4, &mut label);
+        positions.forget_earlier(&positions.earlier());
+        assert_eq!((&*label, positions.earlier().len()), ("new", 0));
+    }
+}

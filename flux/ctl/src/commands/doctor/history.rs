@@ -1,0 +1,63 @@
+//! Finds a rollback of the registry, and the balancers that do not follow all that they are sent.
+
+use flux_client::Client;
+use flux_client::tables::Table;
+use flux_records::history::{KEPT_ROUTES_NOTICE_PREFIX, OTHER_CLUSTER_NOTICE_PREFIX};
+
+use super::checks::{Finding, Observations, Severity};
+
+const GUIDE: &str = "follow /usr/share/doc/flux/docs/guides/vm-snapshots.md";
+
+/// Returns one finding for each text of the nodes' alarms about a rollback.
+pub(super) fn judge(cluster: &Observations) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = Vec::new();
+    for (member, facts) in cluster.responding().filter(|(_, facts)| facts.is_rolled_back()) {
+        let alarm = &facts.status.alarm;
+        let message = if facts.status.ready { alarm.clone() } else { format!("node {}: {alarm}", member.id) };
+        if findings.iter().all(|finding| finding.message != message) {
+            findings.push(Finding {
+                check: "rollback",
+                severity: Severity::Problem,
+                message,
+                remedy: GUIDE.into(),
+            });
+        }
+    }
+    findings
+}
+
+/// Returns no finding if the reports cannot be read.
+pub(super) async fn examine(client: &Client) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for report in client.reports(Some(Table::HISTORY_NOTES), "").await.unwrap_or_default() {
+        let name = report.participant.map(|balancer| balancer.name).unwrap_or_default();
+        for notice in report.problems {
+            if let Some(address) = notice.key.strip_prefix(OTHER_CLUSTER_NOTICE_PREFIX) {
+                findings.push(Finding {
+                    check: "balancers",
+                    severity: Severity::Warning,
+                    message: format!(
+                        "the balancer {name} ignores {address}, which belongs to another cluster, {}",
+                        notice.reason
+                    ),
+                    remedy: "remove that address from the balancer's `registry`, and restart the balancer"
+                        .into(),
+                });
+            } else if let Some(service) = notice.key.strip_prefix(KEPT_ROUTES_NOTICE_PREFIX) {
+                findings.push(Finding {
+                    check: "rollback",
+                    severity: Severity::Problem,
+                    message: format!(
+                        "the balancer {name} keeps its own routes of {service}, because the registry was rolled back \
+                         to routes that lack their policy"
+                    ),
+                    remedy: format!(
+                        "add the protected routes again with `registryctl routes add`; after any change of the routes \
+                         of {service}, the balancer serves the registry's"
+                    ),
+                });
+            }
+        }
+    }
+    findings
+}
