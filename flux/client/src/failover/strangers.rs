@@ -39,7 +39,12 @@ impl Dispatcher {
     /// any request.
     pub(super) async fn check_cluster(&self, node: &Node, transport: Transport) -> Result<(), Failure> {
         let (bearer, request) = (self.credentials().bearer(), wire::MembersRequest {});
-        match self.call_at_home(node, transport, &bearer, &request, CHECK_TIMEOUT).await {
+        let asked = self.call_at_home(node, transport, &bearer, &request, self.lengthen(CHECK_TIMEOUT));
+        match self
+            .within(CHECK_TIMEOUT, asked)
+            .await
+            .unwrap_or_else(|| Err(Failure::timed_out(CHECK_TIMEOUT)))
+        {
             Err(failure) if self.home.is_stranger(node) || !failure.reached => {
                 let error = Error::new(Code::Unavailable, failure.error.to_string());
                 Err(Failure { error, ..failure })

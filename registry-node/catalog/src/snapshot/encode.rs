@@ -64,12 +64,8 @@ impl Catalog {
 
     /// Returns the lowest version from 2 that has all items that this catalog can have.
     fn snapshot_version(&self) -> u16 {
-        // A recovered catalog has a lineage at any level.
-        if self.lineage.parts().is_some() {
-            return 10;
-        }
-        // From level 3, the level decides, which saves a pass over the items.
-        if self.feature_level >= LEVEL_8 {
+        // From level 3, the level decides, which saves a pass over the items. A recovered catalog has a lineage at any level.
+        if self.feature_level >= LEVEL_8 || self.lineage.parts().is_some() {
             return 10;
         }
         if self.feature_level >= LEVEL_7 {
