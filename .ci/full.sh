@@ -5,7 +5,7 @@ bin=$CARGO_TARGET_DIR/release
 # A release has no kill points, so the tests on systemd run the commands that they kill from this build.
 export DEBUG_CLUSTER=$CARGO_TARGET_DIR/debug/cluster
 
-# Each day covers new seeds. Set SIM_FROM to repeat a run.
+# Each day covers new seeds. Set SIM_FROM or SITE_FROM to repeat a run.
 sim_seeds=12000
 day=$(($(date +%s) / 86400))
 sim_from=${SIM_FROM:-$((day * sim_seeds))}
@@ -77,9 +77,9 @@ no-dedupe S5,S8 run --script lost-responses
 post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
 early-drain-ack P1 deploys --time-limit-s 1
 drain-ignores-budget P2 deploys --time-limit-s 1
-stop-before-record P3 deploys --time-limit-s 1
-deploy-ends-early P4 deploys --time-limit-s 1
-version-only-in-deploy P5 deploys --time-limit-s 1
+stop-before-record P3 site --seed 21 --time-limit-s 10
+deploy-ends-early True site --seed 21 --time-limit-s 10
+version-only-in-deploy True,Settled site --seed 14 --time-limit-s 20
 stale-key-read V1 run --keys --script isolated-leader
 keys-not-loaded V2 run --keys --time-limit-s 30
 key-watch-skips-deletes V3 run --keys --script isolated-leader
@@ -143,6 +143,7 @@ for script in isolated-leader lost-responses; do
     step "scripted fault $script" "$bin/jepsen" run --script "$script" --tries 3
 done
 step "deploy barriers under faults" "$bin/jepsen" deploys --seed 2 --time-limit-s 60 --tries 3
+step "twenty sites under random commands and faults" "$bin/jepsen" site --from "${SITE_FROM:-$((day * 20))}" --seeds 20 --jobs 3 --tries 3
 step "deploys of good and broken releases, with kills in every phase" ignored_tests --test-threads 2 deploys::follow --skip mixed_versions
 step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
 step "securing a running cluster and rotating its CA" "$bin/jepsen" secure

@@ -120,7 +120,8 @@ script_suite flux/examples/languages "examples in Go, Python, Node.js and Java"
 if selected faults; then
     step "fault runs of 20 s" short_fault_runs
     step "fault run with TLS and tokens" "$bin/jepsen" run --secure --profile processes --seed 4 --time-limit-s 20 --tries 3
-    step "deploy barriers under faults" "$bin/jepsen" deploys --time-limit-s 15 --tries 3
+    # In these two seeds, the balancers and then the supervisors lose the registry.
+    step "two sites under random commands and faults" "$bin/jepsen" site --from 20 --seeds 2 --jobs 2 --time-limit-s 30 --tries 3
     step "keys and locks under faults" "$bin/jepsen" run --keys --script isolated-leader --tries 3
     step "20 power cuts" "$bin/jepsen" power-cuts --cycles 20 --seed 1
 fi

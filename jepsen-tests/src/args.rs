@@ -6,6 +6,7 @@ use clap::{Parser, Subcommand};
 use jepsen_tests::plan::nemesis::Profile;
 use jepsen_tests::plan::scenario::Scenario;
 use jepsen_tests::plan::script::Script;
+use jepsen_tests::run::site::app;
 
 /// Fault tests for the registry: injects faults into real processes and checks the recorded history.
 #[derive(Debug, Parser)]
@@ -26,8 +27,14 @@ pub enum Command {
     /// Send requests through balancers while backends, balancers and nodes are restarted and killed, and check every
     /// request. As root, with `ip` (iproute2) and /dev/net/tun, network partitions are injected too.
     Proxy(ProxyArgs),
-    /// Restart instances and deploy versions while nodes and balancers fail, and check every drain and deploy.
+    /// Restart instances while nodes and balancers fail, and check every drain.
     Deploys(DeploysArgs),
+    /// Run random commands on up to three hosts while parts of them fail, and check what clients and operators see.
+    /// Requires root, `ip` (iproute2), /dev/net/tun and `mkfs.ext4`.
+    Site(SiteArgs),
+    /// The program that the supervisors of `site` run.
+    #[command(hide = true)]
+    App(app::Args),
     /// Repeatedly cut the power to the nodes' disks and check that no acknowledged write is lost. Requires root.
     PowerCuts(PowerCutsArgs),
     /// Start a cluster from an earlier build and replace one process at a time with this build, under load. Check that
@@ -123,6 +130,43 @@ pub struct DeploysArgs {
     pub expect_violation: Vec<String>,
     /// Log faults and failed calls.
     #[arg(long, short)]
+    pub verbose: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct SiteArgs {
+    /// Seed for the hosts, the commands and the faults. With --seeds, the first seed.
+    #[arg(long, visible_alias = "from", default_value_t = 1)]
+    pub seed: u64,
+    /// Run this many consecutive seeds. Twenty have a long fault of every kind.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pub seeds: Option<u16>,
+    /// With --seeds, the number of runs at a time.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=64))]
+    pub jobs: u8,
+    /// Duration of the faults and commands in seconds. Below 60, no fault lasts long enough to test `doctor`.
+    #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u64).range(10..=3_600))]
+    pub time_limit_s: u64,
+    /// The `cluster` executable to test, such as that of a release. Default: this build's.
+    #[arg(long, value_name = "BINARY")]
+    pub cluster: Option<PathBuf>,
+    /// Count the known faults of the product as violations.
+    #[arg(long)]
+    pub strict: bool,
+    /// Output directory, which is kept. With --seeds, it has a directory for each seed. Default: a temporary directory
+    /// that is kept only if the run fails.
+    #[arg(long)]
+    pub dir: Option<PathBuf>,
+    /// Maximum number of attempts. A run is repeated only if it was inconclusive: too little happened, or the machine
+    /// stalled for at least 10% of the time of each failure. Inconclusive runs keep their directories.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=10), conflicts_with = "dir")]
+    pub tries: u8,
+    /// Pass only if this rule, or one of several (`True,Settled`), is violated. Use it with an injected bug
+    /// (FLUX_SABOTAGE) to test the checkers.
+    #[arg(long, value_name = "RULE", value_delimiter = ',', conflicts_with = "seeds")]
+    pub expect_violation: Vec<String>,
+    /// Log commands and faults.
+    #[arg(long, short, conflicts_with = "seeds")]
     pub verbose: bool,
 }
 

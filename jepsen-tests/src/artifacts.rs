@@ -8,11 +8,12 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::checker::{Report, Violation, analyze, deploys, keys};
+use crate::checker::{Report, Violation, analyze, deploys, keys, site};
 use crate::deploy_log;
 use crate::files;
 use crate::history::{Episode, Error, History};
 use crate::nodelog::{LOG, NodeLog};
+use crate::site_log::{self, SiteLog};
 use crate::traffic::Traffic;
 use crate::transcript::Transcript;
 
@@ -89,6 +90,8 @@ pub struct Artifacts {
     traffic: Option<Traffic>,
     /// The records of a deploy test, if the run was one.
     deploys: Option<Vec<deploy_log::Event>>,
+    /// The records of a site test, if the run was one.
+    site: Option<SiteLog>,
     /// The records of the key workload, if the run had it.
     keys: Option<Vec<key_checker::Event>>,
     /// Violations found in the processes' logs and error responses.
@@ -99,7 +102,7 @@ pub struct Artifacts {
 
 impl Artifacts {
     /// Reads the history at `path` and the files next to it: `watch-*.jsonl`, `log-*.jsonl`, the traffic records,
-    /// `deploys.jsonl`, `keys.jsonl`, `cluster/*.log` and `seen.json`.
+    /// `deploys.jsonl`, `site.json`, `keys.jsonl`, `cluster/*.log` and `seen.json`.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let history = History::read(files::open(path)?)?;
         let dir = path.parent().unwrap_or(Path::new("."));
@@ -138,6 +141,7 @@ impl Artifacts {
             logs,
             traffic,
             deploys: deploy_log::read(dir)?,
+            site: site_log::read(dir)?,
             keys,
             reported,
             seen,
@@ -166,6 +170,11 @@ impl Artifacts {
         self.traffic.as_ref()
     }
 
+    /// The records of a site test, if the run was one.
+    pub(crate) fn site(&self) -> Option<&SiteLog> {
+        self.site.as_ref()
+    }
+
     /// Returns whether `node` has an unhealed disk fault, in which case its stored data may be in any state.
     pub fn has_unhealed_disk_fault(&self, node: &str) -> bool {
         disk_faults(&self.history, node).any(|fault| fault.healed.is_none())
@@ -173,9 +182,10 @@ impl Artifacts {
 
     /// Runs the checkers, and adds the violations from the processes' logs and the harness's observations.
     pub fn analyze(&self) -> Result<Report, Error> {
-        let mut report = match (&self.deploys, &self.keys) {
-            (Some(events), _) => deploys::analyze(&self.history, events),
-            (_, Some(events)) => keys::analyze(&self.history, events),
+        let mut report = match (&self.deploys, &self.keys, &self.site) {
+            (.., Some(log)) => site::analyze(&self.history, log),
+            (Some(events), ..) => deploys::analyze(&self.history, events),
+            (_, Some(events), _) => keys::analyze(&self.history, events),
             _ => analyze(&self.history, &self.transcripts, &self.logs, self.traffic.as_ref())?,
         };
         report.violations.extend(self.reported.iter().chain(&self.seen.violations).cloned());

@@ -15,7 +15,7 @@
 //! linear        S2                 compare-and-set keys are linearizable
 //! proxy         B1..B9             balancer pools, deliveries and responses
 //! deploys       P1 P2              confirmed drains and the disruption budget
-//! rollouts      P3 P4 P8           the versions that hosts run during and after a deploy
+//! site          Served ... P3 P8   what the clients and operators of a site saw
 //! keys          V1..V5             registers, their watches and locks, through `key_checker`
 //! append        S2                 lists of the append-only service agree
 //! availability  C1 C2 C3           a majority serves during faults, and all nodes afterwards
@@ -49,7 +49,7 @@ pub mod log;
 pub mod nodes;
 pub mod proxy;
 pub mod revisions;
-mod rollouts;
+pub mod site;
 #[cfg(test)]
 mod tests;
 pub mod watches;
@@ -148,6 +148,9 @@ pub struct Report {
     /// The counts of a deploy test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deploys: Option<deploys::Tally>,
+    /// The counts of a site test.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<site::Tally>,
     /// How much input each checker had.
     pub judged: CheckedCounts,
     /// Disjoint intervals in which the machine stalled, in nanoseconds since the start of the run.
@@ -211,6 +214,11 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verdict = if self.passed() { "passed" } else { "FAILED" };
+        if let Some(tally) = &self.site {
+            let (violations, missed) = (self.violation_count(), self.gates.len());
+            write!(f, "{verdict}: {} faults, {tally}; {violations} violations", self.faults)?;
+            return if missed == 0 { Ok(()) } else { write!(f, ", {missed} coverage requirements missed") };
+        }
         write!(
             f,
             "{verdict}: {} operations ({} ok at {}/s, {} failed, {} unknown), {} faults, \
@@ -294,6 +302,7 @@ pub fn analyze(
         uncovered,
         requests,
         deploys: None,
+        site: None,
         resolved,
         judged,
         stalls: Vec::new(),

@@ -10,9 +10,6 @@ use crate::history::Error;
 /// The file name, next to the history.
 pub const FILE: &str = "deploys.jsonl";
 
-/// Ends the label of a version that passes its health check, and fails every other request.
-pub(crate) const FAILS: &str = "-fails";
-
 /// One line of the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
@@ -40,50 +37,6 @@ pub enum Event {
     },
     /// The watch received a change. Changes are recorded in revision order.
     Change(Change),
-    /// A host was seen to run a copy of a version.
-    Started {
-        /// The host.
-        host: String,
-        /// The version.
-        version: String,
-    },
-    /// A host's copy of a version was seen to have exited.
-    Stopped {
-        /// The host.
-        host: String,
-        /// The version.
-        version: String,
-    },
-    /// A host began to drain its old version.
-    Replacement(Replacement),
-    /// A deploy was seen to have ended. The next one starts after this event.
-    Ended(Ended),
-}
-
-/// A host's replacement of its old version.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Replacement {
-    /// The host.
-    pub host: String,
-    /// The version that it stops.
-    pub old: String,
-    /// The version that it keeps.
-    pub new: String,
-    /// The promoted versions, from a linearizable read that began afterwards.
-    pub recorded: Vec<String>,
-}
-
-/// The result of a deploy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ended {
-    /// The deploy's id.
-    pub deploy: u64,
-    /// Whether the new version won.
-    pub promoted: bool,
-    /// The version that the hosts must run.
-    pub winner: String,
-    /// The hosts that the result named as vanished.
-    pub vanished: Vec<String>,
 }
 
 /// A request as the instance saw it.

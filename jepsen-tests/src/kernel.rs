@@ -1,17 +1,25 @@
 //! Direct system calls. This is the only module in the crate that uses `unsafe`.
-#![expect(unsafe_code, reason = "ioctls, prlimit and overriding C library functions have no safe interface")]
+#![expect(
+    unsafe_code,
+    reason = "ioctls, prlimit, pre_exec and overriding C library functions have no safe interface"
+)]
 
 use std::ffi::{c_int, c_short};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::Command;
 use std::ptr::{null, null_mut};
 
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::libc;
+use nix::sched::{CloneFlags, setns};
+use nix::sys::prctl::set_pdeathsig;
+use nix::sys::signal::Signal;
 
 pub mod machine;
 
@@ -59,6 +67,17 @@ pub(crate) fn open_tun(tun: &Path, name: &str) -> io::Result<File> {
     // `struct ifreq` through the pointer, which points at one that lives on this stack frame.
     unsafe { set_interface(file.as_raw_fd(), &interface) }?;
     Ok(file)
+}
+
+/// Makes `command` run in the network namespace whose file is `namespace`. The kernel kills the process when the thread
+/// that has spawned it ends, so that even a killed run leaves no process behind.
+pub(crate) fn confine(command: &mut Command, namespace: File) {
+    let confine = move || {
+        setns(&namespace, CloneFlags::CLONE_NEWNET)?;
+        Ok(set_pdeathsig(Signal::SIGKILL)?)
+    };
+    // SAFETY: the closure makes two system calls, and neither allocates nor takes a lock.
+    unsafe { command.pre_exec(confine) };
 }
 
 /// Limits the address space of process `pid` to `bytes`, or resets it to the hard limit. Existing mappings remain, and

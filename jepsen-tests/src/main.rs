@@ -18,16 +18,20 @@ use jepsen_tests::plan::nemesis::Profile;
 use jepsen_tests::plan::power_loss::Fs;
 use jepsen_tests::report::{page as page_of, power_loss};
 use jepsen_tests::run::{
-    Interrupted, PAGE, Settings, deploys, history_of, power, proxy, run, run_keys, run_script, temporary_dir,
+    Interrupted, PAGE, Settings, deploys, history_of, power, proxy, run, run_keys, run_script, site,
+    temporary_dir,
 };
 use jepsen_tests::upgrade::Totals;
 use tikv_jemallocator::Jemalloc;
 
 mod args;
+mod seeds;
 #[cfg(test)]
 mod tests;
 
-use args::{Args, Command, DeploysArgs, FsArg, PowerCutsArgs, ProxyArgs, RunArgs, SoakArgs, UpgradeArgs};
+use args::{
+    Args, Command, DeploysArgs, FsArg, PowerCutsArgs, ProxyArgs, RunArgs, SiteArgs, SoakArgs, UpgradeArgs,
+};
 
 /// The clients share the machine's cores with the nodes, and this allocator takes less CPU time.
 #[global_allocator]
@@ -35,8 +39,14 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 
 fn main() -> ExitCode {
     let command = Args::parse().command;
-    let reads_only = matches!(command, Command::Check { .. } | Command::Edn { .. });
-    if !reads_only && let Err(error) = cluster::internal::executable::prepare() {
+    let needs_cluster = !matches!(
+        command,
+        Command::Check { .. }
+            | Command::Edn { .. }
+            | Command::App(_)
+            | Command::Site(SiteArgs { cluster: Some(_), .. })
+    );
+    if needs_cluster && let Err(error) = cluster::internal::executable::prepare() {
         eprintln!("error: {error:#}");
         return ExitCode::FAILURE;
     }
@@ -44,6 +54,8 @@ fn main() -> ExitCode {
         Command::Run(args) => run_command(&args, std::env::args().collect()),
         Command::Proxy(args) => proxy_command(&args, std::env::args().collect()),
         Command::Deploys(args) => deploys_command(&args, std::env::args().collect()),
+        Command::Site(args) => site_command(&args, std::env::args().collect()),
+        Command::App(args) => app_command(&args),
         Command::PowerCuts(args) => power_cuts_command(&args),
         Command::Upgrade(args) => upgrade_command(&args),
         Command::Secure { dir } => secure_command(dir.as_deref()),
@@ -113,6 +125,52 @@ fn deploys_command(args: &DeploysArgs, argv: Vec<String>) -> anyhow::Result<bool
     conclude_tries(args.seed, args.dir.as_deref(), args.tries, &args.expect_violation, attempt)
 }
 
+/// `argv` is recorded in the history for `replay`.
+fn site_command(args: &SiteArgs, argv: Vec<String>) -> anyhow::Result<bool> {
+    let exe = args.cluster.clone().unwrap_or_else(cluster::internal::executable::path);
+    if let Some(count) = args.seeds {
+        let me = std::env::current_exe()?;
+        let command = |seed: u64| {
+            let mut command = std::process::Command::new(&me);
+            command.args([
+                "site",
+                &format!("--seed={seed}"),
+                &format!("--time-limit-s={}", args.time_limit_s),
+            ]);
+            command.arg("--cluster").arg(&exe).args(args.strict.then_some("--strict"));
+            match &args.dir {
+                Some(dir) => command.arg("--dir").arg(dir.join(format!("seed-{seed}"))),
+                None => command.arg(format!("--tries={}", args.tries)),
+            };
+            command
+        };
+        return Ok(seeds::run_all(
+            args.seed..args.seed.saturating_add(count.into()),
+            args.jobs.into(),
+            command,
+        ));
+    }
+    log_to_stderr(args.verbose);
+    let attempt = |dir: &Path| {
+        let settings = site::Settings {
+            seed: args.seed,
+            time_limit: Duration::from_secs(args.time_limit_s),
+            exe: exe.clone(),
+            is_strict: args.strict,
+            dir: dir.to_owned(),
+            git: git_commit(),
+            argv: argv.clone(),
+        };
+        runtime()?.block_on(site::run(&settings))
+    };
+    conclude_tries(args.seed, args.dir.as_deref(), args.tries, &args.expect_violation, attempt)
+}
+
+fn app_command(args: &site::app::Args) -> anyhow::Result<bool> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(site::app::serve(args))?;
+    Ok(true)
+}
+
 fn proxy_settings(args: &ProxyArgs, dir: &Path, argv: Vec<String>) -> proxy::Settings {
     proxy::Settings {
         seed: args.seed,
@@ -151,8 +209,12 @@ fn replay_command(file: &Path) -> anyhow::Result<bool> {
             (args.dir, args.verbose) = (None, true);
             deploys_command(args, argv)
         }
+        Command::Site(args) => {
+            (args.dir, args.verbose) = (None, true);
+            site_command(args, argv)
+        }
         _ => anyhow::bail!(
-            "{} was recorded by {argv:?}; only `run`, `proxy` and `deploys` can be replayed",
+            "{} was recorded by {argv:?}; only `run`, `proxy`, `deploys` and `site` can be replayed",
             file.display()
         ),
     }
@@ -436,6 +498,9 @@ fn edn_command(file: &Path) -> anyhow::Result<bool> {
 
 /// Prints violations, missed coverage requirements and, as the last line, the result.
 fn print_report(report: &Report) {
+    if let Some(tally) = report.site.as_ref().filter(|_| !report.passed()) {
+        println!("{}", tally.story.join("\n"));
+    }
     for violation in &report.violations {
         println!("violation {}: {}", violation.rule, violation.what);
     }

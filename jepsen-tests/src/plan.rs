@@ -5,6 +5,7 @@
 //! - [`links`], [`machines`]: the effects of faults on the network, clocks and fsync
 //! - [`power_loss`]: the cuts of the power-loss test
 //! - [`scenario`]: the scenarios of the proxy test
+//! - `site`: the hosts, commands and faults of the site test
 
 pub mod faults;
 pub mod links;
@@ -14,6 +15,7 @@ pub mod nemesis;
 pub mod power_loss;
 pub mod scenario;
 pub mod script;
+pub(crate) mod site;
 pub mod targets;
 #[cfg(test)]
 mod tests;

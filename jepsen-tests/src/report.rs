@@ -45,7 +45,12 @@ fn write_page(out: &mut String, artifacts: &Artifacts, report: &Report) -> fmt::
     calls(out, artifacts)?;
     requests(out, report)?;
     faults(out, artifacts)?;
-    watchers(out, artifacts)?;
+    match &report.site {
+        Some(tally) => {
+            write!(out, "<h2>Commands and faults</h2><pre>{}</pre>", Text(&tally.story.join("\n")))?
+        }
+        None => watchers(out, artifacts)?,
+    }
     out.push_str("</main></html>\n");
     Ok(())
 }

@@ -45,6 +45,7 @@ mod recording_client;
 mod resource_leaks;
 mod rest;
 mod security;
+pub mod site;
 mod stall_detector;
 mod stdout_pipe;
 #[cfg(test)]

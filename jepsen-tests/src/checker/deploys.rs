@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::{Findings, Report, coverage, nodes, rollouts};
+use super::{Findings, Report, coverage, nodes};
 use crate::deploy_log::{Change, Drain, Event, Request, State};
 use crate::history::{CheckedCounts, History};
 
@@ -49,7 +49,6 @@ pub fn analyze(history: &History, events: &[Event]) -> Report {
     let tally = check(events, &mut findings);
     let mut gates = coverage::missed(history, &[], 0, &CheckedCounts::default());
     gates.extend(missed(events, tally));
-    gates.extend(rollouts::check(events, &mut findings));
     Report {
         operations: 0,
         ok: 0,
@@ -63,6 +62,7 @@ pub fn analyze(history: &History, events: &[Event]) -> Report {
         resolved: nodes::Resolved::default(),
         requests: None,
         deploys: Some(tally),
+        site: None,
         judged: CheckedCounts::default(),
         stalls: Vec::new(),
         violations_more: findings.more.values().sum(),

@@ -45,6 +45,7 @@ pub(crate) fn analyze(history: &History, events: &[Event]) -> Report {
         resolved: nodes::Resolved::default(),
         requests: None,
         deploys: None,
+        site: None,
         judged,
         stalls: Vec::new(),
         violations_more: findings.more.values().sum(),

@@ -13,7 +13,6 @@ mod nodes;
 mod proxy;
 mod random;
 mod revisions;
-mod rollouts;
 mod script;
 mod watches;
 mod wgl;

@@ -34,6 +34,8 @@ pub struct Rule {
     pub reset: u8,
     /// The bandwidth limit. Packets that exceed a one-second buffer are dropped.
     pub bytes_per_s: Option<u32>,
+    /// Larger packets are dropped without notice, as on a path with a wrong MTU.
+    pub bytes_max: Option<usize>,
 }
 
 impl Rule {
@@ -49,6 +51,7 @@ impl Rule {
         corrupt: 0,
         reset: 0,
         bytes_per_s: None,
+        bytes_max: None,
     };
 
     /// Combines two rules, taking the worse value of each field.
@@ -64,6 +67,7 @@ impl Rule {
             corrupt: self.corrupt.max(other.corrupt),
             reset: self.reset.max(other.reset),
             bytes_per_s: [self.bytes_per_s, other.bytes_per_s].into_iter().flatten().min(),
+            bytes_max: [self.bytes_max, other.bytes_max].into_iter().flatten().min(),
         }
     }
 }
@@ -85,6 +89,7 @@ impl fmt::Display for Rule {
             share(self.corrupt, "corrupt"),
             share(self.reset, "reset"),
             self.bytes_per_s.map(|bytes| format!("{bytes} bytes/s")),
+            self.bytes_max.map(|bytes| format!("packets up to {bytes} bytes")),
         ];
         let said: Vec<String> = parts.into_iter().flatten().collect();
         f.write_str(if said.is_empty() { "nothing" } else { "" })?;

@@ -8,6 +8,7 @@ use super::Text;
 use crate::artifacts::Artifacts;
 use crate::checker::Violation;
 use crate::history::Kind;
+use crate::site_log::Client;
 use crate::traffic::Outcome;
 
 /// The width in SVG units. The browser scales it to fit.
@@ -107,7 +108,8 @@ fn last(artifacts: &Artifacts) -> u64 {
     let last_line = artifacts.history().lines.iter().map(|line| line.time()).max().unwrap_or_default();
     let last_request =
         artifacts.traffic().and_then(|traffic| traffic.requests.iter().map(|it| it.ended).max());
-    last_line.max(last_request.unwrap_or_default())
+    let last_of_site = artifacts.site().and_then(|log| log.requests.iter().map(|it| it.during.end).max());
+    last_line.max(last_request.or(last_of_site).unwrap_or_default())
 }
 
 /// Returns the fault intervals of each process. An unhealed fault lasts until `end`.
@@ -189,6 +191,12 @@ fn count_requests(artifacts: &Artifacts, scale: &Scale) -> BTreeMap<u64, Counts>
             Outcome::Mixed => 2,
         }] += 1;
     }
+    for request in
+        artifacts.site().iter().flat_map(|log| &log.requests).filter(|it| it.client != Client::Outsider)
+    {
+        counts.entry(request.during.start / scale.slice()).or_default()[usize::from(!request.is_served())] +=
+            1;
+    }
     counts
 }
 
@@ -262,7 +270,7 @@ fn marks(out: &mut String, scale: &Scale, seen: &[Mark<'_>], bottom: f64) -> fmt
     Ok(())
 }
 
-/// Derives a violation's time from the first `line N` or `N ms` in its message. `N ms before` and `N ms after` are
+/// Derives a violation's time from the first `line N`, `N ms` or `N.N s` in its message. `N ms before` and `N ms after` are
 /// durations and are skipped.
 pub(super) fn when(artifacts: &Artifacts, what: &str) -> Option<u64> {
     let words = what.split(|char: char| char.is_whitespace() || ",():;".contains(char));
@@ -274,6 +282,7 @@ pub(super) fn when(artifacts: &Artifacts, what: &str) -> Option<u64> {
         }
         [_, "ms", "before" | "after"] => None,
         [number, "ms", _] => Some(number.parse::<u64>().ok()? * 1_000_000),
+        [number, "s", _] if number.contains('.') => Some((number.parse::<f64>().ok()? * 1e9) as u64),
         _ => None,
     })
 }

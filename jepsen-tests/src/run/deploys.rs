@@ -4,8 +4,6 @@
 //! deployer      restarts one instance repeatedly
 //! faults        plans and injects the faults
 //! requests      the instances' HTTP servers, and the clients of the balancers
-//! rollouts      deploys versions of a second service
-//! supervisors   the `registryctl run` processes of that service
 //! ```
 
 use std::fs::File;
@@ -19,7 +17,6 @@ use anyhow::Context as _;
 use cluster::{Cluster, Kind, Options, Ports};
 use flux::{Client, EventKind, Instance, SettingsChange, Status, Update};
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
@@ -38,8 +35,6 @@ use crate::plan;
 mod deployer;
 mod faults;
 mod requests;
-mod rollouts;
-mod supervisors;
 
 use faults::Fault;
 
@@ -59,8 +54,6 @@ pub struct Settings {
 }
 
 const SERVICE: &str = "web";
-/// The host in the requests for the second service.
-const SECOND_HOST: &str = "app.test";
 const BALANCERS: usize = 2;
 const CLIENTS_PER_BALANCER: usize = 4;
 /// Five deployers compete for two slots, so most drains wait for the budget.
@@ -122,13 +115,7 @@ async fn run_and_check(settings: &Settings) -> anyhow::Result<Report> {
     let history = dir.join(HISTORY);
     anyhow::ensure!(!history.exists(), "{} exists already; choose another directory", history.display());
     let config = std::path::absolute(dir.join("balancer.yaml"))?;
-    let second = supervisors::SERVICE;
-    std::fs::write(
-        &config,
-        format!(
-            "routes: [{{ match: {{ host: {SECOND_HOST} }}, service: {second} }}, {{ service: {SERVICE} }}]\n"
-        ),
-    )?;
+    std::fs::write(&config, format!("routes: [{{ service: {SERVICE} }}]\n"))?;
     let options = Options {
         nodes: 3,
         balancers: BALANCERS,
@@ -192,8 +179,6 @@ async fn drive(
             let load = requests::send(spec.name.clone(), http.clone(), plan::rng(seed, &name), stop.clone());
             workers.push(spawn_worker(name, load));
         }
-        let visitor = requests::visit(http.clone(), SECOND_HOST, stop.clone());
-        workers.push(spawn_worker(format!("the visitor of {}", spec.name), visitor));
         balancers.push(spec.name.clone());
     }
     log.add(Event::Setup { min_ready: MIN_READY, balancers: balancers.clone() });
@@ -206,31 +191,13 @@ async fn drive(
         instances.push(Instance::new(SERVICE, "127.0.0.1", listener.local_addr()?.port()).id(&id).ttl(TTL));
         workers.push(spawn_worker(id.clone(), requests::serve(listener, id, log.clone(), stop.clone())));
     }
-    let mut hosts = supervisors::start(cluster)?;
-    let replacements = rollouts::record_replacements(client.clone(), log.clone(), stop.clone());
-    workers.push(spawn_worker("the watcher of versions".into(), replacements));
-    let open = async {
-        tokio::join!(
-            Box::pin(deployer::open(client, &instances, log)),
-            Box::pin(rollouts::open(client, &mut hosts, log))
-        )
-    };
-    let opened = timeout(READY_WITHIN, open).await;
-    opened.context("the scripted drains and the deploy before the first fault did not end")?;
+    let opened = timeout(READY_WITHIN, Box::pin(deployer::open(client, &instances, log))).await;
+    opened.context("the scripted drains before the first fault did not end")?;
     for instance in instances {
         let (name, rng) = (format!("the deployer of {}", instance.id), plan::rng(seed, &instance.id));
         let deploy = deployer::run(client.clone(), instance, rng, log.clone(), stop_deploying.clone());
         deployers.push(spawn_worker(name, deploy));
     }
-    let (give_back, returned) = oneshot::channel();
-    let versions = {
-        let (client, log, stop) = (client.clone(), log.clone(), stop_deploying.clone());
-        async move {
-            rollouts::deploy(&client, &mut hosts, &log, &stop).await;
-            drop(give_back.send(hosts));
-        }
-    };
-    deployers.push(spawn_worker("the deployer of versions".into(), versions));
 
     sleep(WARM_UP).await;
     let rng = plan::rng(seed, "targets");
@@ -238,19 +205,10 @@ async fn drive(
     // Each deployer finishes its restart under load. One that cannot is reported as C3.
     stop_deploying.cancel();
     let deployed = join_workers(deployers).await;
-    let settled = match returned.await {
-        Ok(mut hosts) => Box::pin(rollouts::close(client, &mut hosts, log)).await,
-        Err(_) => Ok(()), // `deployed` has the reason
-    };
     stop.cancel();
     let finished = join_workers(workers).await;
     Ok(match injected.context("the nemesis failed") {
-        Ok(()) => vec![
-            deployed,
-            settled,
-            finished,
-            cluster.wait_ready().await.context("not all processes recovered"),
-        ],
+        Ok(()) => vec![deployed, finished, cluster.wait_ready().await.context("not all processes recovered")],
         // A fault may still be active, which would explain a worker that hangs.
         failed => vec![failed],
     })

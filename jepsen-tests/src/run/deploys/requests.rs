@@ -47,18 +47,6 @@ pub(super) async fn send(balancer: String, url: String, mut rng: fastrand::Rng, 
     }
 }
 
-/// Sends GET requests for `host` to the balancer at `url` until `stop`, so that its deploys have counts to judge.
-pub(super) async fn visit(url: String, host: &str, stop: CancellationToken) {
-    let client: Client<HttpConnector, Full<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
-    while !stop.is_cancelled() {
-        let request = http::Request::get(&url).header(http::header::HOST, host).body(Full::default());
-        if let Ok(response) = client.request(request.expect("the request is valid")).await {
-            drop(response.into_body().collect().await);
-        }
-        sleep(PAUSE).await;
-    }
-}
-
 /// Accepts connections for `instance` until `stop`.
 pub(super) async fn serve(listener: TcpListener, instance: String, log: Log, stop: CancellationToken) {
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {

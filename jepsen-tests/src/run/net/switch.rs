@@ -150,6 +150,9 @@ impl Line {
     /// Returns the arrival time of a packet sent at `now`, or `None` if it is dropped.
     fn due(&mut self, now: Duration, bytes: usize, old: bool) -> Option<Duration> {
         let rule = self.rule;
+        if rule.bytes_max.is_some_and(|max| bytes > max) {
+            return None;
+        }
         if rule.cut || rule.silent && old || self.draws(rule.loss) || self.queued >= QUEUE_PACKETS_MAX {
             return None;
         }

@@ -205,6 +205,12 @@ fn truncated_packets_do_not_panic() {
     while switch.give(Duration::MAX).is_some() {}
 }
 
+#[test]
+fn only_large_packets_are_lost_on_a_path_with_a_wrong_mtu() {
+    let arrivals = |bytes_max| sent(1, Rule { bytes_max: Some(bytes_max), ..Rule::default() }, 3, MS).len();
+    assert_eq!([arrivals(numbered(0).len()), arrivals(numbered(0).len() - 1)], [3, 0]);
+}
+
 fn rules() -> impl Strategy<Value = Rule> {
     let share = || 0_u8..=60;
     let shares = (share(), share(), share(), share());

@@ -1,0 +1,186 @@
+//! Checks a site test by what its users saw.
+//!
+//! ```text
+//! served      Served           failed requests, and the excuses for them
+//! settings    True, Private    responses that contradict the operator's settings
+//! releases    True, P3, P8     copies and responses that contradict the result of a deploy
+//! settled     Settled          differences from the registry after the faults
+//! diagnosed   Diagnosed        wrong results of `doctor`
+//! model                        what a balancer can know at a given time
+//! ```
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::Serialize;
+
+use super::{Findings, Report, coverage, nodes};
+use crate::history::{CheckedCounts, History};
+use crate::site_log::{Action, At, Client, Command, Effect, SECOND, Service, SiteLog};
+
+mod diagnosed;
+mod model;
+mod releases;
+mod served;
+mod settings;
+mod settled;
+#[cfg(test)]
+mod tests;
+mod verdicts;
+
+pub(crate) use diagnosed::unfounded_problems;
+pub(crate) use settled::{differences, may_be_drained, may_be_paused};
+use verdicts::Verdicts;
+pub use verdicts::{Excuse, Expected};
+
+/// The counts of a site test.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Tally {
+    /// The commands that the operators ran.
+    pub commands: u64,
+    /// The commands that exited with 0.
+    pub succeeded: u64,
+    /// The requests of all clients.
+    pub requests: u64,
+    /// The failed requests that do not violate Served.
+    pub excused: BTreeMap<Excuse, u64>,
+    /// How often each known fault of the product was seen.
+    pub expected: BTreeMap<Expected, u64>,
+    /// The seed, the site, and one line for each command and fault.
+    pub story: Vec<String>,
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { commands, succeeded, requests, excused, expected, .. } = self;
+        write!(f, "{commands} commands ({succeeded} succeeded), {requests} requests")?;
+        if !excused.is_empty() {
+            write!(f, ", excused: {excused:?}")?;
+        }
+        if !expected.is_empty() {
+            write!(f, ", expected failures: {expected:?}")?;
+        }
+        Ok(())
+    }
+}
+
+/// The history of such a run contains only faults.
+pub(crate) fn analyze(history: &History, log: &SiteLog) -> Report {
+    let Verdicts { findings: Findings { list, more }, excused, expected, .. } = check(log);
+    let mut gates = coverage::missed(history, &[], 0, &CheckedCounts::default());
+    gates.extend(missed(log));
+    let tally = Tally {
+        commands: log.commands.len() as u64,
+        succeeded: log.commands.iter().filter(|command| command.has_succeeded()).count() as u64,
+        requests: log.requests.len() as u64,
+        excused,
+        expected,
+        story: story(history.header.seed, log),
+    };
+    Report {
+        operations: 0,
+        ok: 0,
+        ok_per_second: 0,
+        failed: 0,
+        unknown: 0,
+        faults: history.episodes().len() as u64,
+        watchers: 0,
+        revisions: 0,
+        uncovered: 0,
+        resolved: nodes::Resolved::default(),
+        requests: None,
+        deploys: None,
+        site: Some(tally),
+        judged: CheckedCounts::default(),
+        stalls: Vec::new(),
+        violations_more: more.values().sum(),
+        violations: list,
+        gates,
+    }
+}
+
+fn check(log: &SiteLog) -> Verdicts {
+    let mut verdicts = Verdicts::new(log.is_strict);
+    let harmed = served::check(log, &mut verdicts);
+    settings::check(log, &mut verdicts);
+    releases::check(log, &mut verdicts);
+    settled::check(log, &mut verdicts);
+    diagnosed::check(log, &harmed, &mut verdicts);
+    verdicts
+}
+
+/// Returns a message for each coverage requirement that the run missed. A healthy run has several times as much.
+fn missed(log: &SiteLog) -> Vec<String> {
+    let seconds = ((log.turmoil.end - log.turmoil.start) / SECOND) as usize;
+    let commands = || log.commands.iter().filter(|command| command.during.start >= log.turmoil.start);
+    let deploys = commands().filter(|command| command.deploy.is_some()).count();
+    let settings = commands().filter(|it| matches!(it.action, Action::Set(..)) && it.has_succeeded()).count();
+    let refused = log.requests.iter().filter(|it| it.client == Client::Outsider && it.copy.is_none()).count();
+    let mut counts = vec![
+        ("commands ran".to_owned(), commands().count(), seconds / 15),
+        ("deploys ended".to_owned(), deploys, Service::ALL.len() + seconds / 120),
+        ("settings were changed".to_owned(), settings, seconds / 100),
+        ("requests of outsiders were refused".to_owned(), refused, seconds / 4),
+        ("writes were acknowledged".to_owned(), log.writes.iter().filter(|it| it.is_acknowledged).count(), 1),
+        (
+            "runs of doctor ended".to_owned(),
+            log.diagnoses.iter().filter(|it| it.exit.is_some()).count(),
+            1 + seconds / 40,
+        ),
+        ("surveys followed the faults".to_owned(), log.survey.iter().count(), 1),
+    ];
+    for balancer in 1..=log.layout.hosts {
+        for service in Service::ALL {
+            let of_both = log
+                .requests
+                .iter()
+                .filter(|it| it.balancer == balancer && it.page.service() == Some(service));
+            let served = of_both.filter(|request| request.is_served()).count();
+            counts.push((
+                format!("requests for {service} were served by balancer-{balancer}"),
+                served,
+                seconds / 8,
+            ));
+        }
+    }
+    let too_few = counts.into_iter().filter(|(_, count, min)| count < min);
+    let mut missed: Vec<String> =
+        too_few.map(|(what, count, min)| format!("{count} {what}, under {min}")).collect();
+    // A rewind makes the revision invalid that a command is waiting for.
+    let meets_rewind = |command: &Command| {
+        let mut rewinds = log.faults.iter().filter(|fault| matches!(fault.effect, Effect::Rewind { .. }));
+        rewinds.any(|fault| model::overlap(&fault.during, &command.during))
+    };
+    let invalid = log.commands.iter().filter(|command| command.exit == Some(2) && !meets_rewind(command));
+    missed.extend(
+        invalid.map(|command| format!("the arguments of {command} are invalid: {}", command.message)),
+    );
+    missed
+}
+
+/// Lists the commands and faults in the order in which they began.
+fn story(seed: u64, log: &SiteLog) -> Vec<String> {
+    let mut lines: Vec<(u64, String)> = Vec::new();
+    for fault in &log.faults {
+        let copied = match fault.effect {
+            Effect::Rewind { copied, .. } => format!(" to the data of {}", At(copied)),
+            _ => String::new(),
+        };
+        lines.push((
+            fault.during.start,
+            format!("FAULT {}{copied}, until {}", fault.effect, At(fault.during.end)),
+        ));
+    }
+    for command in log.commands.iter().filter(|command| command.during.start >= log.turmoil.start) {
+        let end = command.exit.map_or("was killed".to_owned(), |code| format!("exited with {code}"));
+        let line = format!("{command} {end} at {} {}", At(command.during.end), command.message);
+        lines.push((command.during.start, line.trim_end().to_owned()));
+    }
+    for edit in log.edits.iter().filter(|edit| edit.generation > 0) {
+        let crashes = if edit.crashes { ", which make it crash" } else { "" };
+        lines.push((edit.at, format!("{} gets the variables {}{crashes}", edit.service, edit.generation)));
+    }
+    lines.sort();
+    let lines = lines.into_iter().map(|(at, line)| format!("{:>8}  {line}", At(at).to_string()));
+    std::iter::once(format!("seed {seed}: {}", log.layout)).chain(lines).collect()
+}

@@ -1,0 +1,80 @@
+//! Diagnosed: `doctor` fails while users are harmed, and passes on a healthy site.
+
+use std::ops::Range;
+
+use super::model::overlap;
+use super::settled::differences;
+use super::verdicts::Verdicts;
+use crate::site_log::{At, Client, Diagnosis, Flaw, Problem, Request, Role, SECOND, Service, SiteLog};
+
+/// `doctor` must notice failures that have lasted this long.
+const PATIENCE: u64 = 30 * SECOND;
+/// Requests count as failing while a quarter of them fail in each period of this length.
+const SLICE: u64 = 5 * SECOND;
+/// `doctor` reports the failed requests of the last minute, which the balancers report with some delay.
+const TRAFFIC_MEMORY: u64 = 90 * SECOND;
+
+/// `harmed` are the failed requests that the operator has not ordered to fail.
+pub(super) fn check(log: &SiteLog, harmed: &[&Request], verdicts: &mut Verdicts) {
+    let mut clean = log.diagnoses.iter().filter(|it| it.exit == Some(0) && it.during.start >= PATIENCE);
+    let overlooked = clean.find_map(|diagnosis| {
+        let period = diagnosis.during.start - PATIENCE..diagnosis.during.end;
+        Some((
+            diagnosis,
+            failing_writes(log, &period).or_else(|| failing_requests(log, harmed, &period))?,
+            period,
+        ))
+    });
+    if let Some((diagnosis, what, period)) = overlooked {
+        let what = format!(
+            "at {}, doctor exited with 0, although {what} had failed for 30 s",
+            At(diagnosis.during.end)
+        );
+        verdicts.report("Diagnosed", None, Some(period), what);
+    }
+    let Some(survey) = log.survey.as_ref().filter(|survey| differences(log, survey).is_empty()) else {
+        return;
+    };
+    let Some(last) = log.diagnoses.last().filter(|last| last.during.start >= survey.at) else { return };
+    for Problem { check, message, .. } in unfounded_problems(log, last) {
+        let what = format!(
+            "at {}, doctor reported a problem of a settled site: {check}: {message}",
+            At(last.during.end)
+        );
+        verdicts.report("Diagnosed", None, Some(log.turmoil.end..last.during.end), what);
+    }
+}
+
+/// Returns the problems that `doctor` must not report for a settled site.
+pub(crate) fn unfounded_problems<'a>(log: &SiteLog, diagnosis: &'a Diagnosis) -> Vec<&'a Problem> {
+    // A balancer also counts the failed attempts that it has hidden from its clients.
+    let recently = diagnosis.during.start.saturating_sub(TRAFFIC_MEMORY)..diagnosis.during.end;
+    let mut broken = log.copies.iter().filter(|copy| copy.has_crashed || Flaw::breaks(&copy.version));
+    let may_have_failed = log.faults.iter().any(|fault| overlap(&fault.during, &recently))
+        || broken.any(|copy| copy.ended.is_none_or(|ended| ended > recently.start));
+    diagnosis.problems.iter().filter(|problem| problem.check != "traffic" || !may_have_failed).collect()
+}
+
+/// The writes that surround the period must have failed too, so that the failure covers all of it.
+fn failing_writes(log: &SiteLog, period: &Range<u64>) -> Option<String> {
+    let first = log.writes.iter().rposition(|write| write.during.start <= period.start)?;
+    let last = log.writes.iter().position(|write| write.during.end >= period.end)?;
+    log.writes.get(first..=last)?.iter().all(|write| !write.is_acknowledged).then(|| "all writes".to_owned())
+}
+
+fn failing_requests(log: &SiteLog, harmed: &[&Request], period: &Range<u64>) -> Option<String> {
+    let mut pairs =
+        (1..=log.layout.hosts).flat_map(|balancer| Service::ALL.map(|service| (balancer, service)));
+    let (balancer, service) = pairs.find(|(balancer, service)| {
+        (period.start..period.end).step_by(SLICE as usize).all(|start| {
+            let is_such = |it: &Request| {
+                (it.balancer, it.page.service()) == (*balancer, Some(*service))
+                    && it.client != Client::Outsider
+                    && (start..start + SLICE).contains(&it.during.end)
+            };
+            let failed = harmed.iter().filter(|it| is_such(it)).count();
+            failed > 0 && failed * 4 >= log.requests.iter().filter(|it| is_such(it)).count()
+        })
+    })?;
+    Some(format!("the requests for {service} at {}", Role::Balancer(balancer)))
+}

@@ -1,0 +1,179 @@
+//! What a part of the site can know at a given time, and which settings may then be in force there.
+//!
+//! The model follows causes instead of tight deadlines: a change need not arrive while a fault may be in its way.
+
+use std::ops::Range;
+
+use crate::site_log::{
+    Action, Command, Effect, NEVER, Role, SECOND, Service, Setting, SiteLog, State, Survey,
+};
+
+/// The time for a change to reach a balancer while nothing is wrong. It takes milliseconds on an idle machine.
+pub(super) const PROPAGATION: u64 = 5 * SECOND;
+/// The time after a fault for an election, for TCP's retransmissions and for the pauses between a client's attempts.
+const RECOVERY: u64 = 20 * SECOND;
+
+pub(super) fn overlap(one: &Range<u64>, other: &Range<u64>) -> bool {
+    one.start <= other.end && other.start <= one.end
+}
+
+/// Returns whether the fault may keep `role` from working with the registry.
+pub(super) fn separates(effect: &Effect, role: Role) -> bool {
+    let matters = |it: Role| it == role || it.is_node();
+    match effect {
+        Effect::Links(_, links) => links.iter().any(|(from, to)| matters(*from) && matters(*to)),
+        Effect::KillCopies(..) => false,
+        _ => effect.roles().into_iter().any(matters),
+    }
+}
+
+/// Returns the time by which news of the time `since` must have passed between `roles` and the registry. Without
+/// faults, that takes `usual`.
+pub(super) fn caught_up(log: &SiteLog, roles: &[Role], since: u64, usual: u64) -> u64 {
+    let in_the_way =
+        log.faults.iter().filter(|fault| roles.iter().any(|role| separates(&fault.effect, *role)));
+    in_the_way.fold(since + usual, |time, fault| match fault.during.start <= time {
+        true => time.max(fault.during.end + RECOVERY),
+        false => time,
+    })
+}
+
+/// Returns the time at which the replacement that `command` began is known to have ended.
+pub(super) fn concluded(log: &SiteLog, service: Service, command: &Command) -> u64 {
+    if command.was_refused() {
+        return command.during.end;
+    }
+    let mut later =
+        log.commands.iter().filter(|it| it.replaces(service) && it.during.start >= command.during.start);
+    let end = later.find(|it| it.deploy.is_some()).map(|it| it.during.end);
+    let is_idle =
+        |survey: &&Survey| survey.services.iter().any(|it| it.service == service && !it.is_deploying);
+    end.or(log.survey.as_ref().filter(is_idle).map(|survey| survey.at)).unwrap_or(NEVER)
+}
+
+/// Returns whether `command` may stop the old copies before the new ones start.
+pub(super) fn stops_first(log: &SiteLog, service: Service, command: &Command) -> bool {
+    let inherits = || {
+        let mut earlier = log.commands.iter().filter(|it| it.during.start < command.during.start);
+        earlier.any(|it| it.replaces(service) && it.has("--stop-first"))
+    };
+    command.replaces(service)
+        && (log.layout.placement(service).stops_first
+            || command.has("--stop-first")
+            || command.deploy.as_ref().map_or_else(
+                || command.action == Action::Rollback(service) && inherits(),
+                |deploy| deploy.stops_first,
+            ))
+}
+
+/// The settings of one service, as one role may see them at some moment of a period.
+#[derive(Clone)]
+pub(super) struct View<'a> {
+    pub log: &'a SiteLog,
+    pub service: Service,
+    /// A balancer, or the operator for the registry itself.
+    pub observer: Role,
+    pub during: Range<u64>,
+}
+
+/// The values that a setting may have.
+pub(super) struct Possible<'a, T> {
+    pub values: Vec<T>,
+    /// The last command whose effect must hold.
+    pub basis: Option<&'a Command>,
+}
+
+impl<'a> View<'a> {
+    pub fn states(&self) -> Possible<'a, State> {
+        self.possible(State::Running, |it| if let Setting::State(state) = it { Some(state) } else { None })
+    }
+
+    pub fn limits(&self) -> Possible<'a, u32> {
+        self.possible(0, |it| if let Setting::Limit(limit) = it { Some(limit) } else { None })
+    }
+
+    /// Returns whether an instance on `host` may be drained.
+    pub fn may_be_drained(&self, host: u8) -> bool {
+        let is_up = |setting| match setting {
+            Setting::Status { host: it, is_up, .. } if it == host => Some(is_up),
+            _ => None,
+        };
+        self.possible(true, is_up).values.contains(&false)
+    }
+
+    /// Returns the values of the setting that `pick` selects. A restore may bring back an older one.
+    pub fn possible<T: Copy>(&self, initial: T, pick: impl Fn(Setting) -> Option<T>) -> Possible<'a, T> {
+        self.possible_after(|_| true, initial, pick)
+    }
+
+    /// Like [`Self::possible`], but only the restores that `counts` accepts may change the setting.
+    pub fn possible_after<T: Copy>(
+        &self,
+        counts: impl Fn(&Command) -> bool,
+        initial: T,
+        pick: impl Fn(Setting) -> Option<T>,
+    ) -> Possible<'a, T> {
+        let write = |command: &'a Command| match command.action {
+            Action::Set(service, setting) if service == self.service && !command.was_refused() => {
+                pick(setting).map(|value| (value, command))
+            }
+            _ => None,
+        };
+        let writes: Vec<(T, &Command)> = self.log.commands.iter().filter_map(write).collect();
+        let in_force =
+            |at: u64| writes.iter().rposition(|(_, it)| it.has_succeeded() && self.applied(it) <= at);
+        let mut last = in_force(self.during.start);
+        for (saved, returned) in self.returns(counts).into_iter().rev() {
+            if last.is_none_or(|last| writes[last].1.during.start <= returned) {
+                last = last.min(in_force(saved));
+            }
+        }
+        let basis = last.map(|last| writes[last].1);
+        // The request of a command that was killed or timed out may still be on its way.
+        let may_be_late = |command: &Command| {
+            let landed = caught_up(self.log, &[Role::Operator], command.during.end, SECOND);
+            !command.has_succeeded() && basis.is_some_and(|basis| basis.during.start < landed)
+        };
+        let others = writes.iter().enumerate().filter(|(index, (_, command))| {
+            command.during.start <= self.during.end && (Some(*index) > last || may_be_late(command))
+        });
+        let first = last.map_or(initial, |last| writes[last].0);
+        Possible {
+            values: std::iter::once(first).chain(others.map(|(_, (value, _))| *value)).collect(),
+            basis,
+        }
+    }
+
+    /// The time from which the effect of a successful command must hold at the observer.
+    fn applied(&self, command: &Command) -> u64 {
+        let is_confirmed = command.has("--wait") && !command.named.contains(&self.observer);
+        match is_confirmed || self.observer == Role::Operator {
+            true => command.during.end,
+            false => caught_up(self.log, &[self.observer], command.during.end, PROPAGATION),
+        }
+    }
+
+    /// Lists the returns to older data that concern the observer, oldest first. Each is the time of the data, and the
+    /// time after which a command is safe from the return.
+    fn returns(&self, counts: impl Fn(&Command) -> bool) -> Vec<(u64, u64)> {
+        let mut returns = Vec::new();
+        for fault in self.log.faults.iter().filter(|fault| fault.during.start <= self.during.end) {
+            let Effect::Rewind { roles, copied } = &fault.effect else { continue };
+            let is_registry =
+                roles.iter().filter(|role| role.is_node()).count() > usize::from(self.log.layout.nodes / 2);
+            let is_behind = roles.contains(&self.observer)
+                && self.during.start < caught_up(self.log, &[self.observer], fault.during.end, PROPAGATION);
+            if is_registry || is_behind {
+                returns.push((*copied, fault.during.end));
+            }
+        }
+        for command in self.log.commands.iter().filter(|it| it.during.start <= self.during.end && counts(it))
+        {
+            if let Action::Restore { saved } = command.action {
+                returns.push((saved, command.during.end));
+            }
+        }
+        returns.sort_by_key(|(_, returned)| *returned);
+        returns
+    }
+}

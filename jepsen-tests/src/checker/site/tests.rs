@@ -1,0 +1,428 @@
+//! Records of a site with two hosts, each of which shows one violation or one excuse. Times are in seconds.
+
+use std::ops::Range;
+
+use super::{check, missed};
+use crate::site_log::Service::{Pay, Web};
+use crate::site_log::{
+    Access, Action, BalancerView, Client, Command, Damage, Deploy, Diagnosis, Edit, Effect, Fault, Host,
+    Instance, Layout, Page, Placement, Problem, Process, Request, Role, SECOND, Service, ServiceView,
+    Setting, SiteLog, State, Survey, Write,
+};
+
+const ADMIN: Page = Page::Guarded(Web);
+/// The indexes of the first copies: `web` on both hosts, and `pay` on the first.
+const WEB_1: usize = 0;
+const WEB_2: usize = 1;
+const PAY: usize = 2;
+
+fn time(seconds: Range<u64>) -> Range<u64> {
+    seconds.start * SECOND..seconds.end * SECOND
+}
+
+#[derive(Clone)]
+struct Site(SiteLog);
+
+impl Site {
+    /// A healthy site, in which `/admin` has the policy and `pay` is internal.
+    fn new() -> Self {
+        let placement = |service, hosts| Placement { service, hosts, copies: 1, stops_first: false };
+        let layout = Layout {
+            hosts: 2,
+            nodes: 1,
+            is_plain: false,
+            placements: vec![placement(Web, 2), placement(Pay, 1)],
+        };
+        let site = Self(SiteLog { layout, turmoil: time(5..200), ..SiteLog::default() });
+        let site = site.copy(Web, 1, "v1", 0).copy(Web, 2, "v1", 0).copy(Pay, 1, "v1", 0);
+        site.set(1, Web, Setting::Access(Access::Allowed)).set(1, Pay, Setting::Internal(true))
+    }
+
+    fn copy(mut self, service: Service, host: Host, version: &str, started: u64) -> Self {
+        let (port, version, started) = (self.0.copies.len() as u16, version.to_owned(), started * SECOND);
+        let copy = Process {
+            service,
+            host,
+            port,
+            pid: 0,
+            version,
+            generation: 0,
+            started,
+            ended: None,
+            has_crashed: false,
+        };
+        self.0.copies.push(copy);
+        self
+    }
+
+    fn stop(mut self, copy: usize, at: u64) -> Self {
+        self.0.copies[copy].ended = Some(at * SECOND);
+        self
+    }
+
+    fn crash(mut self, copy: usize, at: u64) -> Self {
+        self.0.copies[copy].has_crashed = true;
+        self.stop(copy, at)
+    }
+
+    fn fault(mut self, seconds: Range<u64>, effect: Effect) -> Self {
+        self.0.faults.push(Fault { effect, during: time(seconds) });
+        self
+    }
+
+    fn cut(self, seconds: Range<u64>, from: Role, to: Role) -> Self {
+        self.fault(seconds, Effect::Links(Damage::Cut, vec![(from, to)]))
+    }
+
+    /// Adds a command that exits with 0.
+    fn command(mut self, seconds: Range<u64>, action: Action, line: &str) -> Self {
+        let (words, during) = (line.split(' ').map(str::to_owned).collect(), time(seconds));
+        let command = Command {
+            action,
+            words,
+            during,
+            exit: Some(0),
+            named: Vec::new(),
+            deploy: None,
+            message: String::new(),
+        };
+        self.0.commands.push(command);
+        self
+    }
+
+    fn amend(mut self, change: impl FnOnce(&mut Command)) -> Self {
+        change(self.0.commands.last_mut().unwrap());
+        self
+    }
+
+    fn set(self, at: u64, service: Service, setting: Setting) -> Self {
+        self.command(at..at + 1, Action::Set(service, setting), "set --wait")
+    }
+
+    /// Adds a command whose result is the promotion of `to`, two seconds before its end.
+    fn promote(self, seconds: Range<u64>, action: Action, line: &str, (from, to): (&str, &str)) -> Self {
+        let (began, promoted) = (seconds.start * SECOND, Some((seconds.end - 2) * SECOND));
+        let is_restart = action == Action::Restart(Web);
+        let deploy =
+            Deploy { from: from.into(), to: to.into(), began, promoted, is_restart, ..Deploy::default() };
+        self.command(seconds, action, line).amend(|command| command.deploy = Some(deploy))
+    }
+
+    /// Both hosts replace v1 with the copies 3 and 4 between 30 s and 40 s.
+    fn deployed(self, version: &str, line: &str) -> Self {
+        let site = self.copy(Web, 1, version, 31).copy(Web, 2, version, 32).stop(WEB_1, 39).stop(WEB_2, 39);
+        let action = if version == "v1" { Action::Restart(Web) } else { Action::Deploy(Web) };
+        site.promote(30..40, action, line, ("v1", version))
+    }
+
+    /// Adds a GET through the first balancer, which takes no time.
+    fn request(mut self, at: u64, (client, page): (Client, Page), status: u16, copy: Option<usize>) -> Self {
+        let (during, status) = (time(at..at), Some(status));
+        let request = Request {
+            balancer: 1,
+            client,
+            page,
+            is_post: false,
+            during,
+            status,
+            copy,
+            in_flight: 1,
+            error: String::new(),
+        };
+        self.0.requests.push(request);
+        self
+    }
+
+    fn served(self, at: u64, copy: usize) -> Self {
+        self.request(at, (Client::Allowed, Page::Front), 200, Some(copy))
+    }
+
+    fn failed(self, at: u64) -> Self {
+        self.request(at, (Client::Allowed, Page::Front), 503, None)
+    }
+
+    fn intruded(self, at: u64, page: Page, copy: usize) -> Self {
+        self.request(at, (Client::Outsider, page), 200, Some(copy))
+    }
+
+    fn such_that(mut self, change: impl FnOnce(&mut Request)) -> Self {
+        change(self.0.requests.last_mut().unwrap());
+        self
+    }
+
+    fn lasting(self, seconds: u64) -> Self {
+        self.such_that(|request| request.during.end += seconds * SECOND)
+    }
+
+    fn doctor(mut self, at: u64, checks: &[&str]) -> Self {
+        let problem = |check: &&str| Problem {
+            check: (*check).to_owned(),
+            message: String::new(),
+            remedy: String::new(),
+        };
+        let (exit, problems) = (Some(i32::from(!checks.is_empty())), checks.iter().map(problem).collect());
+        self.0.diagnoses.push(Diagnosis { during: time(at..at), exit, problems });
+        self
+    }
+
+    /// Adds a survey at 210 s that shows the first copies everywhere, apart from `change`.
+    fn surveyed(mut self, change: impl FnOnce(&mut Survey)) -> Self {
+        let instance = |it: &Process| Instance {
+            id: it.port.to_string(),
+            service: it.service,
+            host: it.host,
+            port: it.port,
+            is_up: true,
+        };
+        let instances: Vec<Instance> = self.0.copies[..=PAY].iter().map(instance).collect();
+        let known: Vec<(String, bool)> = instances.iter().map(|it| (it.id.clone(), true)).collect();
+        let view = |service| ServiceView {
+            service,
+            version: "v1".into(),
+            standby: String::new(),
+            is_deploying: false,
+            is_paused: false,
+        };
+        let balancers = vec![BalancerView { host: 1, instances: known }];
+        let mut survey = Survey {
+            at: 210 * SECOND,
+            services: Service::ALL.map(view).into(),
+            instances,
+            balancers,
+            ..Survey::default()
+        };
+        change(&mut survey);
+        self.0.survey = Some(survey);
+        self
+    }
+
+    /// Asserts the violated rules, the excuses and the expected failures.
+    #[track_caller]
+    fn gives(&self, expected: &str) {
+        let verdicts = check(&self.0);
+        let rules = verdicts.findings.list().iter().map(|it| it.rule.to_string());
+        let excuses = verdicts.excused.keys().map(|it| format!("{it:?}"));
+        let found: Vec<String> =
+            rules.chain(excuses).chain(verdicts.expected.keys().map(|it| format!("{it:?}"))).collect();
+        assert_eq!(found.join(" "), expected, "{:?}", verdicts.findings.list());
+    }
+
+    /// Asserts that the record is an expected failure, and a violation of `rule` with `--strict`.
+    #[track_caller]
+    fn is_known_as(mut self, expected: &str, rule: &str) {
+        self.gives(expected);
+        self.0.is_strict = true;
+        self.gives(rule);
+    }
+}
+
+#[test]
+fn faults_of_the_registry_excuse_no_failed_request() {
+    Site::new().served(20, WEB_1).gives("");
+    Site::new().failed(20).failed(21).gives("Served");
+    Site::new().cut(10..50, Role::Services(1), Role::Node(1)).failed(30).gives("Served");
+    Site::new().fault(10..50, Effect::Crash(vec![Role::Node(1)])).failed(30).gives("Served");
+}
+
+#[test]
+fn deploy_may_leave_a_lost_balancer_behind_only_when_told_to() {
+    let site = Site::new().cut(10..60, Role::Node(1), Role::Balancer(1)).failed(45);
+    site.clone().deployed("v2", "deploy").gives("Served");
+    site.clone().deployed("v2", "deploy --ignore-lost-balancers").gives("Served");
+    site.clone().deployed("v2", "deploy --stop-first").gives("Served");
+    site.deployed("v2", "deploy --stop-first --ignore-lost-balancers").gives("BalancerIgnored");
+    Site::new().deployed("v2", "deploy --stop-first --ignore-lost-balancers").failed(41).gives("Served");
+}
+
+#[test]
+fn crash_of_a_copy_excuses_a_post_and_the_wait_for_its_replacement() {
+    let crashed = Site::new().crash(WEB_1, 20);
+    let with_other = crashed.clone().served(19, WEB_2).served(21, WEB_2).failed(20);
+    with_other.gives("Served");
+    with_other.such_that(|request| request.is_post = true).gives("CopyCrashed");
+    crashed.clone().failed(25).gives("CopyCrashed");
+    crashed.clone().copy(Web, 1, "v1", 22).served(23, 3).failed(25).gives("Served");
+    crashed.clone().failed(50).gives("Served");
+    crashed.cut(22..60, Role::Balancer(1), Role::Node(1)).failed(50).gives("CopyCrashed");
+    Site::new().stop(WEB_1, 20).failed(25).gives("Served");
+    Site::new().fault(20..21, Effect::KillCopies(Web, 1)).stop(WEB_1, 20).failed(25).gives("CopyCrashed");
+}
+
+#[test]
+fn crash_of_a_balancer_excuses_failures_until_it_serves_again() {
+    let site = Site::new().fault(20..25, Effect::Crash(vec![Role::Balancer(1)])).served(27, WEB_1);
+    site.clone().failed(26).gives("BalancerCrashed");
+    site.clone().failed(28).gives("Served");
+    site.failed(22).such_that(|request| request.balancer = 2).gives("Served");
+}
+
+#[test]
+fn cut_link_to_a_copy_excuses_failures_until_health_checks_notice() {
+    let site = Site::new().cut(10..60, Role::Services(1), Role::Balancer(1));
+    site.clone().served(14, WEB_2).failed(15).served(16, WEB_2).gives("CopyUnreachable");
+    site.clone().served(44, WEB_2).failed(45).served(46, WEB_2).gives("Served");
+    site.failed(45).gives("CopyUnreachable");
+}
+
+#[test]
+fn broken_release_excuses_only_its_own_responses() {
+    let site = Site::new().copy(Web, 1, "v2-fails", 10);
+    site.clone().request(20, (Client::Allowed, Page::Front), 500, Some(3)).gives("BrokenRelease");
+    site.failed(20).gives("Served");
+}
+
+#[test]
+fn pause_excuses_only_requests_that_waited_for_its_limit() {
+    let paused = |site: Site| {
+        let site = site.set(20, Web, Setting::State(State::Paused { max_hold_s: 3 }));
+        site.set(30, Web, Setting::State(State::Running))
+    };
+    paused(Site::new()).failed(22).lasting(3).gives("Ordered");
+    paused(Site::new()).failed(29).lasting(2).gives("Served");
+    paused(Site::new()).failed(35).lasting(3).gives("Served");
+    let limited = Site::new().set(10, Web, Setting::Limit(1));
+    paused(limited.clone()).failed(29).lasting(2).is_known_as("HeldRequestsOverflow", "Served");
+    limited.failed(29).lasting(2).gives("Served");
+}
+
+#[test]
+fn confirmed_setting_holds_at_every_balancer_that_the_result_does_not_name() {
+    let stopped = Site::new().set(20, Web, Setting::State(State::Stopped));
+    stopped.clone().served(20, WEB_1).failed(22).gives("Ordered");
+    stopped.clone().served(22, WEB_1).gives("True");
+    stopped.clone().amend(|it| it.exit = Some(4)).served(22, WEB_1).gives("");
+    let cut_off = stopped.cut(5..60, Role::Node(1), Role::Balancer(1)).served(50, WEB_1);
+    cut_off.gives("True");
+    let named = cut_off.amend(|it| it.named = vec![Role::Balancer(1)]);
+    named.gives("");
+    named.served(90, WEB_1).gives("True");
+}
+
+#[test]
+fn drains_and_limits_hold() {
+    let drained = Site::new().set(20, Web, Setting::Status { host: 1, port: 0, is_up: false });
+    drained.clone().served(22, WEB_2).gives("");
+    drained.served(22, WEB_1).gives("True");
+    let limited = Site::new().set(20, Web, Setting::Limit(1)).served(22, WEB_1);
+    limited.gives("");
+    limited.such_that(|request| request.in_flight = 2).gives("True");
+    Site::new().command(20..21, Action::Save { is_written: false }, "backup").gives("True");
+}
+
+#[test]
+fn only_the_promoted_version_runs_and_responds() {
+    let deployed = Site::new().deployed("v2", "deploy");
+    deployed.clone().served(35, WEB_1).served(41, 3).gives("");
+    deployed.clone().served(41, WEB_1).gives("True");
+    deployed.clone().amend(|it| it.named = vec![Role::Services(1)]).served(41, WEB_1).gives("");
+    deployed.clone().stop(WEB_2, 42).gives("True");
+    deployed.clone().stop(WEB_2, 36).gives("P3");
+    deployed.clone().crash(WEB_2, 36).gives("");
+    deployed.clone().crash(3, 35).gives("True");
+    deployed.crash(3, 39).gives("");
+    let on_one_host = Site::new().copy(Web, 1, "v2", 31).stop(WEB_1, 39).stop(WEB_2, 39);
+    on_one_host.promote(30..40, Action::Deploy(Web), "deploy", ("v1", "v2")).gives("True");
+}
+
+#[test]
+fn judged_version_that_fails_every_request_is_not_promoted() {
+    let promoted = Site::new().deployed("v2-fails", "deploy");
+    promoted.gives("");
+    promoted.amend(|it| it.deploy.as_mut().unwrap().is_judged = true).gives("P8");
+}
+
+#[test]
+fn restart_brings_new_copies_that_last_and_have_the_new_variables() {
+    let mut restarted = Site::new().deployed("v1", "restart");
+    restarted.clone().served(41, 3).gives("");
+    restarted.clone().served(41, WEB_1).gives("True");
+    restarted.clone().crash(3, 35).is_known_as("RestartIgnoresCrashes", "True");
+    restarted.0.edits.push(Edit { service: Web, generation: 1, crashes: false, at: 29 * SECOND });
+    restarted.clone().served(41, 3).gives("True");
+    let standby =
+        restarted.copy(Web, 1, "v0", 0).command(10..20, Action::Deploy(Web), "deploy --standby=10m");
+    standby
+        .command(50..51, Action::Rollback(Web), "rollback")
+        .served(52, 5)
+        .is_known_as("StandbyKeepsVariables", "True");
+}
+
+#[test]
+fn outsider_gets_in_only_where_a_command_has_opened_the_way() {
+    Site::new().request(20, (Client::Outsider, ADMIN), 403, None).intruded(20, Page::Any, WEB_1).gives("");
+    for (page, copy) in [(ADMIN, WEB_1), (Page::Guarded(Pay), PAY), (Page::Any, PAY), (Page::Internal, PAY)] {
+        Site::new().intruded(20, page, copy).gives("Private");
+    }
+    Site::new().set(10, Pay, Setting::Internal(false)).intruded(20, Page::Any, PAY).gives("");
+    let opened = Site::new().set(10, Web, Setting::Access(Access::Everybody));
+    opened.clone().intruded(20, ADMIN, WEB_1).gives("");
+    opened.clone().amend(|it| it.exit = Some(6)).intruded(20, ADMIN, WEB_1).gives("Private");
+
+    let closed = opened.set(30, Web, Setting::Access(Access::Allowed)).intruded(50, ADMIN, WEB_1);
+    closed.gives("Private");
+    let restore = Action::Restore { saved: 20 * SECOND };
+    closed.clone().command(40..41, restore, "restore --replace").gives("Private");
+    closed.clone().command(40..41, restore, "restore --revert=routes,policies").gives("");
+    let rewind = |copied| Effect::Rewind { roles: vec![Role::Node(1)], copied: copied * SECOND };
+    closed.clone().fault(40..41, rewind(20)).gives("");
+    closed.fault(40..41, rewind(35)).gives("Private");
+}
+
+#[test]
+fn hosts_and_balancers_agree_with_the_registry_in_the_end() {
+    Site::new().surveyed(|_| ()).gives("");
+    let changes: [fn(&mut Survey); 8] = [
+        |it| it.error = Some("no leader".into()),
+        |it| it.unready_nodes.push("host-1".into()),
+        |it| it.services[0].version = "v2".into(),
+        |it| it.services[0].is_paused = true,
+        |it| it.services[0].is_deploying = true,
+        |it| it.instances[0].is_up = false,
+        |it| drop(it.balancers[0].instances.pop()),
+        |it| it.balancers[0].instances.push(("gone".into(), true)),
+    ];
+    changes.into_iter().for_each(|change| Site::new().surveyed(change).gives("Settled"));
+    Site::new().stop(PAY, 100).surveyed(|_| ()).gives("Settled");
+    let with_old = Site::new().copy(Web, 1, "v0", 0);
+    with_old.clone().surveyed(|_| ()).gives("Settled");
+    with_old.surveyed(|it| it.services[0].standby = "v0".into()).gives("");
+}
+
+#[test]
+fn doctor_notices_thirty_seconds_of_failures() {
+    let mut unwritable = Site::new();
+    unwritable.0.writes =
+        (10..60).map(|at| Write { during: time(at..at), is_acknowledged: at < 20 }).collect();
+    unwritable.clone().doctor(45, &[]).doctor(55, &["quorum"]).gives("");
+    unwritable.doctor(55, &[]).gives("Diagnosed");
+
+    let failing = (20..60).fold(Site::new(), Site::failed);
+    let unreachable = failing.clone().cut(20..60, Role::Balancer(1), Role::Services(1));
+    unreachable.clone().doctor(40, &[]).gives("CopyUnreachable");
+    unreachable.doctor(55, &[]).gives("Diagnosed CopyUnreachable");
+    failing.set(10, Web, Setting::State(State::Stopped)).doctor(55, &[]).gives("Ordered");
+}
+
+#[test]
+fn doctor_finds_no_problem_on_a_settled_site() {
+    let settled = Site::new().surveyed(|_| ());
+    settled.clone().doctor(100, &["balancers"]).doctor(211, &[]).gives("");
+    settled.clone().doctor(211, &["balancers"]).gives("Diagnosed");
+    settled.clone().doctor(211, &["traffic"]).gives("Diagnosed");
+    settled.cut(190..200, Role::Balancer(1), Role::Services(1)).doctor(211, &["traffic"]).gives("");
+}
+
+#[test]
+fn idle_run_and_invalid_command_miss_the_coverage() {
+    let missed =
+        missed(&Site::new().command(10..11, Action::Other, "nonsense").amend(|it| it.exit = Some(2)).0);
+    for part in [
+        "0 deploys ended",
+        "0 requests of outsiders",
+        "0 runs of doctor",
+        "served by balancer-2",
+        "`nonsense`",
+    ] {
+        assert!(missed.iter().any(|it| it.contains(part)), "{part} is not in {missed:?}");
+    }
+}

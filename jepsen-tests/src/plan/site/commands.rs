@@ -1,0 +1,348 @@
+//! Draws the commands of a site test, with their flags. A new command or flag of `registryctl` belongs here.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use crate::plan::rng;
+use crate::site_log::{Access, Action, FIRST_VERSION, Flaw, Host, Layout, Page, Service, Setting, State};
+
+/// The name of the balancers' access policy.
+pub(crate) const POLICY: &str = "office";
+const OPENING_VERSION: &str = "v1";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Wait(Duration),
+    Run(Invocation),
+    /// Repeats the command until it succeeds, as an operator does whose service is out of order.
+    Insist(Invocation),
+    /// Changes the service's variables on all hosts.
+    Edit {
+        service: Service,
+        crashes: bool,
+    },
+    /// Runs the command with the id of an instance on the host, if another host can serve.
+    Drain(Service, Host, Invocation),
+    /// Undoes the drain on the host.
+    Up(Service, Host),
+    /// Runs the command with the name of a new file.
+    Save(Invocation),
+    /// Runs the command with the last snapshot, if there is one and no deploy is running.
+    Restore(Invocation),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Invocation {
+    pub action: Action,
+    /// The subcommand, such as `service set`.
+    pub verb: &'static str,
+    pub operands: Vec<String>,
+    /// Each is one word, as in `--hold=1s`. A run omits those that its executable lacks.
+    pub flags: Vec<String>,
+    pub kill_after: Option<Duration>,
+}
+
+impl Invocation {
+    pub fn new(action: Action, verb: &'static str, operands: &[&str]) -> Self {
+        let operands = operands.iter().map(|operand| (*operand).to_owned()).collect();
+        Self { action, verb, operands, flags: Vec::new(), kill_after: None }
+    }
+
+    pub fn set(service: Service, setting: Setting, verb: &'static str) -> Self {
+        Self::new(Action::Set(service, setting), verb, &[service.name()])
+    }
+
+    pub fn with(mut self, flag: impl Into<String>) -> Self {
+        self.flags.push(flag.into());
+        self
+    }
+}
+
+/// The command that puts the policy on the guarded route of `service`.
+pub(crate) fn protect(service: Service) -> Invocation {
+    let command = Invocation::set(service, Setting::Access(Access::Allowed), "service set").with("--add");
+    command.with(guarded_route(service)).with(format!("--policy={POLICY}"))
+}
+
+/// The deploy that precedes the faults, so that every run checks one that no fault can excuse.
+pub(crate) fn opening(service: Service) -> Invocation {
+    let deploy = Invocation::new(Action::Deploy(service), "deploy", &[service.name(), OPENING_VERSION]);
+    deploy.with("--steps=100").with("--hold=2s")
+}
+
+pub(crate) fn rollback(service: Service) -> Invocation {
+    Invocation::new(Action::Rollback(service), "rollback", &[service.name()])
+}
+
+fn guarded_route(service: Service) -> String {
+    format!("--route={}", Page::Guarded(service).to_string().trim_end_matches('/'))
+}
+
+struct Draw {
+    rng: Rng,
+    /// Decides which kinds of commands and which flags are in use.
+    swarm: u64,
+    steps: Vec<Step>,
+    waited: Duration,
+}
+
+impl Draw {
+    fn new(seed: u64, name: &str) -> Self {
+        let mut rng = rng(seed, name);
+        Self { swarm: rng.u64(..), rng, steps: Vec::new(), waited: Duration::ZERO }
+    }
+
+    /// Returns `true` with this probability if the feature is in use, which holds for two features of three.
+    fn uses(&mut self, feature: &str, percent: u8) -> bool {
+        rng(self.swarm, feature).u8(..3) > 0 && self.rng.u8(..100) < percent
+    }
+
+    fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.rng.usize(..items.len())]
+    }
+
+    /// Adds each of `flags` with its probability in percent, and sometimes plans to kill the command.
+    fn vary(&mut self, mut command: Invocation, flags: &[(&str, u8)]) -> Invocation {
+        for (flag, percent) in flags {
+            if self.uses(flag, *percent) {
+                command = command.with(*flag);
+            }
+        }
+        if self.uses("kill", 12) {
+            let is_long = matches!(command.verb, "deploy" | "restart" | "rollback");
+            command.kill_after =
+                Some(Duration::from_millis(self.rng.u64(10..if is_long { 5_000 } else { 200 })));
+        }
+        command
+    }
+
+    fn run(&mut self, command: Invocation, flags: &[(&str, u8)]) {
+        let command = self.vary(command, flags);
+        self.steps.push(Step::Run(command));
+    }
+
+    fn wait(&mut self, ms: Range<u64>) {
+        let time = Duration::from_millis(self.rng.u64(ms));
+        self.waited += time;
+        self.steps.push(Step::Wait(time));
+    }
+}
+
+/// The flags that `deploy` and `restart` share.
+const REPLACEMENT_FLAGS: [(&str, u8); 6] = [
+    ("--check=none", 35),
+    ("--allow-status-change", 15),
+    ("--start-timeout=15s", 60),
+    ("--queue", 25),
+    ("--detach", 10),
+    ("--ignore-lost-balancers", 20),
+];
+const WAIT_FLAGS: [(&str, u8); 1] = [("--deadline=8s", 70)];
+
+/// The steps of the operator who releases `service`.
+pub(super) fn releases(seed: u64, service: Service, limit: Duration) -> Vec<Step> {
+    let mut draw = Draw::new(seed, &format!("releases of {service}"));
+    let mut good = vec![FIRST_VERSION.to_owned(), OPENING_VERSION.to_owned()];
+    for number in 2.. {
+        if draw.waited > limit {
+            break;
+        }
+        if draw.uses("restart", 35) {
+            draw.restart(service);
+            if draw.uses("rollback after a restart", 50) {
+                draw.rollback(service, None);
+            }
+        } else if draw.uses("rollback", 20) {
+            let earlier = good[draw.rng.usize(..good.len())].clone();
+            let to = draw.uses("--to", 40).then_some(earlier);
+            draw.rollback(service, to);
+        } else {
+            let flaw = draw.pick(&Flaw::ALL);
+            let suffix = if draw.uses(flaw.suffix(), 55) { flaw.suffix() } else { "" };
+            let version = format!("v{number}{suffix}");
+            draw.deploy(service, &version);
+            if Flaw::breaks(&version) {
+                draw.wait(500..8_000);
+                draw.rollback(service, None);
+            } else {
+                good.push(version);
+            }
+        }
+        draw.wait(if service == Service::Web { 300..3_000 } else { 1_000..8_000 });
+    }
+    draw.steps
+}
+
+impl Draw {
+    fn deploy(&mut self, service: Service, version: &str) {
+        let mut command = Invocation::new(Action::Deploy(service), "deploy", &[service.name(), version])
+            .with(self.pick(&["--hold=500ms", "--hold=1s", "--hold=2s"]));
+        if self.uses("--stop-first", 25) {
+            command = command.with("--stop-first");
+        } else {
+            command = command.with(self.pick(&[
+                "--steps=100",
+                "--steps=100",
+                "--steps=50,100",
+                "--steps=10,50,100",
+            ]));
+            if self.uses("--standby", 55) {
+                command = command.with(self.pick(&["--standby=10s", "--standby=10m", "--standby=10m"]));
+            }
+        }
+        let own = [("--manual", 12), ("--min-requests=5", 15), ("--no-pin", 30), ("--max-errors=10%", 20)];
+        let command =
+            self.vary(command, &[&REPLACEMENT_FLAGS[..], &own, &[("--max-latency=5s", 20)]].concat());
+        let waits = command.flags.iter().any(|flag| flag == "--manual");
+        self.steps.push(Step::Run(command));
+        if waits {
+            self.wait(300..3_000);
+            match self.rng.u8(..3) {
+                0 => self.rollback(service, None),
+                _ => self.run(Invocation::new(Action::Promote(service), "promote", &[service.name()]), &[]),
+            }
+        }
+    }
+
+    /// A restart, usually with new variables. The operator repairs those that make the copies crash.
+    fn restart(&mut self, service: Service) {
+        let restart = Invocation::new(Action::Restart(service), "restart", &[service.name()]);
+        if self.uses("variables that crash", 30) {
+            self.steps.push(Step::Edit { service, crashes: true });
+            self.run(restart.clone(), &REPLACEMENT_FLAGS);
+            self.wait(500..4_000);
+            self.steps.push(Step::Edit { service, crashes: false });
+        } else if self.rng.u8(..5) > 0 {
+            self.steps.push(Step::Edit { service, crashes: false });
+        }
+        self.run(restart, &REPLACEMENT_FLAGS);
+    }
+
+    fn rollback(&mut self, service: Service, to: Option<String>) {
+        let mut command = rollback(service);
+        command.flags.extend(to.map(|version| format!("--to={version}")));
+        self.run(command, &[("--detach", 10)]);
+    }
+}
+
+/// The steps of the operator who changes the settings of both services, and makes and restores backups.
+pub(super) fn settings(seed: u64, layout: &Layout, limit: Duration) -> Vec<Step> {
+    let mut draw = Draw::new(seed, "settings");
+    draw.limit(Service::Web);
+    while draw.waited <= limit {
+        draw.wait(300..2_000);
+        let service = draw.pick(&[Service::Web, Service::Web, Service::Pay]);
+        let kind =
+            draw.pick(&["pause", "drain", "route", "route", "internal", "limit", "backup", "drain rules"]);
+        match kind {
+            _ if !draw.uses(kind, 100) => {}
+            "pause" => draw.pause(service),
+            "drain" => {
+                let host = draw.rng.u8(1..=layout.placement(service).hosts);
+                draw.drain(service, host);
+            }
+            "route" => draw.route(service),
+            "internal" => {
+                for is_internal in [false, true] {
+                    let command =
+                        Invocation::set(Service::Pay, Setting::Internal(is_internal), "service set");
+                    draw.change(command.with(format!("--internal={is_internal}")));
+                    draw.wait(1_000..3_000);
+                }
+            }
+            "limit" => draw.limit(service),
+            "backup" => draw.backup(),
+            _ => {
+                let flag = draw.pick(&["--min-ready=0", "--min-ready=1", "--min-drain=0s", "--min-drain=2s"]);
+                draw.change(Invocation::new(Action::Other, "service set", &[service.name()]).with(flag));
+            }
+        }
+    }
+    draw.steps
+}
+
+impl Draw {
+    /// Usually adds `--wait`.
+    fn awaited(&mut self, command: Invocation) -> Invocation {
+        match self.rng.u8(..3) {
+            0 => self.vary(command, &[]),
+            _ => self.vary(command.with("--wait"), &WAIT_FLAGS),
+        }
+    }
+
+    fn change(&mut self, command: Invocation) {
+        let command = self.awaited(command);
+        self.steps.push(Step::Run(command));
+    }
+
+    fn limit(&mut self, service: Service) {
+        let limit = self.pick(&[0, 1, 1, 2]);
+        let command = Invocation::set(service, Setting::Limit(limit), "service set");
+        self.change(command.with(format!("--max-requests={limit}")));
+    }
+
+    fn pause(&mut self, service: Service) {
+        if self.uses("stop", 30) {
+            self.change(Invocation::set(service, Setting::State(State::Stopped), "service stop"));
+        } else {
+            let max_hold_s = self.pick(&[3, 30, 30]);
+            let command =
+                Invocation::set(service, Setting::State(State::Paused { max_hold_s }), "service pause");
+            self.change(command.with(format!("--max-hold={max_hold_s}s")));
+        }
+        self.wait(1_000..8_000);
+        let resume = self.awaited(Invocation::set(service, Setting::State(State::Running), "service resume"));
+        self.steps.push(Step::Insist(Invocation { kill_after: None, ..resume }));
+    }
+
+    fn drain(&mut self, service: Service, host: Host) {
+        let command = match self.rng.u8(..3) {
+            0 => self.vary(Invocation::new(Action::Other, "maintenance", &[]), &[]),
+            _ => self.awaited(Invocation::new(Action::Other, "drain", &[])),
+        };
+        self.steps.push(Step::Drain(service, host, command));
+        self.wait(1_000..8_000);
+        self.steps.push(Step::Up(service, host));
+    }
+
+    fn route(&mut self, service: Service) {
+        let set = |access| Invocation::set(service, Setting::Access(access), "service set");
+        let mut command = match (service, self.rng.u8(..4)) {
+            (_, 0 | 1) => return self.change(protect(service)),
+            (_, 2) => set(Access::Everybody).with("--add").with(guarded_route(service)),
+            // Without its own route, the path belongs to the public one.
+            (Service::Web, _) => set(Access::Everybody).with(format!("--route={}", Page::Front.address().0)),
+            (Service::Pay, _) => set(Access::Nobody).with("--route=none"),
+        };
+        if self.rng.bool() {
+            command = command.with("--allow-public");
+        } else if service == Service::Web {
+            // The registry must refuse this if the path is protected.
+            command.action = Action::Other;
+        }
+        self.change(command);
+    }
+
+    fn backup(&mut self) {
+        let verb =
+            self.pick(&["backup", "snapshot save", "snapshot save", "snapshot restore", "snapshot restore"]);
+        let mut command = Invocation::new(Action::Other, verb, &[]);
+        if verb != "snapshot restore" {
+            let command = self.vary(command, &[("--force", 50)]);
+            return self.steps.push(Step::Save(command));
+        }
+        command =
+            if self.rng.bool() { command.with("--keep") } else { command.with("--replace").with("--yes") };
+        let revert = self.pick(&[
+            "--revert=versions",
+            "--revert=routes",
+            "--revert=routes,policies",
+            "--revert=shares",
+        ]);
+        let only = self.pick(&["--only=routes:web", "--only=settings", "--only=instances"]);
+        let command = self.vary(command, &[(revert, 30), (only, 20), ("--skip-tokens", 30)]);
+        self.steps.push(Step::Restore(command));
+    }
+}

@@ -1,0 +1,73 @@
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{Plan, Step, plan};
+use crate::site_log::{Effect, Role};
+
+const LIMIT: Duration = Duration::from_secs(120);
+
+#[test]
+fn seed_determines_the_plan() {
+    assert_eq!(plan(7, LIMIT), plan(7, LIMIT));
+    assert_ne!(plan(7, LIMIT), plan(27, LIMIT));
+}
+
+#[test]
+fn faults_end_in_time_and_touch_only_roles_that_exist() {
+    for (seed, seconds) in (0..300).zip([10, 30, 120].into_iter().cycle()) {
+        let limit = Duration::from_secs(seconds);
+        let Plan { layout, faults, .. } = plan(seed, limit);
+        assert!(!faults.is_empty());
+        for fault in faults {
+            assert!(
+                fault.during.start + Duration::from_secs(2) <= fault.during.end,
+                "seed {seed}: {fault:?}"
+            );
+            assert!(fault.during.end <= limit, "seed {seed}: {fault:?}");
+            // A fault of a whole host names its node, even if it has none.
+            let is_of_host = fault.effect.roles().len() == 3 && !matches!(fault.effect, Effect::Links(..));
+            let exists = |role: &Role| {
+                role.host().is_none_or(|host| {
+                    host <= if role.is_node() && !is_of_host { layout.nodes } else { layout.hosts }
+                })
+            };
+            assert!(fault.effect.roles().iter().all(exists), "seed {seed}: {fault:?} in {layout}");
+        }
+    }
+}
+
+#[test]
+fn twenty_consecutive_seeds_have_a_long_fault_of_every_kind() {
+    for first in [1, 1_013] {
+        let faults = (first..first + 20).flat_map(|seed| plan(seed, LIMIT).faults);
+        let long = faults.filter(|fault| fault.during.end - fault.during.start >= Duration::from_secs(45));
+        let kinds: BTreeSet<(&str, BTreeSet<&str>)> = long
+            .map(|it| (it.effect.name(), it.effect.roles().into_iter().map(Role::kind).collect()))
+            .collect();
+        assert_eq!(kinds.len(), 20, "{kinds:?}");
+    }
+}
+
+#[test]
+fn twenty_seeds_use_every_command_and_flag() {
+    let (mut used, mut kills) = (BTreeSet::new(), 0);
+    // About this many steps of each operator fit into a run.
+    let steps = (1..=20).flat_map(|seed| plan(seed, LIMIT).operators).flat_map(|it| it.into_iter().take(40));
+    for step in steps {
+        let (Step::Run(it) | Step::Insist(it) | Step::Drain(_, _, it) | Step::Save(it) | Step::Restore(it)) =
+            step
+        else {
+            continue;
+        };
+        kills += usize::from(it.kill_after.is_some());
+        let flags = it.flags.iter().map(|flag| flag.split('=').next().unwrap_or_default().to_owned());
+        used.extend(flags.chain([it.verb.to_owned()]));
+    }
+    let all = "--add --allow-public --allow-status-change --check --deadline --detach --force --hold \
+        --ignore-lost-balancers --internal --keep --manual --max-errors --max-hold --max-latency --max-requests \
+        --min-drain --min-ready --min-requests --no-pin --only --policy --queue --replace --revert --route \
+        --skip-tokens --standby --start-timeout --steps --stop-first --to --wait --yes backup deploy drain maintenance \
+        promote restart rollback service pause service resume service set service stop snapshot restore snapshot save";
+    assert_eq!(Vec::from_iter(used).join(" "), all);
+    assert!(kills >= 20, "{kills}");
+}

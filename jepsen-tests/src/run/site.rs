@@ -1,0 +1,148 @@
+//! The site test: operators run random commands on a few hosts while parts of them fail, and clients send requests.
+//!
+//! The hosts come from `init --root` and `join --root` of any `cluster` executable. Each role of each host has its own
+//! address in the simulated network, so that any link between two roles can fail.
+//!
+//! ```text
+//! hosts       sets the hosts up
+//! processes   starts, kills and restarts their processes, in place of systemd
+//! app         the program of the services, and the record of its copies
+//! load        the clients
+//! ctl         runs `registryctl`, and reads its results
+//! operator    executes the planned commands, and probes the registry
+//! faults      injects the planned faults
+//! survey      waits for the site to settle
+//! context     what all of these share
+//! ```
+
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use anyhow::Context as _;
+use futures_util::future::{join_all, try_join_all};
+use tokio::sync::RwLock;
+use tokio_util::sync::CancellationToken;
+use tracing::info;
+
+use super::net::Network;
+use super::recorder::{HISTORY, Recorder};
+use super::stall_detector::StallDetector;
+use super::verdict::verdict;
+use super::workers::{join_workers, spawn_worker};
+use super::{block_on, in_network};
+use crate::checker::Report;
+use crate::history::{Coverage, FORMAT, Header};
+use crate::plan::site::{Plan, opening, plan};
+use crate::site_log::{Role, Service, SiteLog};
+
+pub mod app;
+mod context;
+mod ctl;
+mod faults;
+mod hosts;
+mod load;
+mod operator;
+mod processes;
+mod survey;
+
+use context::{Log, Site, network_host};
+
+/// The parameters of a site test.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The seed of all random choices.
+    pub seed: u64,
+    /// The duration of the faults and the random commands.
+    pub time_limit: Duration,
+    /// The `cluster` executable that is tested.
+    pub exe: PathBuf,
+    /// Whether the expected failures count as violations.
+    pub is_strict: bool,
+    /// An empty or new directory for everything that the run writes.
+    pub dir: PathBuf,
+    /// The commit of the test itself, for the header.
+    pub git: String,
+    /// The command line, for the header.
+    pub argv: Vec<String>,
+}
+
+/// Executes and checks a site test. The files are always kept.
+pub async fn run(settings: &Settings) -> anyhow::Result<Report> {
+    let (settings, plan) = (settings.clone(), plan(settings.seed, settings.time_limit));
+    let hosts = network_host(Role::Services(plan.layout.hosts));
+    in_network(settings.seed, hosts, move |network| block_on(Box::pin(run_on(&settings, &plan, network))))
+        .await
+}
+
+async fn run_on(settings: &Settings, plan: &Plan, network: &Network) -> anyhow::Result<Report> {
+    let dir = &settings.dir;
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let dir = dir.canonicalize()?;
+    let history = dir.join(HISTORY);
+    anyhow::ensure!(!history.exists(), "{} exists already; choose another directory", history.display());
+    let recorder = Recorder::begin(&dir, &header(settings, plan))?;
+    let empty = SiteLog { layout: plan.layout.clone(), is_strict: settings.is_strict, ..SiteLog::default() };
+    let log = Log::new(recorder, empty);
+    let stall_detector = StallDetector::begin(&dir, &log.recorder)?;
+    let site = Site::new(&dir, &settings.exe, plan, network, log.clone()).await?;
+    let outcome = tokio::select! {
+        outcome = Box::pin(drive(&site, plan, settings.time_limit)) => outcome,
+        error = site.processes.keep_running() => Err(error),
+    };
+    // The copies that end with the run are not part of it.
+    log.save(&dir)?;
+    drop(site);
+    verdict(&dir, stall_detector.end(), vec![outcome])
+}
+
+fn header(settings: &Settings, plan: &Plan) -> Header {
+    let mut required: Vec<String> =
+        plan.faults.iter().map(|fault| faults::coverage_name(&fault.effect)).collect();
+    required.sort();
+    required.dedup();
+    Header {
+        format: FORMAT.into(),
+        seed: settings.seed,
+        nodes: plan.layout.node_roles().iter().map(Role::to_string).collect(),
+        git: settings.git.clone(),
+        argv: settings.argv.clone(),
+        start: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
+        gates: Coverage { faults: required, ..Coverage::default() },
+    }
+}
+
+async fn drive(site: &Site<'_>, plan: &Plan, limit: Duration) -> anyhow::Result<()> {
+    Box::pin(hosts::set_up(site)).await.context("the site did not start")?;
+    info!("the site is up: {}", plan.layout);
+    let (stop_commands, stop_load) = (CancellationToken::new(), CancellationToken::new());
+    let clients = load::clients(site, &stop_load).into_iter();
+    let clients = clients.map(|(name, client)| spawn_worker(name, client)).collect();
+    let loaded = site.log.now();
+    try_join_all(Service::ALL.map(async |service| ctl::invoke(site, &opening(service)).await)).await?;
+    let (began, deploys) = (site.log.now(), RwLock::new(()));
+    site.log.with(|log| log.turmoil = loaded..began + limit.as_nanos() as u64);
+    let nemesis = faults::Nemesis::new(site);
+    let faults = async {
+        let injected =
+            try_join_all(plan.faults.iter().map(|fault| Box::pin(nemesis.inject(began, fault)))).await;
+        if injected.is_ok() {
+            site.log.sleep_until(began + limit.as_nanos() as u64).await;
+        }
+        stop_commands.cancel();
+        injected.context("the nemesis failed")
+    };
+    let operators =
+        plan.operators.iter().map(|steps| Box::pin(operator::work(site, steps, &deploys, &stop_commands)));
+    let (injected, worked, ..) = tokio::join!(
+        faults,
+        join_all(operators),
+        Box::pin(operator::write(site, &stop_commands)),
+        Box::pin(operator::watch_doctor(site, &stop_commands))
+    );
+    injected?;
+    worked.into_iter().collect::<anyhow::Result<()>>()?;
+    info!("all faults have ended; waiting for the site to settle");
+    Box::pin(survey::settle(site)).await?;
+    stop_load.cancel();
+    join_workers(clients).await
+}

@@ -1,0 +1,205 @@
+//! Injects the planned faults of a site test.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use cluster::Pid;
+use nix::sys::signal::Signal;
+use tokio::time::sleep;
+use tracing::info;
+
+use super::context::{Site, network_host};
+use super::{ctl, hosts};
+use crate::history::{Phase, Target};
+use crate::plan::links::Rule;
+use crate::plan::machines::Machine;
+use crate::plan::site::Planned;
+use crate::site_log::{Damage, Effect, Fault, Host, NEVER, Role};
+
+/// A link that loses large packets still passes those of this size, which include every heartbeat.
+const SMALL_PACKET_BYTES: usize = 1_200;
+/// The time for which a machine is down when it returns to a copy of its disk.
+const REBOOT: Duration = Duration::from_secs(1);
+/// A node checks a token when a stream opens, so an expired token begins with this time of connection resets.
+const RESETS: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The name under which the coverage check requires the fault.
+pub(super) fn coverage_name(effect: &Effect) -> String {
+    format!("{}-{}", effect.name(), scope(effect))
+}
+
+fn scope(effect: &Effect) -> &'static str {
+    effect.roles().last().map_or("", |role| role.kind())
+}
+
+type Links = Vec<(Role, Role)>;
+
+pub(super) struct Nemesis<'a> {
+    site: &'a Site<'a>,
+    /// The rules in force, by the number of their fault. Several faults may share a link.
+    rules: Mutex<BTreeMap<usize, (Rule, Links)>>,
+}
+
+impl<'a> Nemesis<'a> {
+    pub fn new(site: &'a Site<'a>) -> Self {
+        Self { site, rules: Mutex::default() }
+    }
+
+    /// Waits for the time of the fault, which counts from `origin`. Returns when the fault has ended.
+    pub async fn inject(&self, origin: u64, planned: &Planned) -> anyhow::Result<()> {
+        let (site, log) = (self.site, &self.site.log);
+        let [start, mut end] =
+            [planned.during.start, planned.during.end].map(|it| origin + it.as_nanos() as u64);
+        log.sleep_until(start).await;
+        let leader = if planned.aims_at_leader { self.leader().await } else { None };
+        let mut effect = planned.effect.exchange_nodes(1, leader.unwrap_or(1));
+        if let Effect::Rewind { roles, copied } = &mut effect {
+            *copied = log.now();
+            self.copy_data(roles).await?;
+            log.sleep_until(end - REBOOT.as_nanos() as u64).await;
+            end = log.now() + REBOOT.as_nanos() as u64;
+        }
+        info!("fault: {effect}");
+        let number = log.with(|content| {
+            content.faults.push(Fault { effect: effect.clone(), during: log.now()..NEVER });
+            content.faults.len() - 1
+        });
+        let nodes = effect.roles().iter().map(Role::to_string).collect();
+        let (scope, rule) = (scope(&effect).to_owned(), Some(effect.to_string()));
+        let target = Target { fault: number as u64 + 1, scope, nodes, rule, ..Target::default() };
+        log.recorder.nemesis(effect.name().to_owned(), target.clone(), Phase::Installed);
+        Box::pin(self.apply(number, &effect, end))
+            .await
+            .with_context(|| format!("cannot inject {effect}"))?;
+        site.log.with(|content| content.faults[number].during.end = log.now());
+        log.recorder.nemesis(effect.name().to_owned(), target, Phase::Healed);
+        info!("healed: {effect}");
+        Ok(())
+    }
+
+    /// Keeps the effect in force until the time `end`.
+    async fn apply(&self, number: usize, effect: &Effect, end: u64) -> anyhow::Result<()> {
+        let (site, processes, ends) = (self.site, &self.site.processes, self.site.log.sleep_until(end));
+        match effect {
+            Effect::Links(damage, links) => {
+                let rule = match damage {
+                    Damage::Cut => Rule::CUT,
+                    Damage::LosesLargePackets => {
+                        Rule { bytes_max: Some(SMALL_PACKET_BYTES), ..Rule::default() }
+                    }
+                    Damage::Delay { ms } => Rule { delay: Duration::from_millis(*ms), ..Rule::default() },
+                };
+                self.set_rule(number, rule, links);
+                ends.await;
+                self.set_rule(number, Rule::default(), links);
+            }
+            Effect::Crash(roles) => {
+                processes.kill(roles);
+                ends.await;
+                processes.start(roles)?;
+            }
+            Effect::Freeze(role) => {
+                processes.signal(&[*role], Signal::SIGSTOP);
+                ends.await;
+                processes.signal(&[*role], Signal::SIGCONT);
+            }
+            Effect::KillCopies(service, host) => site.log.with(|log| {
+                let running =
+                    log.copies.iter().filter(|it| (it.service, it.host, it.ended) == (*service, *host, None));
+                for pid in running.filter_map(|copy| Pid::of(copy.pid)) {
+                    pid.signal(Signal::SIGKILL);
+                }
+            }),
+            Effect::HungDisk(role) => {
+                let machine = &site.machines[role];
+                anyhow::ensure!(machine.clock_reads() > 0, "choose a --dir that is not mounted noexec");
+                machine.set(Machine { sync_late: Duration::MAX, ..Machine::default() });
+                ends.await;
+                machine.set(Machine::default());
+            }
+            Effect::FullDisk(host) => {
+                site.disks[host].fill(0)?;
+                ends.await;
+                site.disks[host].empty()?;
+            }
+            Effect::Rewind { roles, .. } => {
+                processes.kill(roles);
+                for role in roles {
+                    copy(&site.dir.join(format!("copy-of-{role}")), &site.data(*role)).await?;
+                }
+                ends.await;
+                processes.start(roles)?;
+            }
+            Effect::Stranger(host) => {
+                processes.kill(&[Role::Node(*host)]);
+                let stranger =
+                    hosts::start_stranger(site, *host, &format!("stranger-{}", number + 1)).await?;
+                ends.await;
+                drop(stranger);
+                processes.start(&[Role::Node(*host)])?;
+            }
+            Effect::ExpiredToken(role) => {
+                let valid = std::fs::read(site.token_file(*role))?;
+                replace(&site.token_file(*role), &std::fs::read(site.expired_token_file())?)?;
+                let links: Links = site.layout.node_roles().into_iter().map(|node| (*role, node)).collect();
+                self.set_rule(number, Rule { reset: 100, ..Rule::default() }, &links);
+                sleep(RESETS).await;
+                self.set_rule(number, Rule::default(), &links);
+                ends.await;
+                replace(&site.token_file(*role), &valid)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn set_rule(&self, number: usize, rule: Rule, links: &Links) {
+        let mut rules = self.rules.lock().unwrap_or_else(PoisonError::into_inner);
+        rules.insert(number, (rule, links.clone()));
+        self.site.network.set(links.iter().map(|link| {
+            let on_link = rules.values().filter(|(_, links)| links.contains(link));
+            let combined = on_link.fold(Rule::default(), |all, (rule, _)| all.and(*rule));
+            ((network_host(link.0), network_host(link.1)), combined)
+        }));
+    }
+
+    /// Copies the data of all `roles` at one moment, as a snapshot of their virtual machines would.
+    async fn copy_data(&self, roles: &[Role]) -> anyhow::Result<()> {
+        self.site.processes.signal(roles, Signal::SIGSTOP);
+        for role in roles {
+            copy(&self.site.data(*role), &self.site.dir.join(format!("copy-of-{role}"))).await?;
+        }
+        self.site.processes.signal(roles, Signal::SIGCONT);
+        Ok(())
+    }
+
+    async fn leader(&self) -> Option<Host> {
+        if self.site.layout.nodes == 1 {
+            return None;
+        }
+        let status = ctl::run(self.site, &["cluster", "status"], LEADER_TIMEOUT).await.ok()?.json();
+        let leader = status["members"].as_array()?.iter().find(|member| member["role"] == "leader")?;
+        leader["name"].as_str()?.strip_prefix("host-")?.parse().ok()
+    }
+}
+
+/// Replaces the directory `to` with a copy of `from`.
+async fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    if to.exists() {
+        std::fs::remove_dir_all(to)?;
+    }
+    let output = tokio::process::Command::new("cp").arg("-a").arg(from).arg(to).output().await?;
+    anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(())
+}
+
+/// Replaces a file atomically, because its reader may read it at any time.
+fn replace(file: &Path, content: &[u8]) -> std::io::Result<()> {
+    let new = file.with_extension("new");
+    std::fs::copy(file, &new)?;
+    std::fs::write(&new, content)?;
+    std::fs::rename(new, file)
+}

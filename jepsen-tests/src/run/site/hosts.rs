@@ -1,0 +1,200 @@
+//! Sets a site up as the manual describes for `--root`: its hosts, nodes, balancers, services and first settings.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use super::super::READY_WITHIN;
+use super::context::{HTTP_PORT, Site};
+use super::processes::Running;
+use super::{ctl, operator, survey};
+use crate::checker::site::differences;
+use crate::plan::site::{Invocation, POLICY, protect};
+use crate::site_log::{Action, FIRST_VERSION, Host, Page, Placement, Role, Service, Setting};
+
+/// Longer than the defaults, so that a busy machine causes few elections and idle nodes take little CPU time.
+const NODE_FLAGS: [&str; 4] =
+    ["--heartbeat-ms=250", "--election-min-ms=1000", "--election-max-ms=2000", "--ballast-mib=1"];
+/// The nodes accept clients without TLS, and still use it among themselves.
+const PLAIN_FLAGS: [&str; 2] = ["--tls-mode=allow", "--peer-tls-mode=require"];
+/// The least time for which a copy drains. A deploy that does not wait for it is seen to end within this time.
+const DRAIN: &str = "--drain=700ms";
+const RETRY: Duration = Duration::from_millis(200);
+
+pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
+    form_cluster(site).await?;
+    let grants = ["--grant=register:web", "--grant=register:pay"];
+    let token = until_done(site, &[&["token", "create", "services"], &grants[..]].concat()).await?;
+    let expired = until_done(
+        site,
+        &[&["token", "create", "expired", "--grant=balance", "--expires=1s"], &grants[..]].concat(),
+    )
+    .await?;
+    std::fs::write(site.expired_token_file(), ctl::text(&expired["token"]))?;
+    for host in 1..=site.layout.hosts {
+        std::fs::write(site.token_file(Role::Services(host)), ctl::text(&token["token"]))?;
+        start_balancer(site, host)?;
+    }
+    for placement in &site.layout.placements {
+        operator::edit(site, placement.service, false)?;
+        (1..=placement.hosts).try_for_each(|host| start_supervisor(site, host, placement))?;
+    }
+    let web = Invocation::new(Action::Other, "service set", &["web"]).with("--add");
+    let internal = Invocation::set(Service::Pay, Setting::Internal(true), "service set").with("--internal");
+    let routes = [web.with(format!("--route={}", Page::Front.address().0)), protect(Service::Web), internal];
+    let versions =
+        Service::ALL.map(|it| Invocation::new(Action::Other, "deploy", &[it.name(), FIRST_VERSION]));
+    until_settled(site).await?;
+    for command in routes.map(|command| command.with("--wait")).iter().chain(&versions) {
+        let deadline = Instant::now() + READY_WITHIN;
+        while ctl::invoke(site, command).await? != Some(0) {
+            anyhow::ensure!(Instant::now() < deadline, "`{}` keeps failing; see operator.log", command.verb);
+            sleep(RETRY).await;
+        }
+    }
+    Ok(())
+}
+
+async fn form_cluster(site: &Site<'_>) -> anyhow::Result<()> {
+    let layout = &site.layout;
+    set_up_host(site, 1, &site.root(1), &["init"]).await?;
+    start_node(site, 1, &[])?;
+    for host in 2..=layout.hosts {
+        let roles =
+            if host <= layout.nodes { "--roles=node,balancer,services" } else { "--roles=balancer,services" };
+        let invitation = ctl::text(&until_done(site, &["invite", roles]).await?["invitation"]);
+        set_up_host(site, host, &site.root(host), &["join", &invitation]).await?;
+        if host <= layout.nodes {
+            start_node(site, host, &[])?;
+        }
+    }
+    let deadline = Instant::now() + READY_WITHIN;
+    loop {
+        let hosts = until_done(site, &["hosts"]).await?;
+        let voters = hosts["hosts"].as_array().into_iter().flatten().filter(|it| it["node_state"] == "voter");
+        if voters.count() == usize::from(layout.nodes) {
+            break;
+        }
+        anyhow::ensure!(Instant::now() < deadline, "not every node became a voter");
+        sleep(RETRY).await;
+    }
+    for host in (1..=layout.hosts).filter(|_| layout.nodes > 1) {
+        repeat(site, (Role::Node(host), &site.root(host)), &["hosts", "refresh"]).await?;
+    }
+    // A host cannot join a cluster that advertises addresses without TLS.
+    (1..=layout.nodes).filter(|_| layout.is_plain).try_for_each(|host| start_node(site, host, &PLAIN_FLAGS))
+}
+
+/// Runs `init` or `join`. A host has the address of its node, even if it runs none.
+async fn set_up_host(site: &Site<'_>, host: Host, root: &Path, words: &[&str]) -> anyhow::Result<()> {
+    let address = site.address(Role::Node(host));
+    let flags =
+        [format!("--name=host-{host}"), format!("--address={address}"), format!("--http-port={HTTP_PORT}")];
+    let words: Vec<&str> = words.iter().copied().chain(flags.iter().map(String::as_str)).collect();
+    repeat(site, (Role::Node(host), root), &words).await.map(drop)
+}
+
+async fn until_done(site: &Site<'_>, words: &[&str]) -> anyhow::Result<Value> {
+    repeat(site, (Role::Operator, &site.root(1)), words).await
+}
+
+/// Repeats a command until it succeeds, because the nodes may still be starting.
+async fn repeat(site: &Site<'_>, place: (Role, &Path), words: &[&str]) -> anyhow::Result<Value> {
+    let deadline = Instant::now() + READY_WITHIN;
+    loop {
+        let output = ctl::run_at(site, place, words, ctl::PATIENCE).await?;
+        if output.exit == Some(0) {
+            return Ok(output.json());
+        }
+        anyhow::ensure!(
+            Instant::now() < deadline,
+            "`{}` failed: {}",
+            words[0],
+            ctl::complaint(&output.stderr)
+        );
+        sleep(RETRY).await;
+    }
+}
+
+async fn until_settled(site: &Site<'_>) -> anyhow::Result<()> {
+    let deadline = Instant::now() + READY_WITHIN;
+    loop {
+        sleep(5 * RETRY).await;
+        let survey = survey::take(site).await;
+        let differences = site.log.with(|log| differences(log, &survey));
+        if differences.is_empty() {
+            return Ok(());
+        }
+        anyhow::ensure!(Instant::now() < deadline, differences.join("; "));
+    }
+}
+
+fn start_node(site: &Site<'_>, host: Host, flags: &[&str]) -> anyhow::Result<()> {
+    let role = Role::Node(host);
+    let mut command = site.command(role, "registry-node")?;
+    command.arg("--config").arg(site.etc(host, "registry-node.yaml")).args(NODE_FLAGS).args(flags);
+    site.start(role, role.to_string(), command)
+}
+
+/// Starts the only node of a new cluster at the address of this host's node, which must be down. In a site with TLS,
+/// the new cluster has its own CA.
+pub(super) async fn start_stranger(site: &Site<'_>, host: Host, name: &str) -> anyhow::Result<Running> {
+    let (role, root) = (Role::Node(host), site.dir.join(name));
+    let mut command = site.command(role, "registry-node")?;
+    if site.layout.is_plain {
+        let address = site.address(role);
+        let listeners = [("rest", 8081), ("grpc", 9091), ("peer", 7091)];
+        command
+            .arg("--dir")
+            .arg(root)
+            .args(listeners.map(|(flag, port)| format!("--{flag}={address}:{port}")));
+    } else {
+        set_up_host(site, host, &root, &["init"]).await?;
+        command.arg("--config").arg(root.join("etc/flux/registry-node.yaml"));
+    }
+    command.args(NODE_FLAGS);
+    Ok(Running::spawn(&mut site.logged(name, command)?)?)
+}
+
+fn start_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
+    let (role, file) = (Role::Balancer(host), site.etc(host, "balancer.yaml"));
+    let mut config =
+        format!("workers: 1\npolicies: {{ {POLICY}: {{ allow: [{}] }} }}\n", site.address(Role::Operator));
+    let (any, _) = Page::Any.address();
+    for line in
+        std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?.lines()
+    {
+        config += &match line.split(':').next().unwrap_or_default() {
+            "metrics" => {
+                line.replace(&site.address(Role::Node(host)).to_string(), &site.address(role).to_string())
+            }
+            "routes" => format!("{line}\n  - {{ match: {{ host: {any} }}, service: \"*\" }}"),
+            "serviceRegistryURL" if site.layout.is_plain => line.replace("https:", "http:"),
+            "registryCaFile" if site.layout.is_plain => continue,
+            _ => line.to_owned(),
+        };
+        config.push('\n');
+    }
+    std::fs::write(&file, config)?;
+    let mut command = site.command(role, "balancer")?;
+    command.arg("--config").arg(file);
+    site.start(role, role.to_string(), command)
+}
+
+fn start_supervisor(site: &Site<'_>, host: Host, placement: &Placement) -> anyhow::Result<()> {
+    let (role, service) = (Role::Services(host), placement.service);
+    let state = site.data(role).join(service.name());
+    std::fs::create_dir_all(&state)?;
+    let mut command = site.command(role, "registryctl")?;
+    command.arg("--root").arg(site.root(host)).arg("--token-file").arg(site.token_file(role));
+    command.args(["run", service.name(), "--follow", "--restart=always", "--version", FIRST_VERSION, DRAIN]);
+    command.arg(format!("--host={}", site.address(role))).arg(format!("--copies={}", placement.copies));
+    command.arg("--state-dir").arg(state).arg("--env-file").arg(site.variables_file(host, service));
+    command.args(placement.stops_first.then_some("--stop-first"));
+    command.arg("--").arg(std::env::current_exe()?).arg("app");
+    command.args([&site.reports.to_string(), service.name(), &host.to_string(), "{version}"]);
+    site.start(role, format!("{service}-{host}"), command)
+}

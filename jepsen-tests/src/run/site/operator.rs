@@ -1,0 +1,207 @@
+//! The operators of a site: they execute the planned steps, write to the registry and run `doctor`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::sync::RwLock;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::context::Site;
+use super::{app, ctl};
+use crate::checker::site::may_be_drained;
+use crate::plan::site::{Invocation, Step, rollback};
+use crate::site_log::{Action, Diagnosis, Edit, Host, Instance, Problem, Role, Service, Setting, Write};
+
+const WRITE_EVERY: Duration = Duration::from_secs(3);
+const DOCTOR_EVERY: Duration = Duration::from_secs(5);
+/// Every second write needs several large packets.
+const WRITE_BYTES: [usize; 2] = [10, 3_000];
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Executes `steps` until `stop`. A command that replaces copies shares `deploys`, and a restore takes it alone,
+/// because the manual forbids a deploy during a restore.
+pub(super) async fn work(
+    site: &Site<'_>,
+    steps: &[Step],
+    deploys: &RwLock<()>,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    // The file of the last snapshot, and the time at which its command began.
+    let mut snapshot: Option<(String, u64)> = None;
+    for (number, step) in steps.iter().enumerate().take_while(|_| !stop.is_cancelled()) {
+        match step {
+            Step::Wait(time) => drop(stop.run_until_cancelled(sleep(*time)).await),
+            Step::Run(command) => {
+                let is_setting = matches!(command.action, Action::Set(..) | Action::Other);
+                let _shared = if is_setting { None } else { Some(deploys.read().await) };
+                let exit = ctl::invoke(site, command).await?;
+                // An earlier deploy is in the way, and would block all further releases.
+                if let (Action::Deploy(service) | Action::Restart(service), Some(6)) = (command.action, exit)
+                {
+                    ctl::invoke(site, &rollback(service)).await?;
+                }
+            }
+            Step::Insist(command) => {
+                while ctl::invoke(site, command).await? != Some(0) && !stop.is_cancelled() {
+                    sleep(RETRY).await;
+                }
+            }
+            Step::Edit { service, crashes } => edit(site, *service, *crashes)?,
+            Step::Drain(service, host, command) => drain(site, *service, *host, command).await?,
+            Step::Up(service, host) => {
+                up(site, *service, *host, &instances(site).await.unwrap_or_default()).await?;
+            }
+            Step::Save(command) => {
+                let file = format!("saved-{number}");
+                let mut saved =
+                    ctl::execute(site, &Invocation { operands: vec![file.clone()], ..command.clone() })
+                        .await?;
+                saved.action = Action::Save { is_written: site.dir.join(&file).exists() };
+                if saved.has_succeeded() && command.verb != "backup" {
+                    snapshot = Some((file, saved.during.start));
+                }
+                site.log.with(|log| log.commands.push(saved));
+            }
+            Step::Restore(command) => {
+                let Some((file, saved)) = snapshot.clone() else { continue };
+                let Some(_alone) = stop.run_until_cancelled(deploys.write()).await else { continue };
+                if ctl::read(site, &["deploys"])
+                    .await
+                    .is_ok_and(|all| Service::ALL.iter().all(|it| !is_deploying(&all, *it)))
+                {
+                    let action = Action::Restore { saved };
+                    ctl::invoke(site, &Invocation { action, operands: vec![file], ..command.clone() })
+                        .await?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Finds a service in the result of `deploys`.
+pub(super) fn deploys_of(all: &serde_json::Value, service: Service) -> &serde_json::Value {
+    let mut services = all["services"].as_array().into_iter().flatten();
+    services.find(|it| it["service"] == service.name()).unwrap_or(&serde_json::Value::Null)
+}
+
+pub(super) fn is_deploying(all: &serde_json::Value, service: Service) -> bool {
+    deploys_of(all, service)["deploys"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .any(|deploy| deploy["phase"] != "done")
+}
+
+/// Gives the service new variables on all hosts. The first ones have the generation 0.
+pub(super) fn edit(site: &Site<'_>, service: Service, crashes: bool) -> std::io::Result<()> {
+    let generation =
+        site.log.with(|log| log.edits.iter().filter(|edit| edit.service == service).count() as u32);
+    let mut edit = Edit { service, generation, crashes, at: 0 };
+    for host in 1..=site.layout.hosts {
+        let file = site.variables_file(host, service);
+        std::fs::write(file.with_extension("new"), app::variables(&edit))?;
+        std::fs::rename(file.with_extension("new"), file)?;
+    }
+    edit.at = site.log.now();
+    site.log.with(|log| log.edits.push(edit));
+    Ok(())
+}
+
+/// Lists the registered instances, oldest first.
+pub(super) async fn instances(site: &Site<'_>) -> anyhow::Result<Vec<Instance>> {
+    let mut records =
+        ctl::read(site, &["instances"]).await?["instances"].as_array().cloned().unwrap_or_default();
+    records.sort_by_key(|record| record["reg_rev"].as_u64());
+    let instance = |record: &serde_json::Value| {
+        let is_at = |host: &Host| record["host"] == site.address(Role::Services(*host)).to_string();
+        Some(Instance {
+            id: ctl::text(&record["id"]),
+            service: Service::named(record["service"].as_str()?)?,
+            host: (1..=site.layout.hosts).find(is_at)?,
+            port: record["port"].as_u64()?.try_into().ok()?,
+            is_up: record["status"] == "up",
+        })
+    };
+    Ok(records.iter().filter_map(instance).collect())
+}
+
+fn set_status(instance: &Instance, is_up: bool, command: &Invocation) -> Invocation {
+    let status = Setting::Status { host: instance.host, port: instance.port, is_up };
+    Invocation {
+        action: Action::Set(instance.service, status),
+        operands: vec![instance.id.clone()],
+        ..command.clone()
+    }
+}
+
+/// A careful operator drains an instance only if all are up, and some are on another host.
+async fn drain(site: &Site<'_>, service: Service, host: Host, command: &Invocation) -> anyhow::Result<()> {
+    let mut instances = instances(site).await.unwrap_or_default();
+    instances.retain(|instance| instance.service == service);
+    let hosts: BTreeSet<Host> = instances.iter().map(|instance| instance.host).collect();
+    if let Some(instance) = instances.iter().rfind(|instance| instance.host == host)
+        && hosts.len() > 1
+        && instances.iter().all(|instance| instance.is_up)
+    {
+        ctl::invoke(site, &set_status(instance, false, command)).await?;
+    }
+    Ok(())
+}
+
+/// Sets the newest instances on `host` to up, because a copy inherits the status of the one that it replaces. Older
+/// instances may be draining for a deploy. Returns whether there was anything to do.
+pub(super) async fn up(
+    site: &Site<'_>,
+    service: Service,
+    host: Host,
+    instances: &[Instance],
+) -> anyhow::Result<bool> {
+    let was_drained = site.log.with(|log| may_be_drained(log, service, host, site.log.now()));
+    let newest = instances.iter().rev().filter(|it| (it.service, it.host) == (service, host));
+    let drained: Vec<&Instance> =
+        newest.take(site.layout.placement(service).copies).filter(|it| was_drained && !it.is_up).collect();
+    for instance in &drained {
+        ctl::invoke(site, &set_status(instance, true, &Invocation::new(Action::Other, "up", &[]))).await?;
+    }
+    Ok(!drained.is_empty())
+}
+
+/// Writes a key again and again until `stop`.
+pub(super) async fn write(site: &Site<'_>, stop: &CancellationToken) {
+    for bytes in WRITE_BYTES.into_iter().cycle().take_while(|_| !stop.is_cancelled()) {
+        if let Ok(output) = ctl::run(site, &["kv", "put", "probe", &"x".repeat(bytes)], ctl::PATIENCE).await {
+            let write = Write { is_acknowledged: output.exit == Some(0), during: output.during };
+            site.log.with(|log| log.writes.push(write));
+        }
+        stop.run_until_cancelled(sleep(WRITE_EVERY)).await;
+    }
+}
+
+pub(super) async fn watch_doctor(site: &Site<'_>, stop: &CancellationToken) {
+    while !stop.is_cancelled() {
+        // The coverage check notices if `doctor` cannot be started.
+        drop(doctor(site).await);
+        stop.run_until_cancelled(sleep(DOCTOR_EVERY)).await;
+    }
+}
+
+/// Runs `doctor`, and records its result.
+pub(super) async fn doctor(site: &Site<'_>) -> anyhow::Result<Diagnosis> {
+    let output = ctl::run(site, &["doctor"], ctl::PATIENCE).await?;
+    let findings = output.json()["findings"].as_array().cloned().unwrap_or_default();
+    let problem = |it: &serde_json::Value| {
+        let [check, message, remedy] = ["check", "message", "remedy"].map(|key| ctl::text(&it[key]));
+        Problem { check, message, remedy }
+    };
+    let mut problems: Vec<Problem> =
+        findings.iter().filter(|it| it["severity"] == "problem").map(problem).collect();
+    if problems.is_empty() && output.exit != Some(0) {
+        let message = ctl::complaint(&output.stderr);
+        problems.push(Problem { check: "no result".into(), message, remedy: String::new() });
+    }
+    let diagnosis = Diagnosis { during: output.during, exit: output.exit, problems };
+    site.log.with(|log| log.diagnoses.push(diagnosis.clone()));
+    Ok(diagnosis)
+}

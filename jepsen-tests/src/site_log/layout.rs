@@ -1,0 +1,163 @@
+//! The hosts of a site, their roles, and the services and releases that they run.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The number of a host, from 1.
+pub(crate) type Host = u8;
+
+/// The version of both services at the start.
+pub(crate) const FIRST_VERSION: &str = "v0";
+
+/// Every host has a balancer, and the first hosts have the nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Layout {
+    pub hosts: Host,
+    pub nodes: Host,
+    /// Whether the balancers reach the nodes without TLS.
+    pub is_plain: bool,
+    pub placements: Vec<Placement>,
+}
+
+/// A service that runs on the hosts from 1 to `hosts`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Placement {
+    pub service: Service,
+    pub hosts: Host,
+    /// The number of copies on each host.
+    pub copies: usize,
+    /// Whether the supervisors have `--stop-first`.
+    pub stops_first: bool,
+}
+
+impl Layout {
+    pub fn placement(&self, service: Service) -> Placement {
+        *self.placements.iter().find(|it| it.service == service).expect("a site has every service")
+    }
+
+    pub fn node_roles(&self) -> Vec<Role> {
+        (1..=self.nodes).map(Role::Node).collect()
+    }
+}
+
+impl fmt::Display for Layout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let plain = if self.is_plain { " without TLS" } else { "" };
+        write!(f, "hosts: {}; nodes: {}{plain}", self.hosts, self.nodes)?;
+        for Placement { service, hosts, copies, stops_first } in &self.placements {
+            let flag = if *stops_first { " --stop-first" } else { "" };
+            write!(f, "; {service} --copies {copies}{flag} on {hosts}")?;
+        }
+        Ok(())
+    }
+}
+
+/// A part of the site that has its own address, so that each of its links can fail separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Role {
+    /// Runs the commands, and sends the allowed requests.
+    Operator,
+    Outsider,
+    Node(Host),
+    Balancer(Host),
+    /// The supervisors of a host and their copies.
+    Services(Host),
+}
+
+impl Role {
+    pub fn host(self) -> Option<Host> {
+        match self {
+            Self::Operator | Self::Outsider => None,
+            Self::Node(host) | Self::Balancer(host) | Self::Services(host) => Some(host),
+        }
+    }
+
+    pub fn is_node(self) -> bool {
+        matches!(self, Self::Node(_))
+    }
+
+    pub fn kind(self) -> &'static str {
+        match self {
+            Self::Operator => "operator",
+            Self::Outsider => "outsider",
+            Self::Node(_) => "node",
+            Self::Balancer(_) => "balancer",
+            Self::Services(_) => "services",
+        }
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.kind())?;
+        self.host().map_or(Ok(()), |host| write!(f, "-{host}"))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Service {
+    /// Public, with one protected path.
+    Web,
+    /// Internal.
+    Pay,
+}
+
+impl Service {
+    pub const ALL: [Self; 2] = [Self::Web, Self::Pay];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Web => "web",
+            Self::Pay => "pay",
+        }
+    }
+
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|service| service.name() == name)
+    }
+}
+
+impl fmt::Display for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// What is wrong with a release. The end of its version names the flaw, because a copy knows only its version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flaw {
+    /// It takes some seconds to start, and then works.
+    Slow,
+    /// It exits before it listens.
+    Exits,
+    /// It passes its health check, and fails every other request.
+    Fails,
+    /// It crashes during a deploy.
+    Crashes,
+    /// It crashes after a short deploy has ended.
+    CrashesLate,
+}
+
+impl Flaw {
+    pub const ALL: [Self; 5] = [Self::Slow, Self::Exits, Self::Fails, Self::Crashes, Self::CrashesLate];
+
+    pub fn suffix(self) -> &'static str {
+        match self {
+            Self::Slow => "-slow",
+            Self::Exits => "-exits",
+            Self::Fails => "-fails",
+            Self::Crashes => "-crashes",
+            Self::CrashesLate => "-crashes-late",
+        }
+    }
+
+    pub fn of(version: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|flaw| version.ends_with(flaw.suffix()))
+    }
+
+    pub fn breaks(version: &str) -> bool {
+        Self::of(version).is_some_and(|flaw| flaw != Self::Slow)
+    }
+}
