@@ -1,4 +1,5 @@
-//! Removes this balancer's dead processes from the roster, as after a crash or a power loss.
+//! Removes this balancer's dead processes from the roster, as after a crash, a power loss or an upgrade during which the
+//! registry was down. Supervisors would otherwise keep old copies running for them.
 //!
 //! Each process locks a file with its id. A name does not prove that an entry is dead, because balancers may share one.
 
@@ -9,30 +10,33 @@ use std::time::Duration;
 
 use flux_client::{Client, Participant, ParticipantState};
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::{info, warn};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The registry forgets a lost balancer after this time anyway.
-const WAIT_MAX: Duration = Duration::from_secs(3_600);
+/// An entry that is connected at this many polls in a row belongs to a live balancer, whose directory was copied.
+const CONNECTED_POLLS_MAX: u32 = 30;
 
-/// Holds this process's lock until it is dropped.
+/// Holds this process's lock until it is dropped. It keeps looking, because the other process of an upgrade ends later.
 pub(super) async fn remove_predecessors(dir: PathBuf, client: Client, participant: Participant) {
-    participant.joined().await;
-    let id = participant.id().to_owned();
-    drop(participant);
-    let found = spawn_blocking(move || (unlocked(&dir), record(&dir, &id))).await;
-    let Ok((dead, lock)) = found else { return };
+    let (own_dir, id) = (dir.clone(), participant.id().to_owned());
+    let Ok(lock) = spawn_blocking(move || record(&own_dir, &id)).await else { return };
     if let Err(error) = &lock {
         warn!(%error, "cannot record the roster id in stateDir; after a crash, it stays listed as lost");
     }
-    for (path, id) in dead {
-        let _ = timeout(WAIT_MAX, remove_once_lost(&client, &id)).await;
-        // A file that stays is handled at the next start.
-        let _ = spawn_blocking(move || fs::remove_file(path)).await;
+    // Until then, the old entry stands for this process, which may be serving the same cached catalog.
+    participant.joined().await;
+    drop(participant);
+    loop {
+        let dir = dir.clone();
+        for (path, id) in spawn_blocking(move || unlocked(&dir)).await.unwrap_or_default() {
+            remove_once_silent(&client, &id).await;
+            // A file that stays is handled again.
+            let _ = spawn_blocking(move || fs::remove_file(path)).await;
+        }
+        sleep(POLL_INTERVAL).await;
     }
-    std::future::pending::<()>().await;
 }
 
 fn record(dir: &Path, id: &str) -> io::Result<File> {
@@ -44,28 +48,31 @@ fn record(dir: &Path, id: &str) -> io::Result<File> {
     Ok(file)
 }
 
-/// Returns the files and ids of the processes that have ended.
+/// Returns the files and ids of the processes that have ended. An empty file belongs to one that is about to lock it.
 fn unlocked(dir: &Path) -> Vec<(PathBuf, String)> {
     let read = |entry: fs::DirEntry| {
         let file = File::open(entry.path()).ok()?;
         file.try_lock().ok()?;
-        Some((entry.path(), io::read_to_string(file).ok()?))
+        Some((entry.path(), io::read_to_string(file).ok().filter(|id| !id.is_empty())?))
     };
     fs::read_dir(dir).into_iter().flatten().flatten().filter_map(read).collect()
 }
 
-/// Barriers already ignore a lost entry, so removing it is safe even if the directory is a copy of a live balancer's.
-async fn remove_once_lost(client: &Client, id: &str) {
-    loop {
-        if let Ok(roster) = client.participants().await {
-            let Some(entry) = roster.value.iter().find(|entry| entry.id == id) else { return };
-            if entry.state == ParticipantState::Lost {
-                match client.remove_participant(id).await {
-                    Ok(_) => info!(id, "removed a dead process of this balancer from the roster"),
-                    Err(error) if error.is_denial() => return,
-                    Err(_) => {}
+async fn remove_once_silent(client: &Client, id: &str) {
+    let mut connected_polls = 0;
+    while connected_polls < CONNECTED_POLLS_MAX {
+        match client.participants().await.map(|roster| roster.value.into_iter().find(|entry| entry.id == id))
+        {
+            Ok(None) => return,
+            Ok(Some(entry)) if entry.state == ParticipantState::Connected => connected_polls += 1,
+            Ok(Some(_)) => match client.remove_participant(id).await {
+                Ok(_) => return info!(id, "removed a dead process of this balancer from the roster"),
+                Err(error) if error.is_denial() => {
+                    return warn!(id, %error, "cannot remove a dead process of this balancer from the roster");
                 }
-            }
+                Err(_) => {}
+            },
+            Err(_) => connected_polls = 0,
         }
         sleep(POLL_INTERVAL).await;
     }

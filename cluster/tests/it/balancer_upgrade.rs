@@ -3,6 +3,10 @@
 use cluster::{Cluster, Options, Pid};
 use hyper::Method;
 use nix::sys::signal::Signal;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
 
 use crate::support::{TIMEOUT, balancers, eventually, options, request, with_cluster};
 
@@ -29,5 +33,32 @@ fn cluster_follows_an_upgraded_balancer() {
         cluster.wait_ready().await.expect("a stopped balancer is not waited for");
         cluster.start("lb-1").await.expect("the balancer starts again");
         cluster.wait_ready().await.unwrap_or_else(|error| panic!("{error}"));
+    });
+}
+
+#[test]
+fn new_process_removes_the_entry_of_one_that_could_not_leave_the_roster() {
+    let options = Options { nodes: 1, balancers: 1, backends: 1, ..options("balancer_upgrade_roster") };
+    with_cluster(options, async |cluster| {
+        let registry =
+            cluster.client_builder().expect("the state is readable").build().expect("the URLs are valid");
+        let ids = async || {
+            Some(Vec::from_iter(registry.participants().await.ok()?.value.into_iter().map(|it| it.id)))
+        };
+        let (old, entries) =
+            (pid(cluster).expect("the balancer runs"), ids().await.expect("the registry runs"));
+        // An open connection keeps the old process running after the new one has joined.
+        let mut idle = TcpStream::connect(balancers(cluster)[0].trim_start_matches("http://"))
+            .await
+            .expect("it listens");
+        idle.write_all(b"GET /sse?n=10000&ms=100 HTTP/1.1\r\nHost: hello\r\n\r\n").await.expect("it is open");
+        idle.read_u8().await.expect("the response starts");
+        old.signal(Signal::SIGUSR2);
+        eventually("the pid changes", TIMEOUT, async || pid(cluster).filter(|pid| *pid != old)).await;
+        eventually("both processes are listed", TIMEOUT, async || ids().await.filter(|ids| ids.len() == 2))
+            .await;
+        old.signal(Signal::SIGKILL);
+        let is_replaced = async || ids().await.filter(|ids| ids.len() == 1 && *ids != entries);
+        eventually("only the new process is listed", TIMEOUT, is_replaced).await;
     });
 }
