@@ -102,7 +102,7 @@ errors:
   "401": "`UNAUTHENTICATED`: the token is missing, unknown, expired or revoked."
   "403": "`PERMISSION_DENIED`: the caller lacks the grant that the detail names. `CROSS_ORIGIN`: a browser sent the request for another site."
   "404": "`NOT_FOUND`: the instance is not registered. `LEASE_LOST`: register again. `NO_SUCH_PATH`: a path parameter is empty."
-  "409": "`REFUSED`: the current state does not allow the call. `SUPERSEDED`: `reg_rev` belongs to an earlier registration. `STALE_SEQUENCE`: `seq` is too old. `UNSUPPORTED`: not all nodes support the call."
+  "409": "`REFUSED`: the current state does not allow the call. `SUPERSEDED`: `reg_rev` belongs to an earlier registration. `STALE_SEQUENCE`: `seq` is too old. `LOST_BALANCERS`: a deploy would harm a lost balancer. `UNSUPPORTED`: not all nodes support the call."
   "410": "`COMPACTED`: the revision is no longer available."
   "412": "`PRECONDITION`: the record is not at `expectedRevision`."
   "413": "`TOO_LARGE`: the body exceeds 1 MiB."

@@ -31,7 +31,7 @@ pub use status::DiscoveryStatus;
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
 use flux_client::internal::Feed;
@@ -91,6 +91,7 @@ const TLS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The control task. See [`Control::run`].
 pub struct Control {
     state: State,
+    client: flux_client::Client,
     participant: flux_client::Participant,
     watch: flux_client::Watch,
     settings: flux_client::SettingsWatch,
@@ -109,6 +110,8 @@ pub struct Control {
     resolver: Resolver,
     prober: Arc<Prober>,
     probes: JoinSet<(ProbeTicket, ProbeResult)>,
+    /// Finds out which of the instances that a reset has removed were withdrawn, and must not be kept as expired.
+    withdrawn: JoinSet<Vec<String>>,
     store: Option<Store>,
     /// The running save. It returns its duration, or `None` if it failed.
     saving: JoinSet<Option<Duration>>,
@@ -172,6 +175,7 @@ enum Input {
     Probed(ProbeTicket, ProbeResult),
     Resolved(AddressChange),
     Idle(Arc<str>),
+    Withdrawn(Vec<String>),
     Saved(Option<Duration>),
     Time,
 }
@@ -181,7 +185,7 @@ impl Control {
     pub fn new(parts: Parts) -> Control {
         let now = Instant::now();
         let watch = parts.participant.watch();
-        let mut tables = Tables::new(parts.client, parts.participant.clone());
+        let mut tables = Tables::new(parts.client.clone(), parts.participant.clone());
         tables.follow(flux_client::tables::Table::Pauses);
         let discovery = DiscoveryStatus {
             pauses_known: tables.refusal(flux_client::tables::Table::Pauses),
@@ -199,6 +203,7 @@ impl Control {
                 .with_queue(parts.pending_queue.clone())
                 .with_upstream_security(parts.networks, parts.tls)
                 .with_idle_channel(idle_sender),
+            client: parts.client,
             idle,
             resolver: parts.resolver,
             pending_queue: parts.pending_queue,
@@ -214,6 +219,7 @@ impl Control {
             reports: parts.reports,
             prober: Arc::new(parts.prober),
             probes: JoinSet::new(),
+            withdrawn: JoinSet::new(),
             store: parts.store,
             saving: JoinSet::new(),
             unsaved: false,
@@ -286,6 +292,7 @@ impl Control {
             Some(Ok((ticket, result))) = self.probes.join_next() => Input::Probed(ticket, result),
             change = self.resolver.next() => Input::Resolved(change),
             Some(id) = self.idle.recv() => Input::Idle(id),
+            Some(ids) = self.withdrawn.join_next() => Input::Withdrawn(ids.unwrap_or_default()),
             Some(took) = self.saving.join_next() => Input::Saved(took.ok().flatten()),
             () = sleep_until(until) => Input::Time,
         }
@@ -311,6 +318,9 @@ impl Control {
                 self.state.addresses_changed(&change.name, change.is_move, now);
             }
             Input::Idle(id) => self.state.became_idle(&id),
+            Input::Withdrawn(ids) => {
+                ids.iter().for_each(|id| self.state.drop_expired(id, "it was drained or deregistered", now));
+            }
             Input::Saved(took) => self.saved(took, now),
             Input::Time => {}
         }
@@ -327,7 +337,13 @@ impl Control {
             Change::Progress { .. } => {}
         }
         self.unsaved |= !matches!(change, Change::Progress { .. });
+        let is_reset = matches!(change, Change::Reset { .. });
         self.apply_change(change, now);
+        if is_reset {
+            let ids = self.state.expired().take(notes::NOTES_MAX).map(|(record, _)| record.id.clone());
+            self.withdrawn.abort_all();
+            self.withdrawn.spawn(Box::pin(discovery::withdrawn(self.client.clone(), ids.collect())));
+        }
         self.unacknowledged = Some(self.state.revision());
         self.announce_catalog(now);
     }
@@ -400,7 +416,12 @@ impl Control {
         }
         // Without the stored routes, their instances would count as ready.
         let revision = self.unacknowledged.take_if(|_| self.discovery.received.initialized());
-        let notes = self.state.take_findings().map(|it| self.notes.update(it, &self.table.load(), now));
+        let has_findings =
+            self.state.take_findings().map(|it| self.notes.update(it, &self.table.load(), now)).is_some();
+        let has_expiries = self.state.take_expired_changed();
+        self.unsaved |= has_expiries;
+        let notes =
+            (has_findings || has_expiries).then(|| self.notes.notices(self.state.expired().map(|it| it.0)));
         let settings_revision = self.table.load().settings_revision;
         self.participant.report(|report| {
             for (id, obstacle) in obstacles {
@@ -478,6 +499,7 @@ impl Control {
         // Update the metrics first, so that a worker that sees a new endpoint finds its series.
         self.metrics.follow(&table);
         self.metrics.paused_services.set(table.pauses.len() as i64);
+        self.metrics.expired_endpoints.set(self.state.expired().count() as i64);
         let routes = table.routes.clone();
         self.table.store(Arc::new(table));
         if !Arc::ptr_eq(&routes, &self.published_routes.borrow()) {
@@ -519,6 +541,8 @@ impl Control {
         saved.addresses = self.state.hosts().known();
         saved.following = self.participant.following();
         saved.withheld_routes = self.sources.withheld.clone();
+        let wall_time = |at: Instant| SystemTime::now() - at.elapsed();
+        saved.expired = self.state.expired().map(|(record, at)| (record.id.clone(), wall_time(at))).collect();
         let store = store.clone();
         self.saving.spawn_blocking(move || {
             let begun = Instant::now();
@@ -560,6 +584,10 @@ impl Control {
                 self.state.set_deploys(saved.deploys);
                 self.state.set_request_limits(saved.request_limits);
                 self.state.hosts().restore(saved.addresses);
+                for (id, at) in saved.expired {
+                    let (now, age) = (Instant::now(), at.elapsed().unwrap_or_default());
+                    self.state.keep_expired(&id, now.checked_sub(age).unwrap_or(now));
+                }
                 self.publish();
                 let _ = self.discovery.restored.set((Instant::now(), age));
                 self.update_probed();

@@ -67,6 +67,8 @@ pub struct Entry {
     pub keeps_sessions: bool,
     /// Whether a route uses its service. If not, it gets no health checks and stays unproven.
     pub is_routed: bool,
+    /// Whether its lease has expired, and it is kept under `keepExpired`.
+    pub is_expired: bool,
 }
 
 impl Entry {
@@ -81,6 +83,7 @@ impl Entry {
             why,
             keeps_sessions: false,
             is_routed: true,
+            is_expired: false,
         }
     }
 

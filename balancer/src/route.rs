@@ -85,6 +85,8 @@ pub struct Routes {
     schemes: &'static [&'static str],
     /// The policies of the file, in name order.
     policies: Arc<[Arc<Policy>]>,
+    /// `keepExpired`. It is here because a reload changes it.
+    keep_expired: Duration,
 }
 
 /// The handling of the requests that match one set of rules.
@@ -312,6 +314,7 @@ impl Routes {
             by_service: RedBlackTreeSetSync::new_sync(),
             schemes: &["http"],
             policies: Arc::default(),
+            keep_expired: Duration::ZERO,
         };
         (0..all.routes.len()).for_each(|index| all.link_services(index));
         all.routes.clone().iter().for_each(|route| all.count_name(route, |count| count + 1));
@@ -369,6 +372,16 @@ impl Routes {
     /// Returns the policies of the file, in name order.
     pub fn policies(&self) -> &[Arc<Policy>] {
         &self.policies
+    }
+
+    /// Sets how long expired instances are kept.
+    pub fn with_keep_expired(self, keep_expired: Duration) -> Routes {
+        Routes { keep_expired, ..self }
+    }
+
+    /// Returns how long expired instances are kept.
+    pub fn keep_expired(&self) -> Duration {
+        self.keep_expired
     }
 
     /// Sets the handling of forwarding headers.

@@ -9,7 +9,8 @@ fn registry() -> Value {
 fn endpoint() -> Value {
     json!({
         "id": "web-1", "service": "web", "address": "10.0.0.7:8080", "base_path": "", "zone": "eu-1a",
-        "state": "up", "why": "probe passed", "in_rotation": true, "weight": 100, "weight_in_effect": 100, "share": 1.0,
+        "state": "up", "why": "probe passed", "in_rotation": true, "expired": false,
+        "weight": 100, "weight_in_effect": 100, "share": 1.0,
         "in_flight": 3, "served": 1000, "errors": 7, "responses": 997, "response_time_ms": 4187.4, "latency_ms": null,
     })
 }

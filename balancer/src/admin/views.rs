@@ -92,6 +92,8 @@ struct Endpoint {
     why: String,
     /// Whether the endpoint gets new requests.
     in_rotation: bool,
+    /// Whether its lease has expired, and the balancer keeps it under `keepExpired`.
+    expired: bool,
     /// The registered weight, relative to the other endpoints.
     weight: u32,
     /// The effective weight, which is lower during slow start.
@@ -285,11 +287,12 @@ impl Endpoint {
                 true => format!("{}; on standby while the local zone has capacity", entry.why),
                 false => endpoint
                     .note()
-                    .filter(|_| entry.health == HealthStatus::Up)
+                    .filter(|_| entry.health == HealthStatus::Up && !entry.is_expired)
                     .unwrap_or_else(|| entry.why.clone()),
             },
             zone: entry.zone.clone(),
             in_rotation: share.is_some(),
+            expired: entry.is_expired,
             weight: entry.weight,
             weight_in_effect: f64::from(entry.weight) * f64::from(entry.ramp) / f64::from(RAMP_FULL),
             share: share.unwrap_or(0.0),

@@ -105,6 +105,10 @@ pub struct Flags {
     #[arg(long, env = "BALANCER_STRATEGY", value_enum, ignore_case = true)]
     pub strategy: Option<Strategy>,
 
+    /// How long to keep serving healthy instances if most of a service's leases expire together [default: 0s]
+    #[arg(long, env = "BALANCER_KEEP_EXPIRED", value_name = "DURATION", value_parser = flux_input::duration::parse)]
+    pub keep_expired: Option<std::time::Duration>,
+
     /// Worker threads [default: one per core, at least 2]
     #[arg(long, env = "BALANCER_WORKERS", value_name = "N")]
     pub workers: Option<usize>,

@@ -128,6 +128,9 @@ pub struct File {
     pub zone_healthy_min: Option<u32>,
     /// Time for a new endpoint to reach its full weight. Default: `0s`.
     pub slow_start: Option<GoDuration>,
+    /// How long to [keep serving instances](load-balancing.md#expired-instances) that pass their health checks, if most of
+    /// a service's leases expire together. Default: `0s`.
+    pub keep_expired: Option<GoDuration>,
     /// Overrides the [ejection settings](#outlierdetection). Default: none.
     pub outlier_detection: Option<OutlierFile>,
     /// Limit on requests in flight to one endpoint. Default: none.

@@ -56,6 +56,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         .routes
         .with_protocols(protocols.collect())
         .with_forwarding(forwarding)
+        .with_keep_expired(flags.keep_expired.or(file.keep_expired.map(|span| span.0)).unwrap_or_default())
         .with_features(&features);
     let (host, port) = (flags.host.or(file.host), flags.port.or(file.port));
     let mut listeners = match file.listeners {

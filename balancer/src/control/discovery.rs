@@ -69,12 +69,25 @@ pub fn deploys(settings: &flux_client::Settings) -> Deploys {
     settings.services.iter().filter_map(running).collect()
 }
 
+/// Returns those of `ids` that the registry's history shows to have been drained or deregistered. A reset does not tell them
+/// from instances that have expired.
+pub async fn withdrawn(client: flux_client::Client, ids: Vec<String>) -> Vec<String> {
+    let is_withdrawal = |change: &flux_client::Change| {
+        change.kind == flux_client::EventKind::Delete || change.instance.status != flux_client::Status::Up
+    };
+    let mut found = Vec::new();
+    for id in ids {
+        let Ok(history) = client.history(&id, 1).await else { break };
+        found.extend(history.value.changes.last().is_some_and(is_withdrawal).then_some(id));
+    }
+    found
+}
+
 fn event(event: &flux_client::Event) -> Event {
     match event.kind {
         flux_client::EventKind::Put => Event::Put(record(&event.instance)),
-        flux_client::EventKind::Delete | flux_client::EventKind::Expire => {
-            Event::Gone(event.instance.id.clone())
-        }
+        flux_client::EventKind::Delete => Event::Gone(event.instance.id.clone()),
+        flux_client::EventKind::Expire => Event::Expired(event.instance.id.clone()),
     }
 }
 

@@ -96,13 +96,6 @@ impl EndpointSet {
         }
     }
 
-    /// Applies `change` to every endpoint state.
-    pub fn change_all(&mut self, mut change: impl FnMut(&mut EndpointState)) {
-        for id in self.by_id.keys().cloned().collect::<Vec<_>>() {
-            self.change(&id, &mut change);
-        }
-    }
-
     /// Adds the requests since the last call to every endpoint's outlier window.
     pub fn count_requests(&mut self, now: Instant) {
         // Counting does not affect deadlines, so it can bypass `change`.

@@ -141,6 +141,8 @@ pub struct EndpointState {
     pub failing_since: Option<Instant>,
     /// Set if the endpoint is stale, because the catalog was reset to empty. It is removed at this time.
     pub expires_at: Option<Instant>,
+    /// Set if the endpoint is kept although its lease expired at this time.
+    pub expired_at: Option<Instant>,
     /// How often the catalog had been reset to empty when the record was last received.
     pub epoch: u64,
     pub superseded: Option<Superseded>,
@@ -190,6 +192,7 @@ impl EndpointState {
             is_routed: true,
             failing_since: None,
             expires_at: None,
+            expired_at: None,
             epoch: 0,
             superseded: None,
             refused_at: None,
@@ -271,6 +274,7 @@ impl EndpointState {
         }
         self.record = record;
         self.expires_at = None;
+        self.expired_at = None;
         if is_new_incarnation || self.record.intent != InstanceStatus::Drain {
             self.sessions = None;
         }
@@ -303,6 +307,7 @@ impl EndpointState {
             zone: self.zone.clone(),
             keeps_sessions: self.sessions.is_some(),
             is_routed: self.is_routed,
+            is_expired: self.expired_at.is_some(),
             ..Entry::new(self.endpoint.clone(), weight, health, why)
         }
     }
@@ -399,12 +404,20 @@ impl EndpointState {
             Verdict::Failing => HealthStatus::Failing,
             Verdict::Down => HealthStatus::Down,
         };
-        (health, self.why.clone())
+        match self.expired_at {
+            Some(_) => (health, format!("expired, and kept while it passes its health checks; {}", self.why)),
+            None => (health, self.why.clone()),
+        }
     }
 
     /// Whether it is [`HealthStatus::Up`].
     pub fn is_up(&self) -> bool {
         self.is_probed() && self.verdict == Verdict::Up && self.outlier.ejected_until().is_none()
+    }
+
+    /// Whether its last probe, if any, has passed, and no connection has been refused since.
+    pub fn passes_checks(&self) -> bool {
+        matches!(self.verdict, Verdict::Up | Verdict::Unproven) && self.probe_failure.is_none()
     }
 
     /// Applies a probe result.

@@ -1,18 +1,20 @@
-//! Publishes why instances get less traffic, and which services have requests refused at their limit.
+//! Publishes why instances get less traffic, which services have requests refused at their limit, and which expired
+//! instances are served.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flux_client::tables::{Problem, ProblemKind};
-use flux_records::KEY_SEPARATOR;
+use flux_records::{ExpiredInstance, KEY_SEPARATOR};
 use tracing::{info, warn};
 
+use super::record::Record;
 use crate::pool::Endpoint;
 use crate::table::Table;
 
-/// The most notes that the registry gets. It lists no more instances.
-const NOTES_MAX: usize = 1_000;
+/// The most notes, and the most expired instances, that the registry gets. It lists no more instances.
+pub const NOTES_MAX: usize = 1_000;
 
 /// An episode ends after this long without a sign of it. Its start is logged once.
 const QUIET: Duration = Duration::from_secs(30);
@@ -38,11 +40,13 @@ pub struct Notes {
     /// When each instance was last avoided.
     avoided: BTreeMap<Arc<str>, Instant>,
     overloads: BTreeMap<Arc<str>, Overload>,
+    /// The notes as of the last update, by key.
+    notes: BTreeMap<String, String>,
 }
 
 impl Notes {
-    /// Logs what has changed, and returns all notices for the registry.
-    pub fn update(&mut self, findings: Findings, table: &Table, now: Instant) -> Vec<(String, Problem)> {
+    /// Logs what has changed.
+    pub fn update(&mut self, findings: Findings, table: &Table, now: Instant) {
         let key = |endpoint: &Endpoint| format!("{}{KEY_SEPARATOR}{}", endpoint.service, endpoint.id);
         let mut notes = BTreeMap::new();
         for (endpoint, why) in findings.avoided.into_iter().take(NOTES_MAX) {
@@ -75,6 +79,16 @@ impl Notes {
                 notes.entry(key(&entry.endpoint)).or_insert_with(|| note.clone());
             }
         }
-        notes.into_iter().map(|(key, reason)| (key, Problem { kind: ProblemKind::Notice, reason })).collect()
+        self.notes = notes;
+    }
+
+    /// Returns all notices for the registry.
+    pub fn notices<'a>(&self, expired: impl Iterator<Item = &'a Record>) -> Vec<(String, Problem)> {
+        let notice = |record: &Record| {
+            let Record { id, service, incarnation: reg_rev, weight, url, version, .. } = record.clone();
+            ExpiredInstance { id, service, reg_rev, weight, url, version }.to_notice()
+        };
+        let all = self.notes.clone().into_iter().chain(expired.take(NOTES_MAX).map(notice));
+        all.map(|(key, reason)| (key, Problem { kind: ProblemKind::Notice, reason })).collect()
     }
 }

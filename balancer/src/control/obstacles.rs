@@ -178,6 +178,9 @@ impl Obstacles {
     fn obstacle(&self, id: &str, member: Option<&EndpointState>, routes: &Routes) -> Option<Obstacle> {
         if let Some(member) = member {
             let record = &member.record;
+            if member.expired_at.is_some() {
+                return Some(Obstacle::InUse("still in use although its lease has expired".into()));
+            }
             if member.expires_at.is_some() && member.takes_requests() {
                 return Some(Obstacle::InUse(
                     "still in use because the catalog suddenly became empty".into(),

@@ -175,6 +175,8 @@ pub enum Change {
 pub enum Event {
     /// An instance was registered or updated.
     Put(Record),
-    /// The instance with this id was deregistered, moved or expired.
+    /// The instance with this id was deregistered or moved.
     Gone(String),
+    /// The lease of the instance with this id expired.
+    Expired(String),
 }

@@ -98,7 +98,7 @@ impl RouteSources {
             }
             Change::Events { events, .. } => events.iter_mut().for_each(|event| match event {
                 Event::Put(record) => record.read_tags(&formats),
-                Event::Gone(_) => {}
+                Event::Gone(_) | Event::Expired(_) => {}
             }),
             Change::Progress { .. } => {}
         }

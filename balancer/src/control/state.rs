@@ -6,17 +6,19 @@
 //!   obsolete, and the obsolete result is then ignored.
 //! - An instance keeps its [`Endpoint`], with its load and key, while its id, URL and protocol stay the same and its
 //!   host name loses no address and its TLS files do not change. A new key makes the workers open new connections.
-//! - An instance that the registry removes leaves the pool immediately. The exception is a reset to an empty catalog,
-//!   which may mean that the registry lost its data. The existing endpoints are then marked as stale, and stay until
-//!   they fail or [`Policy::hold`] has passed.
+//! - An instance that the registry removes leaves the pool immediately, unless `expired` keeps it. The other exception is
+//!   a reset to an empty catalog, which may mean that the registry lost its data. The existing endpoints are then marked
+//!   as stale, and stay until they fail or [`Policy::hold`] has passed.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use failpoints::Bug;
 use flux_probe::{Definition, Form, FormSearch, Kind};
 use tokio::sync::mpsc;
 
+use self::expired::{Evidence, Expired};
 use self::routed::Routed;
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Verdict};
@@ -33,6 +35,7 @@ use crate::table::Table;
 pub use super::endpoint_state::{Policy, ProbeResult};
 
 mod comparison;
+mod expired;
 mod limits;
 mod pauses;
 mod records;
@@ -120,6 +123,7 @@ pub struct State {
     /// The services in which an instance with route tags has changed.
     retagged: BTreeSet<Arc<str>>,
     routed: Routed,
+    expired: Expired,
     /// Caches the forms of each service's traffic until the routes change.
     forms: HashMap<Arc<str>, Arc<[Form]>>,
     request_limits: RequestLimits,
@@ -150,6 +154,7 @@ impl State {
             health_changes: Vec::new(),
             retagged: BTreeSet::new(),
             routed: Routed::default(),
+            expired: Expired::default(),
             forms: HashMap::new(),
             request_limits: RequestLimits::new(),
             findings: None,
@@ -182,11 +187,14 @@ impl State {
                 events.into_iter().for_each(|event| match event {
                     Event::Put(record) => self.put(record, Some(now), now),
                     Event::Gone(id) => self.remove(&id, now),
+                    Event::Expired(id) if self.expire(&id, Evidence::Event, now) => {}
+                    Event::Expired(id) => self.remove(&id, now),
                 });
                 revision
             }
             Change::Progress { revision } => revision,
         };
+        self.judge_expiries(now);
     }
 
     /// Applies a probe result, unless a newer probe has superseded it.
@@ -252,13 +260,17 @@ impl State {
 
     /// Advances time: ends ejections, drops stale endpoints and former routes, and slides the outlier windows.
     pub fn tick(&mut self, now: Instant) {
-        if self.counted.is_none_or(|at| at + COUNT_INTERVAL <= now) {
+        let is_count_due = self.counted.is_none_or(|at| at + COUNT_INTERVAL <= now);
+        if is_count_due {
             self.counted = Some(now);
             self.endpoints.count_requests(now);
             self.compare_endpoints(now);
         }
         self.pools.tick(now);
         self.stop_unrouted_probes(now);
+        if is_count_due || self.has_changes() {
+            self.review_expired(now);
+        }
         self.hosts.sweep(now, |name| self.occupancy.on_host(name).next().is_some());
         for id in self.endpoints.due_timers(now).cloned().collect::<Vec<_>>() {
             if self.endpoints.by_id().get(&id).is_some_and(|m| m.expires_at.is_some_and(|at| at <= now)) {
@@ -425,10 +437,13 @@ impl State {
         }
     }
 
-    /// Removes a stale endpoint once it also fails its health check.
+    /// Removes a stale or expired endpoint once it also fails its health check.
     fn remove_stale(&mut self, id: &str, now: Instant) {
         let dead = |m: &EndpointState| {
-            m.expires_at.is_some() && matches!(m.verdict, Verdict::Down | Verdict::Failing)
+            (m.expires_at.is_some() && matches!(m.verdict, Verdict::Down | Verdict::Failing))
+                || (m.expired_at.is_some()
+                    && !m.passes_checks()
+                    && !failpoints::is(Bug::ExpiredOutlivesCheck))
         };
         if self.endpoints.by_id().get(id).is_some_and(dead) {
             self.remove(id, now);

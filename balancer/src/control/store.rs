@@ -67,6 +67,9 @@ pub struct Saved {
     /// The registry's routes that are not served, because a rollback has removed their protection.
     #[serde(default, skip_serializing_if = "Withheld::is_empty")]
     pub withheld_routes: Withheld,
+    /// When the lease expired, for those of `records` that are kept under `keepExpired`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub expired: BTreeMap<String, SystemTime>,
 }
 
 impl Saved {
@@ -90,6 +93,7 @@ impl Saved {
             addresses: KnownAddresses::new(),
             following: Following::default(),
             withheld_routes: Withheld::default(),
+            expired: BTreeMap::new(),
         }
     }
 

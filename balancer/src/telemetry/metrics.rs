@@ -131,6 +131,8 @@ pub struct Metrics {
     pub tcp: TcpMetrics,
     /// Services that are paused or stopped.
     pub paused_services: IntGauge,
+    /// Endpoints that are kept under `keepExpired`.
+    pub expired_endpoints: IntGauge,
     /// Requests that wait for their service to resume.
     pub held: IntGauge,
     /// Errors that were sent as a page.
@@ -258,6 +260,11 @@ impl Metrics {
                 ),
             },
             paused_services: gauge(r, "balancer_paused_services", "Services that are paused or stopped"),
+            expired_endpoints: gauge(
+                r,
+                "balancer_expired_endpoints",
+                "Endpoints that are served although their lease has expired",
+            ),
             held: gauge(r, "balancer_requests_held", "Requests waiting for their service to resume"),
             error_pages: counter(r, "balancer_error_pages_total", "Errors that were sent as an HTML page"),
             tls_reloads: counters(

@@ -187,7 +187,14 @@ impl Barrier {
     async fn pin_registration(&mut self) -> Result<(), Error> {
         if let (Subject::Drained { id, .. }, 0) = (&self.subject, self.reg_rev) {
             let request = wire::GetRequest { id: id.clone(), ..Default::default() };
-            let answer = self.dispatcher.call(request).await?;
+            let answer = match self.dispatcher.call(request.clone()).await {
+                // If balancers still serve an expired instance, its drain gives it a record again.
+                Err(error) if error.code() == Code::NotFound => {
+                    Box::pin(self.poll(Duration::ZERO)).await?;
+                    self.dispatcher.call(request).await?
+                }
+                answer => answer?,
+            };
             self.reg_rev = answer.instance(|reply| reply.instance)?.value.reg_rev;
         }
         Ok(())

@@ -93,6 +93,13 @@ impl DeployOptions {
         self
     }
 
+    /// Goes ahead although no balancer is connected, or although the old copies cannot keep running for a lost balancer.
+    /// Without it, the call then fails with an error that [is for lost balancers](crate::Error::is_for_lost_balancers).
+    pub fn ignore_lost_balancers(mut self) -> DeployOptions {
+        self.0.ignore_lost_balancers = true;
+        self
+    }
+
     /// Returns the flag of an option that older nodes would ignore.
     pub(crate) fn level_5_flag(&self) -> Option<&'static str> {
         let flags = [

@@ -15,6 +15,7 @@ pub struct Error {
     message: String,
     retryable: bool,
     had_no_effect: bool,
+    is_for_lost_balancers: bool,
 }
 
 /// Identifies the errors that need other credentials. Returned by [`Error::kind`].
@@ -86,6 +87,12 @@ impl Error {
         self.kind
     }
 
+    /// Returns whether the registry refused a deploy or a restart because of lost balancers. The code is then
+    /// [`Code::Precondition`].
+    pub fn is_for_lost_balancers(&self) -> bool {
+        self.is_for_lost_balancers
+    }
+
     /// Returns whether the registry rejected the token, or its lack of a grant.
     #[doc(hidden)]
     pub fn is_denial(&self) -> bool {
@@ -103,6 +110,9 @@ impl Error {
         match name {
             "UNAUTHENTICATED" => Error { kind: ErrorKind::Unauthenticated, ..Error::invalid(message) },
             "PERMISSION_DENIED" => Error { kind: ErrorKind::PermissionDenied, ..Error::invalid(message) },
+            "LOST_BALANCERS" => {
+                Error { is_for_lost_balancers: true, ..Error::new(Code::Precondition, message) }
+            }
             _ => Error::new(Code::named(name).unwrap_or(fallback), message),
         }
     }
@@ -128,7 +138,14 @@ impl Error {
     #[doc(hidden)]
     pub fn new(code: Code, message: impl Into<String>) -> Error {
         let (retryable, had_no_effect) = code.retryable_and_had_no_effect();
-        Error { code, kind: ErrorKind::Other, message: message.into(), retryable, had_no_effect }
+        Error {
+            code,
+            kind: ErrorKind::Other,
+            message: message.into(),
+            retryable,
+            had_no_effect,
+            is_for_lost_balancers: false,
+        }
     }
 
     /// Creates an error for an invalid request that was not sent.

@@ -7,6 +7,7 @@ pub(crate) mod certs;
 pub(crate) mod cluster;
 pub(crate) mod deploys;
 pub(crate) mod doctor;
+pub(crate) mod expired;
 pub(crate) mod kv;
 pub(crate) mod leases;
 pub(crate) mod logs;

@@ -111,7 +111,15 @@ const FLAG_GROUPS: [(&str, &[&str]); 8] = [
     ("Routes and calls", &["route", "strip-prefix", "policy", "internal", "uses"]),
     (
         "Versions and deploys",
-        &["version", "version-file", "follow", "before-deploy", "stop-first", "state-dir"],
+        &[
+            "version",
+            "version-file",
+            "follow",
+            "before-deploy",
+            "stop-first",
+            "ignore-lost-balancers",
+            "state-dir",
+        ],
     ),
     ("Containers", &["image", "container-port", "engine", "pull", "overlap", "discard-volumes"]),
     (

@@ -33,6 +33,7 @@ mod journal;
 mod layout;
 mod list;
 mod metrics;
+mod new_settings;
 mod pin;
 mod ports;
 mod query;

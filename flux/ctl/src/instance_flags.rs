@@ -11,6 +11,9 @@ use crate::health_flags::HealthFlags;
 use crate::values::duration;
 use crate::{CliError, Session};
 
+/// The service whose instances are the turns that hosts take in `upgrade`. They are in maintenance.
+pub(crate) const TURN_SERVICE: &str = "flux-upgrade";
+
 /// The `--why` option.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Reason {

@@ -68,7 +68,7 @@ use tokio::sync::mpsc;
 pub(crate) use self::calls::make_internal;
 pub(crate) use self::capture::Secrets;
 pub(crate) use self::container::{Containers, SharedVolume, Words, engine_of, shared_volumes, volume_prefix};
-pub(crate) use self::control::ask_for_handover;
+pub(crate) use self::control::{ask_for_handover, ignore_lost_balancers};
 pub(crate) use self::exec::exec;
 use self::family::Family;
 pub(crate) use self::family::take_over_process;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::level_5;
+use crate::{LostBalancers, level_5};
 
 /// The maximum number of entries in [`Report::copies`], and of [`Report::notes`].
 pub const ENTRIES_MAX: usize = 8;
@@ -51,6 +51,10 @@ pub struct Orders {
     pub checks: Checks,
     /// Whether a check may get a status from 400 to 499.
     pub allow_status_change: bool,
+    /// A replaced copy keeps running until every balancer has seen its drain. Needs feature level 8, like the field below.
+    pub keeps_copies: bool,
+    /// The lost balancers, unless the running deploy ignores them.
+    pub lost: Option<LostBalancers>,
 }
 
 /// The requests by which a host compares a new copy with an old one.
@@ -161,6 +165,8 @@ pub struct Report {
     pub notes: Vec<String>,
     /// The last lines of the copy or task that has failed in the running deploy. The registry never stores them on disk.
     pub output: String,
+    /// Whether it obeys [`Orders::keeps_copies`].
+    pub can_keep: bool,
 }
 
 impl Report {
@@ -233,6 +239,8 @@ pub enum CopyState {
     Failed,
     /// It is draining or stopping.
     Stopping,
+    /// It is drained, and keeps running for the lost balancers that the detail names.
+    Kept,
 }
 
 /// One copy of a follower's program.
@@ -260,6 +268,17 @@ impl CopyReport {
     pub fn detail(mut self, detail: impl Into<String>) -> CopyReport {
         self.detail = detail.into();
         self
+    }
+
+    /// Describes an entry in the state [`CopyState::Kept`], such as `2 old copies of v1 running for edge-1`.
+    #[doc(hidden)]
+    pub fn describe_kept(&self) -> String {
+        let copies = match self.count() {
+            1 => "1 old copy".to_owned(),
+            count => format!("{count} old copies"),
+        };
+        let of = if self.version.is_empty() { String::new() } else { format!(" of {}", self.version) };
+        format!("{copies}{of} running for {}", self.detail)
     }
 
     /// Returns the number of copies that this entry stands for.

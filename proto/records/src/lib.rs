@@ -3,10 +3,12 @@
 
 pub mod certificates;
 mod deploys;
+mod expired;
 pub mod follow;
 pub mod history;
 pub mod internal;
 pub mod level_5;
+mod lost;
 pub mod observations;
 mod pause;
 mod placement;
@@ -17,6 +19,8 @@ mod tests;
 mod version;
 
 pub use self::deploys::{DEPLOYS_JSON, recorded_version};
+pub use self::expired::ExpiredInstance;
+pub use self::lost::LostBalancers;
 pub use self::pause::Pause;
 pub use self::placement::{Placement, PlacementRow};
 pub use self::table::{KEY_SEPARATOR, Limits, POLICY_NOTICE_PREFIX, Table, UnknownTable};

@@ -56,4 +56,7 @@ pub struct Placement {
     /// Whether a new leader has yet to hear from the host, so that its copies are unknown. This ends within 8 s.
     #[serde(default)]
     pub unreported: bool,
+    /// Describes the replaced copies that it keeps running for lost balancers, or is empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub kept: String,
 }

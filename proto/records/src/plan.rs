@@ -3,7 +3,7 @@
 //! A *release* is a version together with the flags, variables and image that were loaded for it. One rule covers a crash,
 //! a deploy, a rollback, a restart, a reload and a host that returns: run the wanted release, run a new one on trial beside
 //! it, and stop every other copy once the wanted ones are ready. `copies` applies that rule. `job` takes a reload or a task
-//! from the registry through its steps.
+//! from the registry through its steps. `kept` decides which replaced copies keep running for a lost balancer.
 //!
 //! After each input, and at [`Plan::wake_at`], carry out [`Plan::actions`] and then send [`Plan::report`].
 
@@ -11,6 +11,7 @@ mod action;
 mod copies;
 mod handover;
 mod job;
+mod kept;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,9 @@ use std::time::{Duration, Instant};
 
 pub use self::action::{Action, Cause, Comparison, Failure, Role, Settings, Start, Work};
 use self::job::Job;
-use crate::follow::CopyState::{self, Failed, Ready, Starting, Stopping};
+use self::kept::Keeping;
+pub use self::kept::{KEPT_MAX, KeptFor};
+use crate::follow::CopyState::{self, Failed, Kept, Ready, Starting, Stopping};
 use crate::follow::{Assignment, CopyReport, ENTRIES_MAX, Orders, Profile, Report, TaskReport, TaskState};
 
 /// The first and the longest pause before a wanted copy is started again. It doubles with each failure, and starts anew
@@ -53,6 +56,8 @@ pub struct Plan {
     output: String,
     has_started: bool,
     was_ready: bool,
+    /// Whether the next reload goes ahead although balancers are lost.
+    ignores_lost: bool,
     /// The copy or work whose failure ends the supervisor.
     exit: Option<u64>,
     actions: Vec<Action>,
@@ -89,6 +94,7 @@ struct Replica {
     is_exclusive: bool,
     /// Whether it was ready when it was told to stop, and so may still be draining.
     can_resume: bool,
+    keeping: Keeping,
 }
 
 struct Setback {
@@ -225,6 +231,7 @@ impl Plan {
         let (release, slot, healthy_since) = match self.copies.iter_mut().find(|copy| copy.id == id) {
             Some(copy) => {
                 copy.can_resume = false;
+                copy.keeping = Keeping::Over;
                 if std::mem::replace(&mut copy.state, Stopping) == Stopping {
                     return;
                 }
@@ -280,8 +287,11 @@ impl Plan {
         let entry = |release, state, detail: &str| {
             CopyReport::new(&self.releases[&release].version, state).detail(detail)
         };
-        let mut copies: Vec<_> =
-            self.copies.iter().map(|it| entry(it.release, it.state, &it.detail)).collect();
+        let describe = |copy: &Replica| match copy.kept_for() {
+            Some(kept) => entry(copy.release, Kept, &kept.balancers),
+            None => entry(copy.release, copy.state, &copy.detail),
+        };
+        let mut copies: Vec<_> = self.copies.iter().map(describe).collect();
         let loading = if self.profile().image { "pulling the image" } else { "" };
         let named = self.wanted.into_iter().chain(self.candidate.filter(|_| self.candidate != self.wanted));
         let is_loading = |id: &u64| self.releases[id].load == Load::Running;
@@ -303,6 +313,7 @@ impl Plan {
             wants_pause: self.job.as_ref().is_some_and(|job| job.wants_pause),
             notes: self.notes.clone(),
             output: self.output.clone(),
+            can_keep: true,
         }
     }
 

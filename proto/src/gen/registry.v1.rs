@@ -12409,6 +12409,10 @@ pub struct StartDeployRequest {
     /// response has `queued_behind`, repeat the call within 10 s, with the same `request_id`.
     #[prost(uint32, optional, tag = "19")]
     pub queued_ms: ::core::option::Option<u32>,
+    /// Go ahead although no balancer is connected, or although the old copies cannot keep running for a lost balancer.
+    /// Without it, such a call fails with FAILED_PRECONDITION, reason LOST_BALANCERS, from feature level 8 on.
+    #[prost(bool, tag = "20")]
+    pub ignore_lost_balancers: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12783,6 +12787,9 @@ pub struct FollowRequest {
     /// The output of the copy or task that has failed in the deploy. The last 20 lines are kept, up to 8 KiB.
     #[prost(string, tag = "16")]
     pub output: ::prost::alloc::string::String,
+    /// Whether it can keep a replaced copy running for a lost balancer.
+    #[prost(bool, tag = "17")]
+    pub can_keep: bool,
 }
 /// How a follower runs its service.
 #[non_exhaustive]
@@ -12913,6 +12920,8 @@ pub mod follower_copy {
         /// It could not start, or has exited.
         Failed = 3,
         Stopping = 4,
+        /// It is drained, and keeps running for the balancers that `detail` names. Only with `FollowerOrders.keeps_copies`.
+        Kept = 5,
     }
     impl State {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -12926,6 +12935,7 @@ pub mod follower_copy {
                 Self::Ready => "READY",
                 Self::Failed => "FAILED",
                 Self::Stopping => "STOPPING",
+                Self::Kept => "KEPT",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -12936,6 +12946,7 @@ pub mod follower_copy {
                 "READY" => Some(Self::Ready),
                 "FAILED" => Some(Self::Failed),
                 "STOPPING" => Some(Self::Stopping),
+                "KEPT" => Some(Self::Kept),
                 _ => None,
             }
         }
@@ -12993,6 +13004,15 @@ pub struct FollowerOrders {
     /// If not 0, a refresh pulls nothing. It returns to the image that this deploy or a later one has replaced.
     #[prost(uint64, tag = "10")]
     pub reverts: u64,
+    /// A replaced copy keeps running until every balancer has seen its drain. Set from feature level 8 on.
+    #[prost(bool, tag = "11")]
+    pub keeps_copies: bool,
+    /// Names the lost balancers that a reload or a task must consider, or is empty.
+    #[prost(string, tag = "12")]
+    pub lost_balancers: ::prost::alloc::string::String,
+    /// Whether the service has no other balancer.
+    #[prost(bool, tag = "13")]
+    pub all_balancers_lost: bool,
 }
 /// Work that a follower does once.
 #[non_exhaustive]
@@ -13733,6 +13753,9 @@ pub struct Placement {
     /// Whether a new leader has yet to hear from the host, so that its copies are unknown. This ends within 8 s.
     #[prost(bool, tag = "9")]
     pub unreported: bool,
+    /// Describes the replaced copies that it keeps running for lost balancers, or is empty.
+    #[prost(string, tag = "10")]
+    pub kept: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13777,6 +13800,8 @@ pub struct RestartServiceRequest {
     pub by: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
     pub why: ::prost::alloc::string::String,
+    #[prost(bool, tag = "10")]
+    pub ignore_lost_balancers: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -9327,6 +9327,9 @@ impl serde::Serialize for FollowRequest {
         if !self.output.is_empty() {
             len += 1;
         }
+        if self.can_keep {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.FollowRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -9384,6 +9387,9 @@ impl serde::Serialize for FollowRequest {
         if !self.output.is_empty() {
             struct_ser.serialize_field("output", &self.output)?;
         }
+        if self.can_keep {
+            struct_ser.serialize_field("canKeep", &self.can_keep)?;
+        }
         struct_ser.end()
     }
 }
@@ -9415,6 +9421,8 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
             "wantsPause",
             "notes",
             "output",
+            "can_keep",
+            "canKeep",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -9435,6 +9443,7 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
             WantsPause,
             Notes,
             Output,
+            CanKeep,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -9473,6 +9482,7 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                             "wantsPause" | "wants_pause" => Ok(GeneratedField::WantsPause),
                             "notes" => Ok(GeneratedField::Notes),
                             "output" => Ok(GeneratedField::Output),
+                            "canKeep" | "can_keep" => Ok(GeneratedField::CanKeep),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -9508,6 +9518,7 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                 let mut wants_pause__ = None;
                 let mut notes__ = None;
                 let mut output__ = None;
+                let mut can_keep__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -9614,6 +9625,12 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                             }
                             output__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::CanKeep => {
+                            if can_keep__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("canKeep"));
+                            }
+                            can_keep__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -9636,6 +9653,7 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                     wants_pause: wants_pause__.unwrap_or_default(),
                     notes: notes__.unwrap_or_default(),
                     output: output__.unwrap_or_default(),
+                    can_keep: can_keep__.unwrap_or_default(),
                 })
             }
         }
@@ -9993,6 +10011,7 @@ impl serde::Serialize for follower_copy::State {
             Self::Ready => "READY",
             Self::Failed => "FAILED",
             Self::Stopping => "STOPPING",
+            Self::Kept => "KEPT",
         };
         serializer.serialize_str(variant)
     }
@@ -10009,6 +10028,7 @@ impl<'de> serde::Deserialize<'de> for follower_copy::State {
             "READY",
             "FAILED",
             "STOPPING",
+            "KEPT",
         ];
 
         struct GeneratedVisitor;
@@ -10054,6 +10074,7 @@ impl<'de> serde::Deserialize<'de> for follower_copy::State {
                     "READY" => Ok(follower_copy::State::Ready),
                     "FAILED" => Ok(follower_copy::State::Failed),
                     "STOPPING" => Ok(follower_copy::State::Stopping),
+                    "KEPT" => Ok(follower_copy::State::Kept),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }
@@ -10099,6 +10120,15 @@ impl serde::Serialize for FollowerOrders {
         if self.reverts != 0 {
             len += 1;
         }
+        if self.keeps_copies {
+            len += 1;
+        }
+        if !self.lost_balancers.is_empty() {
+            len += 1;
+        }
+        if self.all_balancers_lost {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.FollowerOrders", len)?;
         if let Some(v) = self.task.as_ref() {
             struct_ser.serialize_field("task", v)?;
@@ -10132,6 +10162,15 @@ impl serde::Serialize for FollowerOrders {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("reverts", ToString::to_string(&self.reverts).as_str())?;
         }
+        if self.keeps_copies {
+            struct_ser.serialize_field("keepsCopies", &self.keeps_copies)?;
+        }
+        if !self.lost_balancers.is_empty() {
+            struct_ser.serialize_field("lostBalancers", &self.lost_balancers)?;
+        }
+        if self.all_balancers_lost {
+            struct_ser.serialize_field("allBalancersLost", &self.all_balancers_lost)?;
+        }
         struct_ser.end()
     }
 }
@@ -10158,6 +10197,12 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             "allow_status_change",
             "allowStatusChange",
             "reverts",
+            "keeps_copies",
+            "keepsCopies",
+            "lost_balancers",
+            "lostBalancers",
+            "all_balancers_lost",
+            "allBalancersLost",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -10172,6 +10217,9 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             NoChecks,
             AllowStatusChange,
             Reverts,
+            KeepsCopies,
+            LostBalancers,
+            AllBalancersLost,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -10204,6 +10252,9 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                             "noChecks" | "no_checks" => Ok(GeneratedField::NoChecks),
                             "allowStatusChange" | "allow_status_change" => Ok(GeneratedField::AllowStatusChange),
                             "reverts" => Ok(GeneratedField::Reverts),
+                            "keepsCopies" | "keeps_copies" => Ok(GeneratedField::KeepsCopies),
+                            "lostBalancers" | "lost_balancers" => Ok(GeneratedField::LostBalancers),
+                            "allBalancersLost" | "all_balancers_lost" => Ok(GeneratedField::AllBalancersLost),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -10233,6 +10284,9 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                 let mut no_checks__ = None;
                 let mut allow_status_change__ = None;
                 let mut reverts__ = None;
+                let mut keeps_copies__ = None;
+                let mut lost_balancers__ = None;
+                let mut all_balancers_lost__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Task => {
@@ -10297,6 +10351,24 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::KeepsCopies => {
+                            if keeps_copies__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("keepsCopies"));
+                            }
+                            keeps_copies__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::LostBalancers => {
+                            if lost_balancers__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("lostBalancers"));
+                            }
+                            lost_balancers__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::AllBalancersLost => {
+                            if all_balancers_lost__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("allBalancersLost"));
+                            }
+                            all_balancers_lost__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -10313,6 +10385,9 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                     no_checks: no_checks__.unwrap_or_default(),
                     allow_status_change: allow_status_change__.unwrap_or_default(),
                     reverts: reverts__.unwrap_or_default(),
+                    keeps_copies: keeps_copies__.unwrap_or_default(),
+                    lost_balancers: lost_balancers__.unwrap_or_default(),
+                    all_balancers_lost: all_balancers_lost__.unwrap_or_default(),
                 })
             }
         }
@@ -24401,6 +24476,9 @@ impl serde::Serialize for Placement {
         if self.unreported {
             len += 1;
         }
+        if !self.kept.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.Placement", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -24429,6 +24507,9 @@ impl serde::Serialize for Placement {
         if self.unreported {
             struct_ser.serialize_field("unreported", &self.unreported)?;
         }
+        if !self.kept.is_empty() {
+            struct_ser.serialize_field("kept", &self.kept)?;
+        }
         struct_ser.end()
     }
 }
@@ -24448,6 +24529,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
             "ready",
             "problem",
             "unreported",
+            "kept",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -24461,6 +24543,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
             Ready,
             Problem,
             Unreported,
+            Kept,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -24492,6 +24575,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             "ready" => Ok(GeneratedField::Ready),
                             "problem" => Ok(GeneratedField::Problem),
                             "unreported" => Ok(GeneratedField::Unreported),
+                            "kept" => Ok(GeneratedField::Kept),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -24520,6 +24604,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                 let mut ready__ = None;
                 let mut problem__ = None;
                 let mut unreported__ = None;
+                let mut kept__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -24580,6 +24665,12 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             }
                             unreported__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Kept => {
+                            if kept__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("kept"));
+                            }
+                            kept__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -24595,6 +24686,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                     ready: ready__.unwrap_or_default(),
                     problem: problem__.unwrap_or_default(),
                     unreported: unreported__.unwrap_or_default(),
+                    kept: kept__.unwrap_or_default(),
                 })
             }
         }
@@ -28531,6 +28623,9 @@ impl serde::Serialize for RestartServiceRequest {
         if !self.why.is_empty() {
             len += 1;
         }
+        if self.ignore_lost_balancers {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.RestartServiceRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -28559,6 +28654,9 @@ impl serde::Serialize for RestartServiceRequest {
         if !self.why.is_empty() {
             struct_ser.serialize_field("why", &self.why)?;
         }
+        if self.ignore_lost_balancers {
+            struct_ser.serialize_field("ignoreLostBalancers", &self.ignore_lost_balancers)?;
+        }
         struct_ser.end()
     }
 }
@@ -28583,6 +28681,8 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
             "requestId",
             "by",
             "why",
+            "ignore_lost_balancers",
+            "ignoreLostBalancers",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -28596,6 +28696,7 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
             RequestId,
             By,
             Why,
+            IgnoreLostBalancers,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -28627,6 +28728,7 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
                             "requestId" | "request_id" => Ok(GeneratedField::RequestId),
                             "by" => Ok(GeneratedField::By),
                             "why" => Ok(GeneratedField::Why),
+                            "ignoreLostBalancers" | "ignore_lost_balancers" => Ok(GeneratedField::IgnoreLostBalancers),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -28655,6 +28757,7 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
                 let mut request_id__ = None;
                 let mut by__ = None;
                 let mut why__ = None;
+                let mut ignore_lost_balancers__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -28715,6 +28818,12 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
                             }
                             why__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::IgnoreLostBalancers => {
+                            if ignore_lost_balancers__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("ignoreLostBalancers"));
+                            }
+                            ignore_lost_balancers__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -28730,6 +28839,7 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
                     request_id: request_id__.unwrap_or_default(),
                     by: by__.unwrap_or_default(),
                     why: why__.unwrap_or_default(),
+                    ignore_lost_balancers: ignore_lost_balancers__.unwrap_or_default(),
                 })
             }
         }
@@ -34902,6 +35012,9 @@ impl serde::Serialize for StartDeployRequest {
         if self.queued_ms.is_some() {
             len += 1;
         }
+        if self.ignore_lost_balancers {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.StartDeployRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -34960,6 +35073,9 @@ impl serde::Serialize for StartDeployRequest {
         if let Some(v) = self.queued_ms.as_ref() {
             struct_ser.serialize_field("queuedMs", v)?;
         }
+        if self.ignore_lost_balancers {
+            struct_ser.serialize_field("ignoreLostBalancers", &self.ignore_lost_balancers)?;
+        }
         struct_ser.end()
     }
 }
@@ -35001,6 +35117,8 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
             "stopFirst",
             "queued_ms",
             "queuedMs",
+            "ignore_lost_balancers",
+            "ignoreLostBalancers",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -35024,6 +35142,7 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
             StandbyMs,
             StopFirst,
             QueuedMs,
+            IgnoreLostBalancers,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -35065,6 +35184,7 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
                             "standbyMs" | "standby_ms" => Ok(GeneratedField::StandbyMs),
                             "stopFirst" | "stop_first" => Ok(GeneratedField::StopFirst),
                             "queuedMs" | "queued_ms" => Ok(GeneratedField::QueuedMs),
+                            "ignoreLostBalancers" | "ignore_lost_balancers" => Ok(GeneratedField::IgnoreLostBalancers),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -35103,6 +35223,7 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
                 let mut standby_ms__ = None;
                 let mut stop_first__ = None;
                 let mut queued_ms__ = None;
+                let mut ignore_lost_balancers__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -35236,6 +35357,12 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
                                 map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
                             ;
                         }
+                        GeneratedField::IgnoreLostBalancers => {
+                            if ignore_lost_balancers__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("ignoreLostBalancers"));
+                            }
+                            ignore_lost_balancers__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -35261,6 +35388,7 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
                     standby_ms: standby_ms__.unwrap_or_default(),
                     stop_first: stop_first__.unwrap_or_default(),
                     queued_ms: queued_ms__,
+                    ignore_lost_balancers: ignore_lost_balancers__.unwrap_or_default(),
                 })
             }
         }

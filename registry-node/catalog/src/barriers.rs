@@ -39,8 +39,10 @@ use crate::{Catalog, InstanceId, PARTICIPANTS_MAX, Participant, Refusal, Service
 /// A participant is unreachable after this much silence, which is three missed acknowledgements. One that acknowledges
 /// rarely, as it must over a slow link, gets that many of its own intervals.
 pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
-/// A participant is removed from the roster after this much silence.
-pub const REMOVE_AFTER: Duration = Duration::from_secs(3_600);
+/// A balancer is removed from the roster after this much silence. Until then, supervisors keep the copies that it knows.
+pub const REMOVE_AFTER: Duration = Duration::from_hours(24);
+/// The same for a client that balances for one service. No copy is kept for it.
+const REMOVE_CLIENT_AFTER: Duration = Duration::from_hours(1);
 /// Above this roster size, lost participants are removed early, so that a crash loop cannot fill the roster.
 const CROWDED: usize = PARTICIPANTS_MAX / 8 * 7;
 /// How long a participant that has just connected may take to catch up and to finish its first health checks.
@@ -324,12 +326,13 @@ impl Tracker {
         self.entries.values().filter(|entry| entry.state == state).count()
     }
 
-    /// Returns the ids of the lost participants that are due for removal from the roster, longest silent first.
+    /// Returns the ids of the lost participants that are due for removal from the roster, most overdue first.
     pub fn overdue(&self, now: Instant) -> Vec<String> {
         let lost = self.entries.iter().filter(|(_, entry)| entry.state == State::Lost);
-        let mut lost: Vec<_> = lost.map(|(id, entry)| (entry.heard, id)).collect();
+        let limit = |entry: &Entry| if entry.is_balancer() { REMOVE_AFTER } else { REMOVE_CLIENT_AFTER };
+        let mut lost: Vec<_> = lost.map(|(id, entry)| (entry.heard + limit(entry), id)).collect();
         lost.sort_unstable();
-        let old = lost.partition_point(|(heard, _)| now >= *heard + REMOVE_AFTER);
+        let old = lost.partition_point(|(due, _)| now >= *due);
         let excess = self.entries.len().saturating_sub(CROWDED);
         lost.into_iter().take(old.max(excess)).map(|(_, id)| id.clone()).collect()
     }
@@ -360,6 +363,11 @@ impl Entry {
     /// A single long interval is an outage. Two in a row are the participant's pace.
     fn unreachable_after(&self) -> Duration {
         UNREACHABLE_AFTER.max(3 * self.intervals[0].min(self.intervals[1]))
+    }
+
+    /// Returns whether it sends requests to any service. Clients that balance for one service follow no table.
+    fn is_balancer(&self) -> bool {
+        self.participant.service.is_none()
     }
 
     fn sends_to(&self, service: &ServiceName) -> bool {

@@ -3,7 +3,7 @@
 //! `record` defines the rows of the Deploys table, `machine` the transitions between them, and `shares` their effect on
 //! the catalog when they are applied. Only the leader runs the rest: `driver` chooses the transitions from what `hosts`
 //! sees of the instances and `followers`, and from what `judge` concludes about the balancers' counts. `run`
-//! has those of a running deploy, and `upkeep` the others.
+//! has those of a running deploy, and `upkeep` the others. `lost` has the rules for lost balancers and expired instances.
 
 mod assignment;
 mod control;
@@ -12,6 +12,7 @@ mod fleet;
 mod followers;
 mod hosts;
 mod judge;
+mod lost;
 mod machine;
 mod placements;
 mod queue;

@@ -54,6 +54,12 @@ pub enum Error {
     /// The sequence number is older than the client's deduplication window. The request may have been applied once.
     #[error("the client's sequence number is too old to deduplicate the request")]
     StaleSequence,
+    /// A deploy or restart would take away the copies that a lost balancer uses.
+    #[error("{why}")]
+    LostBalancers {
+        /// Names the balancers and the remedy.
+        why: String,
+    },
     /// The request is invalid.
     #[error("{field}: {why}")]
     Invalid {
@@ -132,6 +138,7 @@ impl Error {
             Self::Precondition { .. } | Self::RowChanged { .. } | Self::KeyCondition { .. } => "PRECONDITION",
             Self::Superseded { .. } => "SUPERSEDED",
             Self::StaleSequence => "STALE_SEQUENCE",
+            Self::LostBalancers { .. } => "LOST_BALANCERS",
             Self::Invalid { .. } => "INVALID",
             Self::Compacted { .. } => "COMPACTED",
             Self::Consensus(consensus::Error::Refused { .. }) => "REFUSED",

@@ -14,6 +14,7 @@ mod barriers;
 mod blocking;
 mod checks;
 mod conflicts;
+mod expired;
 mod gate;
 mod handle;
 mod histories;

@@ -125,6 +125,9 @@ pub struct Counts {
     pub commands: u64,
     /// Draining copies that served again.
     pub resumes: u64,
+    /// Copies that were kept for a lost balancer, and requests that were refused for one.
+    pub kept_copies: u64,
+    pub lost_refusals: u64,
     pub supervisor_kills: u64,
     /// Acknowledged reports of TTL checks, missed TTLs, and removals of critical instances.
     pub reports: u64,

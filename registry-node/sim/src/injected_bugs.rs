@@ -27,6 +27,7 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::DrainIgnoresBudget => 100,
         Bug::StopBeforeRecord | Bug::DeployEndsEarly => 100,
         Bug::VersionOnlyInDeploy => 500,
+        Bug::KeptCopyStopped | Bug::LostBalancerIgnored => 500,
         Bug::ElectionWithoutPreVote | Bug::LongLeaderLease | Bug::NoEarlyElection => 100,
         Bug::DrainSkipsSilent => 200,
         Bug::KeyWatchSkipsDeletes | Bug::FenceRestarts => 50,
@@ -41,6 +42,8 @@ fn effort(bug: Bug) -> Option<u64> {
         | Bug::RevisionAdvances
         | Bug::OlderSnapshotAccepted
         | Bug::PostRetried
+        | Bug::ExpiredOutlivesCheck
+        | Bug::TaggedExpiredKept
         | Bug::EarlyDrainAck => {
             return None;
         }

@@ -301,6 +301,8 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.counts.standbys), "with --standby"),
         (sum(|r| r.counts.commands), "runs of --before-deploy"),
         (sum(|r| r.counts.resumes), "drains cancelled"),
+        (sum(|r| r.counts.kept_copies), "copies kept for a lost balancer"),
+        (sum(|r| r.counts.lost_refusals), "deploys refused for one"),
         (sum(|r| r.counts.supervisor_kills), "supervisors killed"),
         (sum(|r| r.counts.budget_waits), "drains over budget"),
         (sum(|r| r.counts.reports), "check reports"),

@@ -45,6 +45,7 @@ pub fn wire(error: &Error) -> Wire {
         }
         Error::Superseded { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "superseded"),
         Error::StaleSequence => (Code::FailedPrecondition, StatusCode::CONFLICT, "stale sequence number"),
+        Error::LostBalancers { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "balancers are lost"),
         Error::Compacted { .. } => (Code::OutOfRange, StatusCode::GONE, "revision compacted"),
         Error::Consensus(consensus::Error::Refused { .. }) => {
             (Code::FailedPrecondition, StatusCode::CONFLICT, "refused in the current state")

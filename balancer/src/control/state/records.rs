@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::State;
+use super::{Evidence, State};
 use crate::control::endpoint_state::{EndpointState, Superseded, Verdict};
 use crate::control::occupancy::{self, Place};
 use crate::control::record::{InstanceStatus, Record};
@@ -84,17 +84,20 @@ impl State {
     }
 
     pub(super) fn reset(&mut self, records: Vec<Record>, now: Instant) {
+        self.expired.forget_dropped();
+        let listed: BTreeSet<&str> = records.iter().map(|r| r.id.as_str()).collect();
+        let mut gone: Vec<String> =
+            self.endpoints.by_id().keys().filter(|id| !listed.contains(id.as_str())).cloned().collect();
+        gone.retain(|id| !self.expire(id, Evidence::Absence, now));
         if records.is_empty() {
             self.epoch += 1;
             let at = now + self.policy.hold;
-            return self.endpoints.change_all(|member| {
-                member.expires_at = member.expires_at.or(Some(at));
-                self.obstacles.touch(&member.record.id);
-            });
+            for id in gone {
+                self.endpoints.change(&id, |member| member.expires_at = member.expires_at.or(Some(at)));
+                self.obstacles.touch(&id);
+            }
+            return;
         }
-        let kept: BTreeSet<&str> = records.iter().map(|r| r.id.as_str()).collect();
-        let gone: Vec<String> =
-            self.endpoints.by_id().keys().filter(|id| !kept.contains(id.as_str())).cloned().collect();
         gone.iter().for_each(|id| self.remove(id, now));
         records.into_iter().for_each(|record| self.put(record, None, now));
     }
@@ -134,6 +137,9 @@ impl State {
             }
         });
         self.touch(&id);
+        if is_new_here {
+            self.displace_expired(&id, now);
+        }
         let member = &self.endpoints.by_id()[&id];
         let Some(place) = Place::of(member) else { return };
         let previous = self.occupancy.newest(&place).cloned();
@@ -211,9 +217,10 @@ impl State {
     /// Replaces the endpoint of `id` and forgets its health. What is known about its record stays.
     fn recreate(&mut self, id: &str, now: Instant) {
         let Some(old) = self.endpoints.remove(id) else { return };
-        let EndpointState { record, endpoint, expires_at, epoch, superseded, .. } = old;
+        let EndpointState { record, endpoint, expires_at, expired_at, epoch, superseded, .. } = old;
         self.obstacles.retire(endpoint);
-        let member = EndpointState { expires_at, epoch, superseded, ..self.new_member(record, now) };
+        let member =
+            EndpointState { expires_at, expired_at, epoch, superseded, ..self.new_member(record, now) };
         self.endpoints.insert(member);
         self.touch(id);
     }

@@ -37,8 +37,14 @@ impl State {
     pub fn read_tags(&mut self, formats: &[Format], now: Instant) {
         for mut record in self.records().filter(|record| !record.tags.is_empty()).cloned().collect::<Vec<_>>()
         {
+            // An earlier record may have displaced it.
+            let Some(member) = self.endpoints.by_id().get(&record.id) else { continue };
+            let (id, expired_at) = (record.id.clone(), member.expired_at);
             record.read_tags(formats);
             self.put(record, None, now);
+            if let Some(at) = expired_at {
+                self.keep_expired(&id, at);
+            }
         }
     }
 

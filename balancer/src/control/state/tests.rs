@@ -14,6 +14,7 @@ use crate::table::Services;
 
 mod backoff;
 mod barriers;
+mod expired;
 mod routed;
 mod same_address;
 mod silent_hosts;
@@ -22,6 +23,7 @@ mod traffic;
 /// Drives a [`State`] with a script. Each line is `AT_MS COMMAND ...`, and the output shows the pool after each line.
 ///
 ///     reset / put ID [URL] / drain ID / gone ID   changes of the catalog
+///     expire ID...                                the leases expire in one revision
 ///     ok ID / bad ID / refused ID                 the result of the latest probe of ID
 ///     fail ID KIND [TIMES]                        failure reports from a worker
 ///     reach ID                                    a worker connects to the endpoint
@@ -123,6 +125,10 @@ impl Script {
             }
             ["gone", id] => {
                 let events = vec![Event::Gone(id.into())];
+                self.state.apply(Change::Events { revision, events }, now);
+            }
+            ["expire", ref ids @ ..] => {
+                let events = ids.iter().map(|id| Event::Expired((*id).into())).collect();
                 self.state.apply(Change::Events { revision, events }, now);
             }
             ["ok", id] => self.answer(id, ProbeResult::Healthy, now),

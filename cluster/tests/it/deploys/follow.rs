@@ -1,8 +1,10 @@
 //! Deploys to hosts that run `registryctl run --follow`, and the site that these tests share.
 
 mod checks;
+mod expired;
 mod hosts;
 mod kills;
+mod lost;
 mod mixed_versions;
 mod operators;
 mod programs;

@@ -1,10 +1,10 @@
 //! Conversions of a follower's messages. Versions end up in a command line and paths in a request, so the registry is not
 //! trusted to have checked them.
 
-use flux_records::check_version;
 use flux_records::follow::{
     Assignment, Checks, CopyReport, CopyState, Orders, Profile, Report, Task, TaskKind, TaskReport, TaskState,
 };
+use flux_records::{LostBalancers, check_version};
 use proto::registry::v1 as wire;
 
 use crate::Error;
@@ -18,7 +18,8 @@ pub(super) fn profile(from: Profile) -> wire::FollowerProfile {
 }
 
 pub(super) fn set_report(to: &mut wire::FollowRequest, from: Report) {
-    let Report { copies, has_started, task, wants_pause, notes, output } = from.bounded();
+    let Report { copies, has_started, task, wants_pause, notes, output, can_keep } = from.bounded();
+    to.can_keep = can_keep;
     (to.copies, to.task) = (copies.into_iter().map(copy).collect(), task.map(task_report));
     (to.has_started, to.wants_pause, to.notes, to.output) = (has_started, wants_pause, notes, output);
 }
@@ -32,6 +33,7 @@ fn copy(from: CopyReport) -> wire::FollowerCopy {
         CopyState::Ready => State::Ready,
         CopyState::Failed => State::Failed,
         CopyState::Stopping => State::Stopping,
+        CopyState::Kept => State::Kept,
         _ => State::Unspecified,
     });
     to
@@ -66,11 +68,13 @@ fn orders(from: wire::FollowerOrders) -> Result<Orders, Error> {
         is_rollback,
         reverts,
         allow_status_change,
+        keeps_copies,
         ..
     } = from;
     let checks = Checks::from_fields(from.checks, from.no_checks)
         .map_err(|why| Error::invalid(format!("cannot follow the deploy: --check {why}")))?;
     let (task, standby) = (from.task.map(task).transpose()?, label(from.standby)?);
+    let lost = LostBalancers { names: from.lost_balancers, are_all: from.all_balancers_lost };
     Ok(Orders {
         task,
         delays_start,
@@ -81,6 +85,8 @@ fn orders(from: wire::FollowerOrders) -> Result<Orders, Error> {
         standby,
         checks,
         allow_status_change,
+        keeps_copies,
+        lost: Some(lost).filter(|lost| !lost.names.is_empty()),
     })
 }
 

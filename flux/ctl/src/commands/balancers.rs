@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use flux_client::{Answer, ParticipantInfo, ParticipantState};
+use flux_records::LostBalancers;
 use serde_json::json;
 
 use crate::output::{line, table};
@@ -15,7 +16,7 @@ pub(crate) struct Balancers {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Remove a balancer that is gone for good, so that deploys and drains no longer wait for it.
+    /// Remove a balancer that is gone for good, so that nothing waits for it and no old copy is kept for it.
     Remove {
         /// The balancer's id, or its name if only one has it.
         id: String,
@@ -35,6 +36,18 @@ pub(crate) async fn run(session: &mut Session<'_>, what: &Balancers) -> Result<(
         }
         Some(Command::Remove { id }) => remove(session, &roster, id).await,
     }
+}
+
+/// Lists the balancers, without the clients that balance for one service. Returns none if the registry does not respond.
+pub(crate) async fn list(session: &Session<'_>) -> Vec<ParticipantInfo> {
+    let roster = Box::pin(session.client.participants()).await.map(|answer| answer.value);
+    roster.into_iter().flatten().filter(|participant| participant.service.is_empty()).collect()
+}
+
+/// Returns the balancers that are not connected.
+pub(crate) async fn silent(session: &Session<'_>) -> Option<LostBalancers> {
+    let all = list(session).await;
+    LostBalancers::among(all.iter().map(|it| (it.name.as_str(), it.state != ParticipantState::Connected)))
 }
 
 fn row(participant: &ParticipantInfo) -> Vec<String> {

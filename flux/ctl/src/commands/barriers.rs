@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use flux_client::{Barrier, BarrierOutcome, BarrierReport, Code, Status};
+use flux_records::LostBalancers;
 use serde_json::json;
 
 use crate::commands::write::{self, Target};
@@ -20,6 +21,9 @@ pub(crate) struct Wait {
     /// How long to wait before exiting with 4.
     #[arg(long, default_value = "30s", value_parser = duration)]
     deadline: Duration,
+    /// Exit with 0 although all balancers are lost.
+    #[arg(long)]
+    ignore_lost_balancers: bool,
 }
 
 #[derive(Debug, Args)]
@@ -37,24 +41,41 @@ pub(crate) struct Drain {
     /// With --wait, drain even if that leaves fewer ready instances than the service's --min-ready.
     #[arg(long, requires = "wait")]
     force: bool,
+    /// With --wait, exit with 0 although a lost balancer may still send requests to the instance.
+    #[arg(long, requires = "wait")]
+    ignore_lost_balancers: bool,
 }
 
 pub(crate) async fn wait(session: &mut Session<'_>, what: &Wait) -> Result<(), CliError> {
-    let Wait { id, reg_rev, deadline } = what;
+    let Wait { id, reg_rev, deadline, ignore_lost_balancers } = what;
     let barrier = session.client.ready_barrier(id).reg_rev(reg_rev.unwrap_or(0)).deadline(*deadline);
     let report = follow(session, id, barrier).await?;
-    conclude(session, id, "ready", *deadline, &report)
+    let has_lost =
+        !ignore_lost_balancers && report.confirmed == 0 && has_lost_balancer(session, &report).await;
+    conclude(session, id, "ready", *deadline, &report, has_lost)
 }
 
 pub(crate) async fn drain(session: &mut Session<'_>, what: &Drain) -> Result<(), CliError> {
-    let Drain { target, wait, deadline, force } = what;
+    let Drain { target, wait, deadline, force, ignore_lost_balancers } = what;
     if !wait {
         return write::set_status(session, target, Status::Draining).await;
     }
     let client = target.reason.apply(&session.client);
     let barrier = client.drain(&target.id).reg_rev(target.reg_rev.unwrap_or(0)).deadline(*deadline);
     let report = follow(session, &target.id, if *force { barrier.force() } else { barrier }).await?;
-    conclude(session, &target.id, "drained", *deadline, &report)
+    let has_lost = !ignore_lost_balancers && has_lost_balancer(session, &report).await;
+    conclude(session, &target.id, "drained", *deadline, &report, has_lost)
+}
+
+/// Returns whether a barrier holds only because it has passed over a balancer. A client that balances for one service only causes a warning,
+/// because nothing removes its entry when its process is killed.
+async fn has_lost_balancer(session: &Session<'_>, report: &BarrierReport) -> bool {
+    if !report.is_confirmed() || report.lost.is_empty() {
+        return false;
+    }
+    let roster = Box::pin(session.client.participants()).await.map(|answer| answer.value).unwrap_or_default();
+    let is_client = |id: &str| roster.iter().any(|it| it.id == id && !it.service.is_empty());
+    !report.lost.iter().all(|lost| is_client(&lost.id))
 }
 
 /// Waits for a barrier and shows its progress. `subject` is an instance id or a service name.
@@ -72,20 +93,31 @@ pub(crate) async fn follow(
     })
 }
 
-/// Prints the result of a barrier, and fails unless it is confirmed.
+/// Prints the result of a barrier, and fails unless it is confirmed. With `has_lost`, it is not.
 fn conclude(
     session: &mut Session<'_>,
     id: &str,
     goal: &str,
     deadline: Duration,
     report: &BarrierReport,
+    has_lost: bool,
 ) -> Result<(), CliError> {
+    let lost = || Vec::from_iter(report.lost.iter().map(ToString::to_string)).join(", ");
     if session.output.json {
         let mut value = json!(report);
         value["id"] = json!(id);
+        if has_lost {
+            value["outcome"] = json!(BarrierOutcome::TimedOut);
+        }
         session.print(&output::line(&value))?;
-    } else if report.is_confirmed() {
-        session.print(&format!("{} is {goal}: {report}\n", crate::console::printable(id)))?;
+    } else if report.is_confirmed() && !has_lost {
+        let but = if report.lost.is_empty() { String::new() } else { format!(", but not by {}", lost()) };
+        session
+            .print(&format!("{}\n", crate::console::printable(&format!("{id} is {goal}: {report}{but}"))))?;
+    }
+    if has_lost {
+        let what = format!("{id} is not {goal}, because the registry has lost {}", lost());
+        return Err(CliError::TimedOut { what, hint: LostBalancers::REMEDY.to_owned() });
     }
     require_confirmed(session, &format!("{id} is not {goal}"), deadline, report)
 }

@@ -5,14 +5,19 @@ mod flags;
 mod tests;
 mod text;
 
+use std::time::Duration;
+
 use flux_client::{
-    Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ServiceDeploys, Status,
+    Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ParticipantState, ServiceDeploys,
+    Status,
 };
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 pub(crate) use self::flags::{
     DEPLOY_HELP, List, Promote, RESTART_HELP, ROLLBACK_HELP, Restart, RollBack, Start,
 };
+use crate::commands::balancers;
 use crate::console::printable;
 use crate::output::{line, table};
 use crate::{CliError, Session};
@@ -21,13 +26,18 @@ use crate::{CliError, Session};
 const ROLLED_BACK: u8 = 7;
 const AWAITS_PROMOTION: u8 = 8;
 
+/// How long a refused request waits for an unreachable balancer. By default, that is connected or lost within 12 s.
+const SILENCE_WAIT: Duration = Duration::from_secs(20);
+
 pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(), CliError> {
     let Start { service, version, replace, .. } = what;
     let options = what.options()?;
     if replace.queue {
         announce_queue(session, service).await;
     }
-    let result = replace.reason.apply(&session.client).deploy(service, version, options).await;
+    let client = replace.reason.apply(&session.client);
+    let result =
+        outwait_silence(session, async || client.deploy(service, version, options.clone()).await).await;
     let change = accepted(result, format!("cannot deploy {version} to {service}"))?;
     if change.deploy.as_ref().is_none_or(|it| it.phase == DeployPhase::Done && it.stages.len() == 1) {
         Box::pin(warn_if_unknown(session, service)).await;
@@ -40,6 +50,27 @@ pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
         ));
     }
     complete(session, deploy, replace.detach).await
+}
+
+/// Repeats a request that was refused for a balancer that has only just fallen silent, as it may after an election.
+async fn outwait_silence<T>(
+    session: &Session<'_>,
+    request: impl AsyncFn() -> Result<T, Error>,
+) -> Result<T, Error> {
+    let (mut end, mut is_last) = (None, false);
+    loop {
+        let result = Box::pin(request()).await;
+        if is_last || !result.as_ref().is_err_and(Error::is_for_lost_balancers) {
+            return result;
+        }
+        let silent =
+            balancers::list(session).await.into_iter().find(|it| it.state == ParticipantState::Unreachable);
+        is_last = silent.is_none() || Instant::now() >= *end.get_or_insert(Instant::now() + SILENCE_WAIT);
+        if let Some(balancer) = silent {
+            session.console.progress(&format!("waiting for {}, which is unreachable", balancer.name));
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
 }
 
 /// A version may be recorded before its service exists, so a misspelt name is no error.
@@ -65,7 +96,8 @@ pub(crate) async fn restart(session: &mut Session<'_>, what: &Restart) -> Result
     if replace.queue {
         announce_queue(session, service).await;
     }
-    let result = replace.reason.apply(&session.client).restart(service, options).await;
+    let client = replace.reason.apply(&session.client);
+    let result = outwait_silence(session, async || client.restart(service, options.clone()).await).await;
     let change = accepted(result, format!("cannot restart {service}"))?;
     let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
     complete(session, deploy, replace.detach).await
@@ -201,6 +233,9 @@ async fn latest(session: &Session<'_>, service: &str) -> Result<Deploy, CliError
 /// Converts the result of a change. The registry's refusals name their own remedy.
 fn accepted(result: Result<Answer<DeployChange>, Error>, failure: String) -> Result<DeployChange, CliError> {
     result.map(|answer| answer.value).map_err(|error| match error.code() {
+        _ if error.is_for_lost_balancers() => {
+            CliError::TimedOut { what: format!("{failure}: {error}"), hint: String::new() }
+        }
         Code::Precondition => CliError::Refused { what: format!("{failure}: {error}"), hint: String::new() },
         _ => CliError::call(failure, error),
     })

@@ -5,6 +5,7 @@ mod backups;
 mod checks;
 mod copies;
 mod history;
+mod instances;
 mod key_store;
 mod policies;
 mod routes;
@@ -80,6 +81,7 @@ pub(crate) async fn run(
             findings.extend(backups::judge(&cluster));
             findings.extend(key_store::judge(&cluster));
             findings.extend(copies::judge(&services));
+            findings.extend(Box::pin(instances::examine(&session.client)).await);
             // If the leader cannot be asked, the check of the balancers says so.
             findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
             findings.extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));

@@ -6,10 +6,12 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::{Code, Instance, ServiceSummary, Status, TrafficQuery, Update};
+use serde_json::{Value, json};
 
 use crate::commands::write::not_registered;
-use crate::commands::{availability, traffic};
+use crate::commands::{availability, expired, traffic};
 use crate::instance_flags::StatusName;
+use crate::output::line;
 use crate::{CliError, Session};
 
 pub(crate) const SERVICES_HELP: &str = "Examples:
@@ -86,20 +88,37 @@ pub(crate) async fn instances(session: &mut Session<'_>, what: &Instances) -> Re
         Some(revision) => session.client.list_at(service, revision).await,
     };
     let mut answer = answer.map_err(|error| CliError::call("cannot list instances", error))?;
-    if let (Some(service), true) = (&what.service, answer.value.is_empty()) {
+    // The balancers report only the version of an expired instance.
+    let shows_expired =
+        what.at.is_none() && what.tags.is_empty() && what.zone.is_none() && what.status.is_none();
+    let mut expired = if shows_expired { expired::read(&session.client, service).await } else { Vec::new() };
+    expired.retain(|it| answer.value.iter().all(|registered| registered.id != it.instance.id));
+    if let (Some(service), true) = (&what.service, answer.value.is_empty() && expired.is_empty()) {
         let when =
             what.at.map_or("is registered".to_owned(), |at| format!("was registered at revision {at}"));
         let what = format!("no instance of service {service:?} {when}");
         return Err(CliError::NoService { service: service.clone(), what });
     }
     answer.value.retain(|instance| what.selects(instance));
+    expired.retain(|it| what.version.as_ref().is_none_or(|version| *version == it.instance.version));
     let query = TrafficQuery::default().service(service.unwrap_or_default()).instances();
     let counted = if what.at.is_none() { traffic::read(session, query).await } else { Vec::new() };
     let notes = match counted.is_empty() {
         true => traffic::Notes::new(),
         false => traffic::notes(session, service.unwrap_or_default()).await,
     };
-    session.print(&traffic::instances(&session.output, &answer, &counted, &notes))
+    let registered = traffic::instances(&session.output, &answer, &counted, &notes);
+    session.print(&if expired.is_empty() {
+        registered
+    } else if session.output.json {
+        let mut all: Value = serde_json::from_str(&registered).expect("the list is a JSON object");
+        all["expired"] = json!(expired);
+        line(&all)
+    } else if answer.value.is_empty() {
+        expired::to_table(&expired)
+    } else {
+        format!("{registered}\n{}", expired::to_table(&expired))
+    })
 }
 
 pub(crate) async fn get(session: &mut Session<'_>, id: &str) -> Result<(), CliError> {

@@ -26,7 +26,7 @@ pub(super) const INTERNAL_SOCKETS: &str = "etc/systemd/system/flux-balancer.serv
 
 /// The end of `balancer.yaml` for the role `internal`.
 const INTERNAL_SECTION: &str =
-    "strategy: adaptive\nqueue: { size: 100, timeout: 1s }\nstreamDrainTimeout: 10s\n";
+    "strategy: adaptive\nqueue: { size: 100, timeout: 1s }\nstreamDrainTimeout: 10s\nkeepExpired: 1h\n";
 
 const DOCS: &str = "/usr/share/doc/flux/docs/reference";
 
@@ -40,6 +40,9 @@ queue: { size: 100, timeout: 1s }
 
 # WebSockets, event streams, gRPC calls and TCP connections end this long after their instance starts to drain.
 streamDrainTimeout: 10s
+
+# If most of a service's leases expire together, its instances are served this long while they pass their health checks.
+keepExpired: 1h
 
 # Services bring their own routes.
 registryRoutes: true

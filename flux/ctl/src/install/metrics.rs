@@ -4,6 +4,7 @@ use super::changes::Changes;
 use super::differences::parse;
 use super::files::scalar;
 use super::layout::{BALANCER_CONFIG, Layout};
+use super::new_settings::{lacks, with_line};
 use super::record::Record;
 use crate::commands::prometheus::METRICS_PORT;
 use crate::{CliError, Session};
@@ -16,18 +17,12 @@ pub(super) fn enable(
     record: &Record,
 ) -> Result<(), CliError> {
     let Some(text) = layout.read(BALANCER_CONFIG)?.filter(|_| record.has_balancer()) else { return Ok(()) };
-    let is_declined =
-        |line: &str| line.strip_prefix('#').is_some_and(|rest| rest.trim().starts_with("metrics:"));
-    if parse(&text).get("metrics").is_some() || text.lines().any(is_declined) {
+    if !lacks(&text, "metrics") {
         return Ok(());
     }
     let address = record.at(METRICS_PORT).to_string();
     let line = format!("metrics: {}", scalar(&address));
-    // Users append their routes to the end of the file.
-    let edited = match text.split_once("\nadmin:") {
-        Some((before, after)) => format!("{before}\n{line}\nadmin:{after}"),
-        None => format!("{line}\n{text}"),
-    };
+    let edited = with_line(&text, &line);
     if parse(&edited)["metrics"] == address {
         changes.edit(BALANCER_CONFIG, &edited)?;
         session.log(&format!(

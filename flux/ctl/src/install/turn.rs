@@ -11,10 +11,9 @@ use tokio::time::{Instant, sleep};
 
 use super::layout::failed;
 use super::record::Record;
+pub(super) use crate::instance_flags::TURN_SERVICE as SERVICE;
 use crate::{CliError, Session};
 
-/// The service of the turns.
-pub(super) const SERVICE: &str = "flux-upgrade";
 /// The metadata key with the holder's name.
 const HOLDER_KEY: &str = "holder";
 /// An instance needs a port. This is that of the discard protocol.

@@ -20,7 +20,7 @@ use super::running::State;
 use super::service::restart::Restarts;
 use super::service::upkeep;
 use super::turn::{self, Obstacle, Turns, wait};
-use super::{backup, checks, metrics, secret, start};
+use super::{backup, checks, metrics, new_settings, secret, start};
 use crate::output::{line, table};
 use crate::values::duration;
 use crate::{CliError, Session, client};
@@ -44,6 +44,9 @@ pub(crate) struct Upgrade {
     /// Restart a service even if its requests cannot be held, it is drained here, or it fails on all other hosts.
     #[arg(long)]
     force: bool,
+    /// Add the settings that `init` and `join` now write to the balancer's file. Otherwise the command only names them.
+    #[arg(long)]
+    add_settings: bool,
 }
 
 pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgrade) -> Result<(), CliError> {
@@ -89,6 +92,8 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     let units = units?;
     let result = Box::pin(backup::enable(session, layout, &mut changes)).await;
     let result = result.and_then(|()| metrics::enable(session, layout, &mut changes, &record));
+    let result =
+        result.and_then(|()| new_settings::offer(session, layout, &mut changes, &record, flags.add_settings));
     changes.end(session, result).await?;
     report(session, &units)
 }

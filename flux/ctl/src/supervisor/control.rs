@@ -1,6 +1,6 @@
 //! The requests that `run` takes from `registryctl reload`.
 //!
-//! The client sends an optional [`Order`] or [`HANDOVER`] as JSON and shuts down its side. When the replacement has ended, the server
+//! The client sends an optional [`Order`], [`HANDOVER`] or [`IGNORE_LOST`] as JSON and shuts down its side. When the replacement has ended, the server
 //! sends an [`Outcome`].
 
 mod sockets;
@@ -29,6 +29,9 @@ use crate::{CliError, Session};
 /// Asks the supervisor to replace itself. A release without handovers refuses it as an invalid order.
 const HANDOVER: &str = "handover";
 
+/// Asks the supervisor not to refuse its next reload because of lost balancers. An older one refuses none.
+const IGNORE_LOST: &str = "ignore-lost-balancers";
+
 /// The largest message. JSON needs up to four bytes for each byte of an environment.
 const MESSAGE_BYTES_MAX: u64 = 8 << 20;
 
@@ -41,13 +44,21 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The result of a replacement, as a sentence.
 pub(super) type Outcome = Result<String, String>;
 
+/// What a request asks for.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Kind {
+    #[default]
+    Reload,
+    Handover,
+    IgnoreLost,
+}
+
 /// A request for a replacement.
 #[derive(Default)]
 pub(super) struct Request {
     /// `None` starts the same command again.
     pub order: Option<Order>,
-    /// Whether it is for the supervisor, and not for its program.
-    pub is_handover: bool,
+    pub kind: Kind,
     pub caller: Option<Caller>,
     pub reply: Reply,
 }
@@ -138,10 +149,14 @@ pub(super) async fn serve(
             Some(why) => Err(why.to_owned()),
         };
         let reply = Reply(client.into_std().ok());
-        let is_handover = message.as_ref().is_ok_and(|it| *it == HANDOVER);
-        let order: Result<Option<Order>, String> = message.and_then(|it| match is_handover {
-            true => Ok(None),
-            false => serde_json::from_value(it).map_err(|error| format!("invalid request: {error}")),
+        let kind = match message.as_ref().ok().and_then(Value::as_str) {
+            Some(HANDOVER) => Kind::Handover,
+            Some(IGNORE_LOST) => Kind::IgnoreLost,
+            _ => Kind::Reload,
+        };
+        let order: Result<Option<Order>, String> = message.and_then(|it| match kind {
+            Kind::Handover | Kind::IgnoreLost => Ok(None),
+            Kind::Reload => serde_json::from_value(it).map_err(|error| format!("invalid request: {error}")),
         });
         let order = match order {
             Ok(Some(order)) => Box::pin(add_routes(session, first, &order)).await.map(|()| Some(order)),
@@ -149,7 +164,7 @@ pub(super) async fn serve(
         };
         match order {
             Ok(order) => {
-                if let Err(full) = requests.try_send(Request { order, is_handover, caller, reply }) {
+                if let Err(full) = requests.try_send(Request { order, kind, caller, reply }) {
                     full.into_inner().reply.send(Err("too many reloads are waiting".to_owned()));
                 }
             }
@@ -179,6 +194,11 @@ pub(crate) async fn ask_for_handover(pid: u32) -> io::Result<Outcome> {
         false => why,
     };
     Ok(call(pid, HANDOVER).await?.map_err(explain))
+}
+
+/// Lets the next reload of the process `pid` go ahead although balancers are lost. If this fails, the reload says why.
+pub(crate) async fn ignore_lost_balancers(pid: u32) {
+    let _ = call(pid, IGNORE_LOST).await;
 }
 
 /// Asks the process `pid` for a replacement, and waits for its end. Each step of a replacement has a time limit.

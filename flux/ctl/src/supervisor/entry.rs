@@ -38,6 +38,8 @@ pub(super) struct Entry<'a, 's> {
     /// What the flags describe. A change has no effect after [`Entry::register`].
     pub instance: Instance,
     pub record: Record,
+    /// The revision of its first registration, unless it came from a handover.
+    pub first_reg_rev: Option<u64>,
     session: &'a Session<'s>,
     launch: Rc<Launch>,
     slot: Rc<Slot>,
@@ -45,6 +47,14 @@ pub(super) struct Entry<'a, 's> {
     /// The status and the weight that were last taken from the slot.
     inherited: (Status, u32),
     state: State,
+}
+
+/// The result of a drain.
+pub(super) enum Drained {
+    /// Every balancer has confirmed it, or there is nothing to drain.
+    Everywhere,
+    /// A balancer may still have requests for the copy. The text describes those that a stop will cut.
+    Partly(Option<String>),
 }
 
 enum State {
@@ -65,6 +75,7 @@ impl<'a, 's> Entry<'a, 's> {
         Entry {
             instance,
             record: Record::default(),
+            first_reg_rev: None,
             session,
             launch,
             slot,
@@ -89,6 +100,11 @@ impl<'a, 's> Entry<'a, 's> {
         true
     }
 
+    pub fn reg_rev(&self) -> Option<u64> {
+        let State::Registered(registration) = &self.state else { return None };
+        Some(registration.reg_rev())
+    }
+
     pub fn log(&self, text: &str) {
         self.session.log(&format!("{}: {text}", self.instance.id));
     }
@@ -102,6 +118,10 @@ impl<'a, 's> Entry<'a, 's> {
         if let State::Unregistered = self.state {
             if self.launch.flags.internal {
                 Box::pin(self.become_internal()).await?;
+            }
+            while let Err(error) = Box::pin(self.slot.recall(&self.session.client, &self.instance)).await {
+                self.progress(&format!("not registered yet, retrying: {error}"));
+                sleep(QUIET_TIME).await;
             }
             self.slot.refresh(&self.session.client).await;
             self.begin_registration();
@@ -119,6 +139,7 @@ impl<'a, 's> Entry<'a, 's> {
                 result.map_err(|error| CliError::Other(format!("the registration failed: {error}")))?;
             let failed = |error| CliError::call(format!("cannot register {:?}", self.instance.id), error);
             self.state = State::Registered(result.map_err(failed)?);
+            self.first_reg_rev = self.first_reg_rev.or(self.reg_rev());
             self.slot.offer(self.release, &self.instance);
             self.log("healthy and registered");
         }
@@ -271,10 +292,10 @@ impl<'a, 's> Entry<'a, 's> {
         self.slot.leave(&self.session.client, &self.instance.id).await;
     }
 
-    /// Drains the instance, with `force` regardless of `minReady`. Describes the requests that a stop will cut.
-    pub async fn drain(&mut self, force: bool) -> Option<String> {
+    /// Drains the instance, with `force` regardless of `minReady`.
+    pub async fn drain(&mut self, force: bool) -> Drained {
         self.settle().await;
-        let State::Registered(registration) = &self.state else { return None };
+        let State::Registered(registration) = &self.state else { return Drained::Everywhere };
         let Run { deadline, grace, drain, .. } = self.launch.flags;
         self.log("draining");
         if force {
@@ -284,6 +305,7 @@ impl<'a, 's> Entry<'a, 's> {
         let progress = |report: &BarrierReport| self.progress(&report.to_string());
         let result = registration.drain(deadline, progress).await;
         result.iter().flat_map(caveats).for_each(|caveat| self.log(&caveat));
+        let is_complete = result.as_ref().is_ok_and(|report| report.is_confirmed() && report.lost.is_empty());
         let (id, mut cut) = (&self.instance.id, None);
         match result {
             Ok(report) if report.outcome == BarrierOutcome::TimedOut => {
@@ -306,7 +328,7 @@ impl<'a, 's> Entry<'a, 's> {
             }
         }
         sleep(drain.saturating_sub(flux_client::DRAIN_MIN)).await;
-        cut
+        if is_complete { Drained::Everywhere } else { Drained::Partly(cut) }
     }
 
     pub async fn deregister(&mut self) {

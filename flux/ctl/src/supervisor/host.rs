@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use flux_client::internal::lengthen;
 use flux_client::{Assignment, Follower};
+use flux_records::follow::Report;
 use flux_records::plan::Plan;
 use flux_runtime::systemd;
 use futures_util::future::LocalBoxFuture;
@@ -24,7 +25,7 @@ use self::actions::{Handle, Loaded};
 use self::handovers::Handover;
 use self::reloads::Reload;
 use super::context::{Context, Event};
-use super::control::Request;
+use super::control::{Kind, Request};
 use super::family::Family;
 use super::flags::{COPIES_MAX, Run};
 use super::inheritance::{Inheritance, Process};
@@ -174,9 +175,13 @@ impl Host<'_, '_> {
                 assignment = self.follower.next() => self.assign(assignment),
                 Some(()) = self.tasks.next() => {}
                 prepared = handovers::prepared(&mut self.handover) => self.hand_over(prepared, !requests.is_empty()),
-                Some(request) = requests.recv(), if takes_requests => match request.is_handover {
-                    true => self.accept_handover(request.reply),
-                    false => self.accept_reload(request),
+                Some(request) = requests.recv(), if takes_requests => match request.kind {
+                    Kind::Reload => self.accept_reload(request),
+                    Kind::Handover => self.accept_handover(request.reply),
+                    Kind::IgnoreLost => {
+                        self.plan.ignore_lost_balancers();
+                        request.reply.send(Ok(String::new()));
+                    }
                 },
                 never = &mut extension, if is_systemd_waiting => match never {},
                 () = sleep(pause) => self.warn_about_refusal(),
@@ -196,7 +201,10 @@ impl Host<'_, '_> {
         }
         self.handover = None;
         self.exiting.cancel();
-        self.copies.values().for_each(|copy| copy.order(Order::Stop { force: false }));
+        for copy in self.copies.values() {
+            copy.order(Order::Stop { force: false });
+            copy.order(Order::Release);
+        }
         let is_unknown =
             refusal(&self.follower).is_some() || !self.launch.flags.follow && self.assignment.is_none();
         let wait =
@@ -268,8 +276,8 @@ impl Host<'_, '_> {
     }
 
     fn report(&self) {
-        self.follower
-            .report_state(self.assignment.as_ref().unwrap_or(&Assignment::default()), self.plan.report());
+        let report = Report { can_keep: self.launch.flags.is_replaceable(), ..self.plan.report() };
+        self.follower.report_state(self.assignment.as_ref().unwrap_or(&Assignment::default()), report);
     }
 
     fn remember(&self) {

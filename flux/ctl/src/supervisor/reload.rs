@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 
 use clap::Args;
+use flux_records::LostBalancers;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -20,6 +21,9 @@ pub(crate) struct Reload {
     /// Replace `registryctl` itself with the file that it was started from, as after an upgrade. The program keeps running.
     #[arg(long, conflicts_with = "arguments")]
     supervisor: bool,
+    /// Go ahead although no balancer is connected, or although the old copies cannot keep running for a lost balancer.
+    #[arg(long, conflicts_with = "supervisor")]
+    ignore_lost_balancers: bool,
     /// New arguments for `registryctl run`, beginning with the service's name. Later copies then also get the
     /// environment and the working directory of this command. The registry's address and credentials do not change.
     #[arg(last = true, value_name = "ARGUMENTS")]
@@ -33,11 +37,17 @@ pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), C
         directory: working_directory().map(Into::into),
         environment: std::env::vars_os().collect(),
     });
+    if what.ignore_lost_balancers {
+        control::ignore_lost_balancers(pid).await;
+    }
     let result = match what.supervisor {
         true => control::ask_for_handover(pid).await,
         false => control::call(pid, order).await,
     };
     match result {
+        Ok(Err(what)) if what.ends_with(LostBalancers::REMEDY) => {
+            Err(CliError::TimedOut { what, hint: String::new() })
+        }
         Ok(outcome) => outcome.map(|text| session.log(&text)).map_err(CliError::Other),
         // After an upgrade of the package, the unit still runs the previous version.
         Err(error) if error.kind() == ErrorKind::ConnectionRefused && is_run(pid) => {

@@ -1,5 +1,6 @@
 //! The life of one copy, from its start to its deregistration.
 
+mod kept;
 mod server;
 
 use std::convert::Infallible;
@@ -14,6 +15,7 @@ use prost::Message;
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use self::server::Server;
 use super::checks::Old;
@@ -34,6 +36,8 @@ pub(super) enum Order {
     Stop { force: bool },
     /// Serve again, unless the drain is over.
     Resume,
+    /// Do not keep the copy running for a lost balancer.
+    Release,
 }
 
 /// A copy to start.
@@ -138,7 +142,14 @@ impl<'a, 's> Replica<'a, 's> {
                 End::Ordered(order) => (None, order == Some(Order::Stop { force: true })),
             };
             if let Some(Server { entry, .. }) = server.as_deref_mut() {
-                let resumed = async { while orders.recv().await.is_some_and(|it| it != Order::Resume) {} };
+                let released = CancellationToken::new();
+                let resumed = async {
+                    while let Some(order) = orders.recv().await.filter(|it| *it != Order::Resume) {
+                        if order == Order::Release {
+                            released.cancel();
+                        }
+                    }
+                };
                 let drained = tokio::select! {
                     biased;
                     status = Box::pin(running.wait()) => Err(status),
@@ -146,7 +157,7 @@ impl<'a, 's> Replica<'a, 's> {
                         entry.resume();
                         continue;
                     }
-                    cut = Box::pin(entry.drain(force)) => Ok(cut),
+                    cut = Box::pin(kept::drain(entry, &self.context, force, &released)) => Ok(cut),
                 };
                 match drained {
                     Ok(cut) => cut.into_iter().for_each(|note| self.context.send(Event::Note(note))),

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flux_client::internal::within;
-use flux_client::{Client, Instance, Status};
+use flux_client::{Client, Error, EventKind, History, Instance, Status};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -29,6 +29,31 @@ pub(super) struct Saved {
     /// Set if they differ from the flags.
     pub status: Option<String>,
     pub weight: Option<u32>,
+    /// The instance from whose record they were read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+}
+
+impl Saved {
+    /// Takes the status and the weight from the last record of the slot's instance, unless that was deregistered: its
+    /// supervisor read the record before it did that.
+    fn correct(&mut self, History { instance, mut changes, .. }: History, given: &Instance) {
+        let expired =
+            changes.pop().filter(|change| change.kind == EventKind::Expire).map(|change| change.instance);
+        let has_expired = instance.is_none();
+        let Some(last) = instance.or(expired) else { return };
+        self.weight = self.weight.and(Some(last.weight)).filter(|weight| *weight != given.weight);
+        match last.status {
+            // The supervisor may have been draining the copy itself.
+            Status::Draining => {}
+            // The registry keeps an id in maintenance by itself, unless an operator has ended that since the expiry.
+            Status::Maintenance if has_expired && last.id == given.id => self.status = None,
+            status if self.status.is_some() => {
+                self.status = (status != given.status).then(|| status.as_str().to_owned())
+            }
+            _ => {}
+        }
+    }
 }
 
 #[derive(Default)]
@@ -38,6 +63,8 @@ pub(super) struct Slot {
     holder: RefCell<Option<Rc<Instance>>>,
     /// The release whose copy should hold the slot.
     wanted: Cell<Option<u64>>,
+    /// Whether `saved` has been compared with the registry since this process started.
+    is_current: Cell<bool>,
     changed: Notify,
 }
 
@@ -74,7 +101,25 @@ impl Slot {
     pub fn offer(&self, release: u64, given: &Instance) {
         if self.wanted.get() == Some(release) && !self.is_held_by(&given.id) {
             self.holder.replace(Some(Rc::new(given.clone())));
+            self.is_current.set(true);
+            self.saved.borrow_mut().id = Some(given.id.clone());
         }
+    }
+
+    /// Corrects what the file of an earlier process had, before the first copy registers as `given`. The file lacks an
+    /// operator's changes from the last seconds of that process and from later. Fails if the registry is unavailable.
+    pub async fn recall(&self, client: &Client, given: &Instance) -> Result<(), Error> {
+        let Saved { status, weight, id, .. } = self.saved.borrow().clone();
+        if self.is_current.get() || (status.is_none() && weight.is_none()) {
+            return Ok(());
+        }
+        match client.history(id.as_ref().unwrap_or(&given.id), 1).await {
+            Ok(history) if !self.is_current.get() => self.saved.borrow_mut().correct(history.value, given),
+            Err(error) if error.is_retryable() => return Err(error),
+            _ => {}
+        }
+        self.is_current.set(true);
+        Ok(())
     }
 
     /// Reads the holder's record. Without a response, the last reading stands.
@@ -112,5 +157,38 @@ impl Slot {
         let mut saved = self.saved.borrow_mut();
         saved.status.take_if(|status| !is_installed || *status != Status::Maintenance.as_str());
         saved.weight.take_if(|_| !is_installed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use flux_client::Change;
+
+    use super::*;
+
+    /// The file has a maintenance and the weight 5. The record is registered, or its last change removed it.
+    #[test]
+    fn registry_wins_over_the_file_unless_it_knows_no_better() {
+        use {EventKind::*, Status::*};
+        let given = Instance::new("web", "h", 1);
+        let (maintenance, light) = (Some("maintenance"), Some(5));
+        for (kind, port, status, weight, expected) in [
+            (Put, 1, Up, given.weight, (None, None)),
+            (Put, 1, Maintenance, 7, (maintenance, Some(7))),
+            (Put, 1, Draining, 5, (maintenance, light)),
+            (Expire, 2, Up, 5, (None, light)),
+            (Expire, 2, Maintenance, 5, (maintenance, light)),
+            (Expire, 1, Maintenance, 5, (None, light)),
+            (Delete, 1, Up, 7, (maintenance, light)),
+        ] {
+            let last = Instance::new("web", "h", port).status(status).weight(weight);
+            let (instance, by, why) = ((kind == Put).then(|| last.clone()), String::new(), String::new());
+            let changes =
+                vec![Change { revision: 2, kind, instance: last, previous: None, by, why, at_ms: 0 }];
+            let mut saved =
+                Saved { status: maintenance.map(str::to_owned), weight: light, ..Saved::default() };
+            saved.correct(History { instance, changes, more: false, compact_revision: 0 }, &given);
+            assert_eq!((saved.status.as_deref(), saved.weight), expected, "{kind:?} {port} {status:?}");
+        }
     }
 }

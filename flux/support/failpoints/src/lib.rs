@@ -84,6 +84,14 @@ bugs! {
     DeployEndsEarly = "deploy-ends-early",
     /// Followers learn the recorded version only during a deploy, so one that returns or restarts later runs another.
     VersionOnlyInDeploy = "version-only-in-deploy",
+    /// Supervisors are told to stop a replaced copy although a lost balancer still uses it.
+    KeptCopyStopped = "kept-copy-stopped",
+    /// A deploy that stops the old version first starts although a balancer is lost.
+    LostBalancerIgnored = "lost-balancer-ignored",
+    /// The balancer keeps an expired instance after it has failed a health check.
+    ExpiredOutlivesCheck = "expired-outlives-check",
+    /// The balancer keeps an expired instance that a route selects by its tag.
+    TaggedExpiredKept = "tagged-expired-kept",
     /// A linearizable read of keys returns the node's own state, without asking the leader.
     StaleKeyRead = "stale-key-read",
     /// A node that loads a snapshot or its database leaves out the keys.

@@ -25,7 +25,7 @@ pub enum Action {
     },
     /// Start a copy. Call `Plan::healthy` and `Plan::ready` as it comes up, and `Plan::ended` last.
     Start(Start),
-    /// Drain and stop a copy.
+    /// Drain and stop a copy. If a balancer has not seen an unforced drain, call `Plan::kept` and wait for it.
     Stop {
         /// The copy.
         id: u64,
@@ -34,6 +34,8 @@ pub enum Action {
     },
     /// Bring a copy up again if it is still draining. Otherwise let it end.
     Resume(u64),
+    /// Stop a drained copy although a balancer has not seen its drain. It answers `Plan::kept`.
+    Release(u64),
     /// The reload has ended, with this result.
     Reloaded(Result<(), String>),
     /// Stop all copies, and exit with the code of this copy or work.

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{Action, Cause, Comparison, Load, Plan, Replica, Role, Start, Work};
+use super::{Action, Cause, Comparison, Keeping, Load, Plan, Replica, Role, Start, Work};
 use crate::follow::CopyState::{Failed, Ready, Starting, Stopping};
 use crate::follow::{CopyReport, Profile};
 
@@ -99,6 +99,7 @@ impl Plan {
             (copy.state, copy.detail) = (Stopping, String::new());
             self.actions.push(Action::Stop { id: copy.id, force: makes_room || copy.is_exclusive });
         }
+        self.release_kept(makes_room);
     }
 
     /// Starts the missing copies of `goal`. The first starts alone, because a program may migrate its data when it starts.
@@ -113,6 +114,7 @@ impl Plan {
             if let Some(copy) = self.copies.iter_mut().find(|it| (it.release, it.slot) == (release, slot)) {
                 if copy.can_resume && !is_blocked {
                     (copy.state, copy.healthy_since, copy.can_resume) = (Starting, None, false);
+                    copy.keeping = Keeping::NotAsked;
                     self.actions.push(Action::Resume(copy.id));
                 }
             } else if is_due && self.load(release) && !is_blocked {
@@ -136,6 +138,7 @@ impl Plan {
             is_on_trial,
             is_exclusive: is_on_trial && goal.stops_first,
             can_resume: false,
+            keeping: Keeping::NotAsked,
         });
         let (version, comparison) = (self.releases[&release].version.clone(), goal.comparison.clone());
         self.actions.push(Action::Start(Start { id, release, version, slot, role, comparison }));

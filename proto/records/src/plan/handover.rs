@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{Cause, Load, Plan, Replica, Role, Start};
+use super::{Cause, Keeping, Load, Plan, Replica, Role, Start};
 use crate::follow::CopyState::Ready;
 
 impl Plan {
@@ -38,6 +38,7 @@ impl Plan {
                 is_on_trial: false,
                 is_exclusive: false,
                 can_resume: false,
+                keeping: Keeping::NotAsked,
             });
             starts.push(Start { id, release, version, slot, role: Role::First, comparison: None });
         }

@@ -26,6 +26,8 @@ pub(super) struct Job {
     steps: VecDeque<Step>,
     /// Whether the supervisor is doing the work of the current step.
     is_working: bool,
+    /// Whether it goes ahead although balancers are lost.
+    ignores_lost: bool,
     outcome: (TaskState, String),
 }
 
@@ -53,7 +55,7 @@ enum Step {
     Commit,
     /// Wait for the old copies that were stopped in vain.
     Restore,
-    /// Wait until the copies that have lost have ended.
+    /// Wait until the copies that have lost have ended, or are kept.
     Settle,
 }
 
@@ -97,7 +99,21 @@ impl Plan {
             .then_some(Comparison { checks: Checks::Default, allow_status_change: true });
         let steps = [&[Step::Load], self.replacement_steps(&settings)].concat();
         self.begin(Origin::Reload, release, steps, settings, comparison);
+        if let Some(reason) = self.job.as_ref().and_then(|job| self.objection_to(job)) {
+            self.job.iter_mut().for_each(|job| job.fail(&reason));
+        }
         release
+    }
+
+    /// Makes the next reload go ahead although balancers are lost.
+    pub fn ignore_lost_balancers(&mut self) {
+        self.ignores_lost = true;
+    }
+
+    /// Returns why lost balancers keep `job` from replacing the copies that serve.
+    fn objection_to(&self, job: &Job) -> Option<String> {
+        let lost = self.orders.lost.as_ref().filter(|_| !job.ignores_lost && self.old_copy().is_some())?;
+        lost.objection(job.settings.profile.stop_first.then_some("--stop-first stops them"))
     }
 
     fn replacement_steps(&self, settings: &Settings) -> &'static [Step] {
@@ -171,6 +187,7 @@ impl Plan {
             comparison,
             steps: steps.into(),
             is_working: false,
+            ignores_lost: origin == Origin::Reload && std::mem::take(&mut self.ignores_lost),
             outcome: (TaskState::Done, String::new()),
         });
     }
@@ -232,6 +249,10 @@ impl Plan {
             Step::Keep => self.prepared = Some(release),
             Step::Pause if self.assignment.orders.is_none() || self.profile().worker => {}
             Step::Pause => {
+                if let Some(reason) = self.objection_to(job) {
+                    job.fail(&reason);
+                    return true;
+                }
                 // A permission that is there before the request belongs to an earlier job.
                 job.wants_pause |= !self.orders.may_stop;
                 let is_late = now >= *job.deadline.get_or_insert(now + PAUSE_WAIT);
@@ -253,7 +274,8 @@ impl Plan {
                 return is_late || self.wanted.is_none() || self.serving().or(self.failure()).is_some();
             }
             Step::Settle => {
-                return self.copies.iter().all(|it| it.is_live() || Some(it.release) == self.wanted);
+                let mut ending = self.copies.iter().filter(|it| !it.is_live() && it.kept_for().is_none());
+                return ending.all(|it| Some(it.release) == self.wanted);
             }
         }
         true

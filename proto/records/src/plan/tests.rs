@@ -1,3 +1,4 @@
+mod kept;
 mod random;
 
 use super::*;
@@ -77,6 +78,7 @@ impl Host {
                         format!("{} {}", if force { "force" } else { "stop" }, number(id))
                     }
                     Action::Resume(id) => format!("resume {}", number(id)),
+                    Action::Release(id) => format!("release {}", number(id)),
                     Action::Reloaded(result) => result.map_or("not reloaded", |()| "reloaded").to_owned(),
                     Action::Exit(_) => "exit".to_owned(),
                 });

@@ -1,7 +1,11 @@
 //! What the participants' reports tell a deploy.
 
-use super::{ObstacleKind, State, Tracker, selectors::Selection};
-use crate::{Health, Record, ServiceName};
+use std::collections::BTreeSet;
+
+use flux_records::{ExpiredInstance, LostBalancers};
+
+use super::{Entry, ObstacleKind, State, Tracker, selectors::Selection};
+use crate::{Health, InstanceId, Record, ServiceName, tables::KEY_SEPARATOR};
 
 /// Whether an instance that is up gets requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +64,32 @@ impl Tracker {
             let version = entry.report.as_ref()?.selectors.as_ref()?.named_version(service.as_str())?;
             Some((entry.participant.name.as_str(), version))
         })
+    }
+
+    /// Returns those balancers of `service` whose state is one of `states`. A balancer that has not reported to this leader
+    /// may have a route to any service.
+    pub fn lost_balancers(&self, service: &ServiceName, states: &[State]) -> Option<LostBalancers> {
+        let has_route = |entry: &&Entry| {
+            let selectors = entry.report.as_ref().and_then(|report| report.selectors.as_ref());
+            entry.is_balancer() && selectors.is_none_or(|all| all.reaches(service.as_str()))
+        };
+        let is_lost = |entry: &Entry| states.contains(&entry.state);
+        // Every call of a supervisor comes here, and the states are cheaper to read than the routes.
+        self.entries.values().find(|entry| is_lost(entry))?;
+        let balancers = self.entries.values().filter(has_route);
+        LostBalancers::among(balancers.map(|entry| (entry.participant.name.as_str(), is_lost(entry))))
+    }
+
+    /// Returns the instance `id` if a balancer serves it although its lease has expired.
+    pub fn expired_instance(&self, id: &InstanceId) -> Option<ExpiredInstance> {
+        self.entries.values().flat_map(|entry| entry.expired("")).find(|it| it.id == id.as_str())
+    }
+
+    /// Returns the ids of such instances of `service`, apart from those of `version`.
+    pub fn expired_instances(&self, service: &ServiceName, version: Option<&str>) -> BTreeSet<String> {
+        let prefix = format!("{service}{KEY_SEPARATOR}");
+        let expired = self.connected(service).flat_map(|entry| entry.expired(&prefix));
+        expired.filter(|it| Some(it.version.as_str()) != version).map(|it| it.id).collect()
     }
 
     /// Returns the names of the SDK's channels to `service`.

@@ -34,6 +34,11 @@ impl Selectors {
         self.0.iter().filter(|(service, _)| !service.is_empty())
     }
 
+    /// Returns whether a route selects any version of `service`.
+    pub(super) fn reaches(&self, service: &str) -> bool {
+        self.0.contains_key(service) || self.0.contains_key("")
+    }
+
     /// Returns a version of `service` that a route names.
     pub(super) fn named_version(&self, service: &str) -> Option<&str> {
         let versions = [service, ""].into_iter().filter_map(|name| self.0.get(name)).flatten();

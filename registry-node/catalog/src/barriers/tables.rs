@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
+use flux_records::ExpiredInstance;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -172,9 +173,11 @@ impl Entry {
         problems.get(&(Table::INSTANCE_NOTES, key)).map(|note| note.reason.as_str())
     }
 
-    /// Returns whether it sends requests to any service. Clients that balance for one service follow no table.
-    fn is_balancer(&self) -> bool {
-        self.participant.service.is_none()
+    /// Iterates over the expired instances that it serves, of the services whose names start with `prefix`.
+    pub(super) fn expired(&self, prefix: &str) -> impl Iterator<Item = ExpiredInstance> + use<'_> {
+        let notes =
+            self.served.as_ref().map(|served| served.problems(Table::INSTANCE_NOTES, prefix.to_owned()));
+        notes.into_iter().flatten().filter_map(|(key, note)| ExpiredInstance::from_notice(key, &note.reason))
     }
 
     fn supporting(&self, feature: &str) -> Option<&Served> {

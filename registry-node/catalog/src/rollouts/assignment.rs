@@ -14,6 +14,7 @@ use super::{
     machine::ServiceDeploys,
     record::{DeployKind, DeployOutcome, Phase},
 };
+use crate::barriers::State;
 
 /// Returns the assignment of `follower`.
 pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Assignment {
@@ -52,8 +53,12 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
                 || assignment.deploy_id == 0 && has_missed_stop(fleet, follower, &assignment.version)),
         may_stop: follower.report.state.wants_pause && (!fleet.needs_pause() || is_held()),
         standby: control.standby().filter(is_label).map(str::to_owned),
+        keeps_copies: fleet.keeps_copies() && !failpoints::is(Bug::KeptCopyStopped),
         ..Orders::default()
     };
+    if fleet.keeps_copies() && !follower.has(|profile| profile.worker) {
+        orders.lost = fleet.tracker.lost_balancers(fleet.service, &[State::Lost]);
+    }
     if let Some(task) = orders.task.as_mut().filter(|task| !is_label(&task.version.as_str())) {
         task.version.clear();
     }
@@ -61,6 +66,7 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
         && let Some(deploy) = ServiceDeploys::read(fleet.catalog, fleet.service, 1).deploys.pop()
     {
         orders.is_rollback = deploy.undoes > 0;
+        orders.lost.take_if(|_| deploy.ignores_lost());
         if orders.is_rollback && control.restarting {
             orders.reverts =
                 ServiceDeploys::read(fleet.catalog, fleet.service, usize::MAX).first_reverted(deploy.undoes);

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     Catalog, LEVEL_5, Provenance, ServiceName,
-    barriers::Tracker,
+    barriers::{State, Tracker},
     tables::{KEY_SEPARATOR, RowWrite, Table},
     traffic::Sample,
 };
@@ -262,6 +262,12 @@ impl Driver {
         }
         let writes = if rows == before { Vec::new() } else { rows.writes(catalog) };
         Ok((id, Transition { name: "request", rows, writes }))
+    }
+
+    /// Returns why the deploy that a request has added to `rows` must not start while balancers are silent.
+    pub fn objection(&self, state: (&Catalog, &Tracker), rows: &ServiceDeploys) -> Option<String> {
+        let deploy = rows.running().filter(|it| it.id > state.0.versions(&rows.service).latest)?;
+        self.fleet(state, &rows.service).objection(deploy, &[State::Unreachable, State::Lost])
     }
 
     /// Returns the transitions that are due. Call it several times a second. `samples` returns the counts of a service

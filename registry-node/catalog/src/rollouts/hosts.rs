@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use flux_records::follow::CopyReport;
+
 use super::{
     fleet::Fleet,
     followers::{CopyState, FOLLOWER_KEY, Follower, Followers, address},
@@ -191,8 +193,10 @@ fn stopping<'a>(
     let is_promoted = deploy.outcome == Some(DeployOutcome::Promoted);
     let winner = deploy.winner();
     // A follower that has missed an earlier deploy may run a third version.
-    let others =
-        || follower.report.copies.iter().filter(|it| it.version != winner && Some(&*it.version) != standby);
+    let may_stay = |it: &CopyReport| {
+        it.version == winner || Some(&*it.version) == standby || it.state == CopyState::Kept
+    };
+    let others = || follower.report.copies.iter().filter(|it| !may_stay(it));
     match (follower.copy(winner, CopyState::Failed), follower.copy(loser, CopyState::Failed)) {
         _ if others().any(|it| it.state == CopyState::Stopping) => (HostState::Stopping, ""),
         (Some(failed), _) => (HostState::Failed, &failed.detail),

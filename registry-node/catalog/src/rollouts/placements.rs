@@ -8,7 +8,7 @@ use std::{
 
 use flux_records::{
     Placement, PlacementRow,
-    follow::{CopyState, Profile, TaskState},
+    follow::{CopyReport, CopyState, Profile, TaskState},
 };
 
 use super::{
@@ -174,6 +174,8 @@ impl Host<'_> {
         let copies = |state: CopyState| {
             self.supervisors.iter().flat_map(|it| &it.report.copies).filter(move |it| it.state == state)
         };
+        placement.kept =
+            clip(Vec::from_iter(copies(CopyState::Kept).map(CopyReport::describe_kept)).join("; "));
         // The copies of a replaced version are no substitute for those of the recorded one.
         let is_replaced = |version: &str| {
             versions.control.standby() == Some(version) || versions.losers.iter().any(|it| it.0 == version)

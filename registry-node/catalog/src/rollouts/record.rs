@@ -63,6 +63,9 @@ pub struct Plan {
     /// Whether the old version stops before the new one starts.
     #[serde(default, with = "level_5")]
     pub stop_first: bool,
+    /// Whether it goes ahead although lost balancers may lose requests. It has an effect from feature level 8 on.
+    #[serde(default, with = "level_5")]
+    pub ignores_lost: bool,
 }
 
 impl Default for Plan {
@@ -80,6 +83,7 @@ impl Default for Plan {
             allow_status_change: false,
             standby_ms: 0,
             stop_first: false,
+            ignores_lost: false,
         }
     }
 }

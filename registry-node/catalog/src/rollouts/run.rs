@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     LEVEL_5,
-    barriers::{Barrier, Readiness},
+    barriers::{Barrier, Readiness, State},
     traffic::{Sample, Tally},
 };
 
@@ -240,8 +240,11 @@ impl Run {
                 .or_else(|| repeated_restarts(view.fleet.followers, deploy.id, view.now))
                 .filter(|_| deploy.undoes == 0)
         };
+        // Once the old version has stopped, a rollback no longer helps a lost balancer.
+        let lost =
+            || view.fleet.objection(deploy, &[State::Lost]).filter(|_| !rows.versions.control.stops_old);
         // A crash also fails requests, but its report says more.
-        if let Some(reason) = unfit.or_else(failure).or(worse) {
+        if let Some(reason) = unfit.or_else(failure).or(worse).or_else(lost) {
             return Ok(Next::RollBack(reason));
         }
         let held = match self.confirm(view) {

@@ -2,6 +2,7 @@
 
 mod driver;
 mod judge;
+mod lost;
 mod machine;
 mod orders;
 mod supervisor;
@@ -15,7 +16,7 @@ use std::{
 use super::*;
 use crate::{
     Catalog, Command, InstanceId, Outcome, Proposal, Provenance, ServiceName, Spec, Status, Traffic,
-    barriers::{Acknowledgement, Extension, Obstacle, ObstacleKind, Tracker},
+    barriers::{Acknowledgement, Extension, Obstacle, ObstacleKind, Problem, ProblemKind, Tracker},
     tables::Table,
     traffic::{Counts, Sample, Tally},
 };
@@ -41,6 +42,8 @@ struct World {
     selectors: Vec<(String, String)>,
     not_ready: BTreeMap<String, &'static str>,
     applies_settings: bool,
+    is_connected: bool,
+    notices: Vec<(String, String)>,
     samples: Vec<Sample>,
 }
 
@@ -92,6 +95,8 @@ impl World {
             selectors: vec![("web".to_owned(), String::new())],
             not_ready: BTreeMap::new(),
             applies_settings: true,
+            is_connected: true,
+            notices: Vec::new(),
             samples: Vec::new(),
         };
         world.apply(Command::SetFeatureLevel { level });
@@ -127,8 +132,9 @@ impl World {
     /// Returns the id of the deploy that the request concerns, and whether it changed anything.
     fn request(&mut self, request: Request) -> Result<(u64, bool), String> {
         let cause = Provenance { by: "ops".into(), ..Provenance::default() };
-        let (id, Transition { writes, .. }) =
-            self.driver.request((&self.catalog, &self.tracker), &web(), &request, &cause)?;
+        let state = (&self.catalog, &self.tracker);
+        let (id, Transition { rows, writes, .. }) = self.driver.request(state, &web(), &request, &cause)?;
+        self.driver.objection(state, &rows).map_or(Ok(()), Err)?;
         let changed = !writes.is_empty();
         if changed {
             let outcome = self.apply(Command::WriteRows { table: Table::Deploys, writes });
@@ -186,7 +192,9 @@ impl World {
         let awake = self.hosts.iter().filter(|(_, host)| !host.is_silent);
         awake.map(|(name, _)| *name).collect::<Vec<_>>().into_iter().for_each(|name| self.follow(name));
         self.supervise();
-        self.acknowledge();
+        if self.is_connected {
+            self.acknowledge();
+        }
         self.tracker.tick(self.now);
         let samples = |_: &ServiceName| std::mem::take(&mut self.samples);
         for Transition { writes, .. } in
@@ -268,8 +276,11 @@ impl World {
             ..Acknowledgement::default()
         };
         let tables = vec![(Table::Pauses, self.catalog.table(Table::Pauses).revision())];
+        let notice =
+            |(key, reason)| (Table::INSTANCE_NOTES, key, Some(Problem { kind: ProblemKind::Notice, reason }));
+        let problems = self.notices.iter().cloned().map(notice).collect();
         let (extension, catalog, now) = (
-            Extension { features: self.features.clone(), tables, ..Extension::default() },
+            Extension { features: self.features.clone(), tables, problems, ..Extension::default() },
             &self.catalog,
             self.now,
         );

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use flux_records::observations::Observations;
+use flux_records::{ExpiredInstance, observations::Observations};
 use registry_catalog::{
     InstanceId, ServiceName,
     barriers::{
@@ -98,6 +98,8 @@ pub enum RolloutCall {
     Progress(Vec<ServiceName>),
     /// Returns [`RolloutResponse::Placements`], from after the key `after`. Needs feature level 5.
     Placements { service: Option<ServiceName>, after: String },
+    /// Returns [`RolloutResponse::Expired`]. Needs feature level 8.
+    Expired(InstanceId),
 }
 
 /// The result of a [`RolloutCall`].
@@ -117,6 +119,10 @@ pub enum RolloutResponse {
         page: Vec<Placement>,
         more: bool,
     },
+    /// Like [`RolloutResponse::Refused`], because of lost balancers. Needs feature level 8, like the variant below.
+    LostBalancers(String),
+    /// The instance, if a balancer serves it although its lease has expired.
+    Expired(Option<ExpiredInstance>),
 }
 
 /// The leader's reply.

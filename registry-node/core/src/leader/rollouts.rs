@@ -151,6 +151,9 @@ impl Inner {
                 });
                 read.await
             }
+            RolloutCall::Expired(id) => {
+                self.look(term, |term, _| RolloutResponse::Expired(term.tracker.expired_instance(id)))
+            }
             RolloutCall::Follow { service, report, known, holds } => {
                 self.follow(term, service, report, (*known, *holds)).await
             }
@@ -176,17 +179,18 @@ impl Inner {
             let cause = cause.now();
             let applied = self.look(term, |term, catalog| {
                 let state = (catalog, &term.tracker);
-                match term.driver.queue(state, service, request) {
-                    Ok(None) => {
-                        term.driver.request(state, service, request, &cause).map(ControlFlow::Continue)
-                    }
-                    Ok(Some(obstacle)) => Ok(ControlFlow::Break(obstacle)),
-                    Err(why) => Err(why),
+                if let Some(obstacle) = term.driver.queue(state, service, request)? {
+                    return Ok(ControlFlow::Break(RolloutResponse::Queued(obstacle)));
                 }
+                let (id, transition) = term.driver.request(state, service, request, &cause)?;
+                Ok(match term.driver.objection(state, &transition.rows) {
+                    Some(why) => ControlFlow::Break(RolloutResponse::LostBalancers(why)),
+                    None => ControlFlow::Continue((id, transition)),
+                })
             })?;
             let (id, Transition { rows, writes, .. }) = match applied {
                 Ok(ControlFlow::Continue(applied)) => applied,
-                Ok(ControlFlow::Break(obstacle)) => return Ok(RolloutResponse::Queued(obstacle)),
+                Ok(ControlFlow::Break(response)) => return Ok(response),
                 Err(why) => return Ok(RolloutResponse::Refused(why)),
             };
             let changed = !writes.is_empty();

@@ -11,7 +11,7 @@ use futures_util::{
 };
 use registry_catalog::{
     Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, LEVEL_6, Outcome, Record, Refusal, Role,
-    SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange,
+    SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange, Status,
     barriers::{Barrier, Budget, Failure, Unconfirmed, Verdict},
     rollouts::Versions,
 };
@@ -138,6 +138,7 @@ impl Registry {
     ) -> Result<Answer<Drained>, Error> {
         let core = self.authorize("drain", Need::OneOf(CHANGE_STATUS, None))?;
         core.require_deploys().await?;
+        self.recall_expired(("drain", CHANGE_STATUS), &id, &mut reg_rev, Status::Draining, &caller).await?;
         // An incarnation never changes its service, so naming it keeps the drain within the caller's grants.
         if let Some(record) = self.check_instance(core, "drain", CHANGE_STATUS, &id).await?
             && *reg_rev.get_or_insert(record.reg_rev) != record.reg_rev

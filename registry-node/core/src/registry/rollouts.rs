@@ -92,6 +92,7 @@ impl Registry {
                 Ok(core.answer_at(revision, DeployChange { queued_behind, ..DeployChange::default() }))
             }
             Ok((_, RolloutResponse::Refused(why))) => Err(refused(why)),
+            Ok((_, RolloutResponse::LostBalancers(why))) => Err(Error::LostBalancers { why }),
             Ok(_) => Err(unexpected()),
             Err(Error::Consensus(
                 cause @ (consensus::Error::NoLeader | consensus::Error::NotReady { .. }),

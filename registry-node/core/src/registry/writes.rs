@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{Answer, Consistency, Core, Error, Registry};
 use crate::{
-    access::{Need, REGISTER},
+    access::{CHANGE_STATUS, Need, REGISTER},
     lease::Beat,
 };
 
@@ -66,9 +66,10 @@ impl Registry {
     pub async fn deregister(
         &self,
         id: InstanceId,
-        reg_rev: Option<u64>,
+        mut reg_rev: Option<u64>,
         caller: Caller,
     ) -> Result<Answer<bool>, Error> {
+        self.recall_expired(("deregister", REGISTER), &id, &mut reg_rev, Status::Draining, &caller).await?;
         let (core, effect) =
             self.write_instance(Command::Deregister { id: id.clone(), reg_rev }, caller).await?;
         match effect {
@@ -84,9 +85,10 @@ impl Registry {
         &self,
         id: InstanceId,
         status: Status,
-        reg_rev: Option<u64>,
+        mut reg_rev: Option<u64>,
         caller: Caller,
     ) -> Result<Answer<Arc<Record>>, Error> {
+        self.recall_expired(("set_status", CHANGE_STATUS), &id, &mut reg_rev, status, &caller).await?;
         let (core, effect) =
             self.write_instance(Command::SetStatus { id: id.clone(), status, reg_rev }, caller).await?;
         match effect {

@@ -17,22 +17,32 @@ use tokio::time::{Instant, sleep};
 use super::site::{FAILS, Site, service};
 use crate::actor::Actor;
 
-const ID: &str = "balancer";
+pub const MAIN: &str = "balancer";
+/// The id of the balancer that is often cut off. It counts no requests.
+pub const EDGE: &str = "edge";
 /// The requests in one report.
 const REQUESTS: u32 = 40;
 /// The interval between two reports while nothing changes.
 const IDLE: Duration = Duration::from_millis(900);
 
-pub async fn run(mut actor: Actor, site: Site) {
-    let join = async |registry: Registry| registry.join(ID.into(), ID.into(), None, Caller::default()).await;
+pub async fn run(mut actor: Actor, site: Site, id: &'static str) {
+    let join = async |registry: Registry| registry.join(id.into(), id.into(), None, Caller::default()).await;
     while actor.call("join", Duration::ZERO, join).await.is_none() {}
     let (mut confirmed, mut due) = (None, Instant::now());
     for seq in 1.. {
         sleep(Duration::from_millis(20) + actor.up_to_ms(100)).await;
-        let (mut ack, mut extension, records, routing) = actor.checker().read(|catalog| look(catalog, seq));
+        if id == EDGE && site.fault(&mut actor, 25) {
+            stay_cut_off(&mut actor, &site).await;
+        }
+        let (mut ack, mut extension, records, routing) =
+            actor.checker().read(|catalog| look(catalog, id, seq));
+        let routing = routing.filter(|_| id != EDGE);
         let state = Some((records.clone(), ack.settings_revision, extension.tables.clone()));
         let up = records.into_iter().filter(|record| record.spec.status == Status::Up);
         let (healthy, dead): (Vec<_>, Vec<_>) = up.partition(|record| site.lock().runs(&record.spec.id));
+        if let Some(edge) = site.lock().edge.as_mut().filter(|_| id == EDGE) {
+            edge.known = healthy.iter().map(|record| record.spec.id.clone()).collect();
+        }
         let refused = Obstacle { kind: ObstacleKind::NotReady, reason: "connection refused".to_owned() };
         ack.obstacles = dead.iter().map(|record| (record.spec.id.clone(), refused.clone())).collect();
         let samples =
@@ -55,11 +65,26 @@ pub async fn run(mut actor: Actor, site: Site) {
     }
 }
 
+/// Keeps the edge balancer from the registry, often for long enough to be lost. It goes on using the instances that it knows.
+async fn stay_cut_off(actor: &mut Actor, site: &Site) {
+    actor.trace.note(&[18, actor.number], "balancer cut off");
+    let until = Instant::now() + Duration::from_secs(2) + actor.up_to_ms(12_000);
+    site.lock().edge.iter_mut().for_each(|edge| edge.cut_off_until = Some(until));
+    while site.has_faults() && Instant::now() < until {
+        sleep(Duration::from_millis(100)).await;
+    }
+    site.lock().edge.iter_mut().for_each(|edge| edge.cut_off_until = None);
+}
+
 /// Returns the report that confirms `catalog`, the service's instances, and the deploy whose requests count.
-fn look(catalog: &Catalog, seq: u64) -> (Acknowledgement, Extension, Vec<Arc<Record>>, Option<Routing>) {
+fn look(
+    catalog: &Catalog,
+    id: &str,
+    seq: u64,
+) -> (Acknowledgement, Extension, Vec<Arc<Record>>, Option<Routing>) {
     let (revision, settings_revision) = (catalog.revision(), catalog.settings().revision());
     let ack =
-        Acknowledgement { id: ID.to_owned(), revision, settings_revision, seq, ..Acknowledgement::default() };
+        Acknowledgement { id: id.to_owned(), revision, settings_revision, seq, ..Acknowledgement::default() };
     let extension = Extension {
         features: vec![FEATURE.to_owned(), "standby".to_owned(), Table::Pauses.to_string()],
         tables: vec![(Table::Pauses, catalog.table(Table::Pauses).revision())],

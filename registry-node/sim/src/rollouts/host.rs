@@ -1,12 +1,15 @@
 //! A host with `run --follow --restart always`. The production [`Plan`] makes every decision, and this module only carries
 //! out its actions. The host is sometimes cut off from the registry, and its supervisor is sometimes killed or stopped.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use flux_records::plan::{Action, Failure, Plan, Settings, Start, Work};
+use flux_records::plan::{Action, Failure, KeptFor, Plan, Settings, Start, Work};
 use registry_catalog::{
     InstanceId,
-    rollouts::{Assignment, DeployOutcome, FollowerReport, HISTORY_MAX},
+    rollouts::{Assignment, CopyState, DeployOutcome, FollowerReport, HISTORY_MAX},
 };
 use registry_core::registry::Registry;
 use tokio::{
@@ -16,6 +19,7 @@ use tokio::{
 };
 
 use super::{
+    balancer::EDGE,
     replica::{Event, Order, Replica},
     site::{FIRST_VERSION, Site, read, service},
 };
@@ -32,6 +36,9 @@ struct Supervisor {
     id: String,
     plan: Plan,
     assignment: Assignment,
+    /// The copies whose release has been the wanted one, and those that are ready or were so when they began to drain.
+    served: BTreeSet<u64>,
+    ready: BTreeSet<u64>,
     copies: BTreeMap<u64, mpsc::UnboundedSender<Order>>,
     events: mpsc::UnboundedSender<(u64, Event)>,
     tasks: JoinSet<()>,
@@ -119,6 +126,8 @@ async fn supervise(mut actor: Actor, site: Site, host: usize, generation: u32, s
         id: id.clone(),
         plan: Plan::new(Settings { profile: profile.clone(), restarts: true }, version),
         assignment: Assignment::default(),
+        served: BTreeSet::new(),
+        ready: BTreeSet::new(),
         copies: BTreeMap::new(),
         events: sender,
         tasks,
@@ -127,6 +136,7 @@ async fn supervise(mut actor: Actor, site: Site, host: usize, generation: u32, s
     loop {
         let now = Instant::now().into_std();
         supervisor.plan.actions(now).into_iter().for_each(|action| supervisor.perform(action));
+        supervisor.note_wanted();
         let Supervisor { plan, assignment, site, .. } = &supervisor;
         let next = report(assignment, plan.report());
         reports.send_if_modified(|last| std::mem::replace(last, next) != *last);
@@ -198,10 +208,33 @@ impl Supervisor {
             }
             Action::Start(start) => self.start(start),
             Action::Stop { id, force } => _ = self.copies[&id].send(Order::Stop { force }),
-            Action::Resume(id) => _ = self.copies[&id].send(Order::Resume),
+            Action::Resume(id) => {
+                self.ready.remove(&id);
+                let _ = self.copies[&id].send(Order::Resume);
+            }
+            Action::Release(id) => self.release(id),
             Action::Exit(_) => self.check(Err(format!("P5: {} exits despite --restart always", self.id))),
             Action::Reloaded(_) => unreachable!("no reload was requested"),
         }
+    }
+
+    fn note_wanted(&mut self) {
+        let site = self.site.lock();
+        let wanted =
+            site.hosts[self.host].processes.iter().filter(|(_, it)| Some(it.release) == self.plan.wanted());
+        self.served.extend(wanted.map(|(id, _)| *id));
+    }
+
+    fn release(&self, id: u64) {
+        let (site, stops_old) =
+            (self.site.lock(), self.assignment.orders.as_ref().is_some_and(|it| it.stops_old));
+        let process = site.hosts[self.host].processes.get(&id).filter(|_| self.served.contains(&id));
+        if let Some(process) =
+            process.filter(|_| self.ready.contains(&id) && !stops_old && !self.plan.profile().stop_first)
+        {
+            self.check(site.release(self.host, &process.instance));
+        }
+        let _ = self.copies[&id].send(Order::Release);
     }
 
     fn work(&mut self, release: u64, version: String, is_command: bool) {
@@ -246,7 +279,16 @@ impl Supervisor {
             // An image's tag has moved before half of the pulls.
             Event::Finished => self.plan.finished(id, self.plan.profile().image && self.actor.rng.bool()),
             Event::Healthy => self.plan.healthy(id, now),
-            Event::Ready => self.plan.ready(id),
+            Event::Ready => {
+                let count = |plan: &Plan| {
+                    plan.report().copies.iter().filter(|it| it.state == CopyState::Ready).count()
+                };
+                let before = count(&self.plan);
+                self.plan.ready(id);
+                // The plan ignores the event if it has just stopped the copy.
+                self.ready.extend((count(&self.plan) > before).then_some(id));
+            }
+            Event::Kept { is_known } => self.plan.kept(id, KeptFor { balancers: EDGE.to_owned(), is_known }),
             Event::Failed => self.plan.failed(id, Failure::new("exited with 1"), now),
             Event::Ended => {
                 self.copies.remove(&id);

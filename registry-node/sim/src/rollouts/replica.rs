@@ -21,6 +21,7 @@ const DEADLINE: Duration = Duration::from_secs(1);
 pub enum Order {
     Stop { force: bool },
     Resume,
+    Release,
 }
 
 /// An input of the plan, about a copy or the work for a release.
@@ -29,6 +30,7 @@ pub enum Event {
     Finished,
     Healthy,
     Ready,
+    Kept { is_known: bool },
     Failed,
     Ended,
 }
@@ -58,14 +60,22 @@ impl Replica {
                 self.send(Event::Failed);
                 break;
             };
-            tokio::select! {
-                biased;
-                Some(Order::Resume) = orders.recv() => self.reg_rev = None,
-                _ = timeout(DEADLINE, self.drain(force)) => {
-                    sleep(self.actor.up_to_ms(200)).await;
-                    break;
+            let drain = async {
+                let _ = timeout(DEADLINE, self.drain(force)).await;
+                if !force && self.reg_rev.is_some() {
+                    self.await_edge().await;
                 }
-            }
+            };
+            let order = tokio::select! {
+                biased;
+                order = orders.recv() => order,
+                () = drain => None,
+            };
+            let Some(Order::Resume) = order else {
+                sleep(self.actor.up_to_ms(200)).await;
+                break;
+            };
+            self.reg_rev = None;
             self.actor.checker().count(|counts| counts.resumes += 1);
         }
         self.site.lock().hosts[self.host].processes.retain(|_, process| process.instance != self.instance);
@@ -158,6 +168,20 @@ impl Replica {
                 // The least drain time.
                 return sleep(self.actor.up_to_ms(300)).await;
             }
+        }
+    }
+
+    /// Keeps the copy and its lease until the edge balancer's outage has ended.
+    async fn await_edge(&mut self) {
+        let Some((outage, is_known)) = self.site.lock().edge_outage(&self.instance) else { return };
+        self.send(Event::Kept { is_known });
+        self.actor.checker().count(|counts| counts.kept_copies += 1);
+        while self.site.lock().edge_outage(&self.instance).is_some_and(|(current, _)| current == outage) {
+            let beats = vec![(self.instance.clone(), self.reg_rev)];
+            self.actor
+                .call("beat", Duration::ZERO, async |registry: Registry| registry.heartbeat(beats).await)
+                .await;
+            sleep(BEAT / 4).await;
         }
     }
 

@@ -32,6 +32,8 @@ pub struct Site(Arc<Mutex<State>>);
 #[derive(Default)]
 pub struct State {
     pub hosts: Vec<Host>,
+    /// The second balancer, if there is one.
+    pub edge: Option<Edge>,
     /// Whether hosts are cut off and killed, and good versions fail.
     pub has_faults: bool,
     /// The violation, if the user waits in vain.
@@ -43,6 +45,14 @@ pub struct State {
     pub reported: BTreeSet<u64>,
     /// Whether a copy of the first version has started. A deploy can come before that.
     has_started: bool,
+}
+
+#[derive(Default)]
+pub struct Edge {
+    /// The instances that it sends requests to.
+    pub known: BTreeSet<InstanceId>,
+    /// Set while it cannot reach the registry. The time also tells one outage from the next.
+    pub cut_off_until: Option<Instant>,
 }
 
 pub struct Host {
@@ -66,7 +76,7 @@ pub struct Host {
 pub struct Process {
     pub instance: InstanceId,
     pub version: String,
-    release: u64,
+    pub release: u64,
     pub started: Instant,
 }
 
@@ -144,6 +154,26 @@ impl State {
     /// Returns whether the process of an instance is running.
     pub fn runs(&self, instance: &InstanceId) -> bool {
         self.hosts.iter().flat_map(|host| host.processes.values()).any(|it| it.instance == *instance)
+    }
+
+    /// Returns the current outage of the edge balancer, and whether that balancer uses `instance`.
+    pub fn edge_outage(&self, instance: &InstanceId) -> Option<(Instant, bool)> {
+        let edge = self.edge.as_ref()?;
+        Some((edge.cut_off_until?, edge.known.contains(instance)))
+    }
+
+    /// Checks P9 for a copy that has served, and that its supervisor stops without waiting for the edge balancer.
+    pub fn release(&self, host: usize, instance: &InstanceId) -> Result<(), String> {
+        let Host { name, processes, .. } = &self.hosts[host];
+        let is_used = |id: &InstanceId| self.edge_outage(id).is_some_and(|(_, is_known)| is_known);
+        if is_used(instance)
+            && !processes.values().any(|it| it.instance != *instance && is_used(&it.instance))
+        {
+            return Err(format!(
+                "P9: {name} stops {instance}, its last copy that a balancer without the registry knows"
+            ));
+        }
+        Ok(())
     }
 
     /// Checks P6 for a run of `--before-deploy`. That of the first start is repeated until it is known to have succeeded.

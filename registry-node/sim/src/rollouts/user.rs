@@ -4,17 +4,21 @@ use std::time::Duration;
 
 use registry_catalog::{
     Status,
+    barriers::State,
     rollouts::{
         Deploy, DeployKind, DeployOutcome, HostState, Phase, Placement, Plan, Request, ServiceDeploys,
         Versions,
     },
     tables::Table,
 };
-use registry_core::registry::{Caller, Registry};
+use registry_core::registry::{Caller, Error, Registry};
 use tokio::time::{Instant, sleep};
 
-use super::site::{CRASHES, FAILS, FIRST_VERSION, Site, read, service};
-use crate::actor::Actor;
+use super::{
+    balancer::EDGE,
+    site::{CRASHES, FAILS, FIRST_VERSION, Site, read, service},
+};
+use crate::{actor::Actor, params::LOST_AFTER};
 
 /// The version that is deployed after the faults.
 const LAST_VERSION: &str = "last";
@@ -62,14 +66,15 @@ pub async fn run(actor: Actor, site: Site) {
 
 impl User {
     fn choose(&mut self, versions: &Versions, number: u32) -> Request {
-        let rng = &mut self.actor.rng;
+        let (rng, has_edge) = (&mut self.actor.rng, self.site.lock().edge.is_some());
         let plan = Plan {
             steps: vec![50, 100],
             hold_ms: rng.u32(50..300),
             manual: rng.u32(..8) == 0,
             start_timeout_ms: if rng.bool() { 3_000 } else { 10_000 },
             standby_ms: if rng.u32(..3) == 0 { rng.u32(200..2_000) } else { 0 },
-            stop_first: rng.u32(..6) == 0,
+            stop_first: rng.u32(..if has_edge { 3 } else { 6 }) == 0,
+            ignores_lost: has_edge && rng.u32(..4) == 0,
             ..Plan::default()
         };
         let (request_id, rollbacks) =
@@ -98,9 +103,41 @@ impl User {
     /// Returns whether the request is known to have been applied.
     async fn change(&mut self, request: Request) -> bool {
         self.actor.trace.note(&[18, self.actor.number], &format!("{request:?}"));
+        let (began, leader) = (Instant::now(), self.actor.checker().latest_leader());
+        let was_lost = matches!(request, Request::Deploy { .. }) && self.is_edge_lost().await;
         let change =
             async |registry: Registry| registry.change_deploys(service(), request, Caller::default()).await;
-        self.actor.call("deploy", Duration::ZERO, change).await.is_some()
+        let change = match self.actor.try_call("deploy", Duration::ZERO, change).await {
+            Some(Ok(answer)) => answer.value,
+            Some(Err(Error::LostBalancers { .. })) => {
+                self.actor.checker().count(|counts| counts.lost_refusals += 1);
+                return false;
+            }
+            _ => return false,
+        };
+        let stops_first = |it: &Deploy| {
+            it.plan.stop_first && !it.plan.ignores_lost && !it.workers && it.kind == DeployKind::Version
+        };
+        if let Some(Deploy { id, .. }) = change.deploy.filter(|it| was_lost && change.changed && it.outcome.is_none() && stops_first(it))
+            // In so short a time, it cannot have returned and been lost again.
+            && self.is_edge_lost().await
+            && began.elapsed() < LOST_AFTER
+            && self.actor.checker().latest_leader() == leader
+        {
+            self.actor
+                .checker()
+                .violated(format!("P10: deploy {id} stops the old version first, but a balancer is lost"));
+        }
+        true
+    }
+
+    async fn is_edge_lost(&mut self) -> bool {
+        if self.site.lock().edge.is_none() {
+            return false;
+        }
+        let list = async |registry: Registry| registry.participants().await;
+        let roster = self.actor.call("list participants", Duration::ZERO, list).await;
+        roster.is_some_and(|roster| roster.value.iter().any(|it| it.id == EDGE && it.state == State::Lost))
     }
 
     /// Waits until no deploy is running, and checks the last. Meanwhile, it decides those that wait, and rolls back some others.
@@ -157,7 +194,15 @@ impl User {
             let is_reached =
                 deploy.hosts.iter().any(|it| it.name == *name && it.state != HostState::Vanished)
                     && !notes.iter().any(|note| note.starts_with(&format!("{name} cannot run")));
-            let mut others = host.processes.values().filter(|it| it.started < asked && !may_run(&it.version));
+            let is_kept = |version: &str| {
+                notes.iter().any(|it| {
+                    it.starts_with(&format!("{name} keeps")) && it.contains(&format!(" of {version} "))
+                })
+            };
+            let mut others = host
+                .processes
+                .values()
+                .filter(|it| it.started < asked && !may_run(&it.version) && !is_kept(&it.version));
             if let Some(other) = others.next().filter(|_| is_reached) {
                 checker
                     .violated(format!("P4: deploy {id} has ended, but {name} still runs {}", other.version));

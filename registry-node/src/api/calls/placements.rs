@@ -52,5 +52,6 @@ fn placement(from: Placement) -> pb::Placement {
     (to.service, to.host, to.installed, to.worker) = (from.service, from.host, from.installed, from.worker);
     (to.version, to.copies, to.ready, to.problem) = (from.version, from.copies, from.ready, from.problem);
     to.unreported = from.unreported;
+    to.kept = from.kept;
     to
 }

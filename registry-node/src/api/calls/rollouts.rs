@@ -39,6 +39,7 @@ pub async fn restart_service(
     (settings.checks, settings.no_checks) = (request.checks, request.no_checks);
     (settings.allow_status_change, settings.start_timeout_ms) =
         (request.allow_status_change, request.start_timeout_ms);
+    settings.ignore_lost_balancers = request.ignore_lost_balancers;
     let plan = convert::plan(&settings)?;
     let restart = Request::Restart { plan, request_id: request.request_id, queued_ms: request.queued_ms };
     change(request.service, restart, client.caller(request.by, request.why)?, client).await

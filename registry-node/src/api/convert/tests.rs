@@ -25,6 +25,7 @@ fn every_error() -> Vec<Error> {
         Error::Precondition { current: None },
         Error::Superseded { id: text(), current: 7 },
         Error::StaleSequence,
+        Error::LostBalancers { why: text() },
         Error::Compacted { asked: 1, oldest: 2 },
         Error::Consensus(consensus::Error::Refused { why: text() }),
         Error::Invalid { field: text(), why: text() },
@@ -62,6 +63,7 @@ fn error_mapping_is_stable() {
         PRECONDITION     412 Aborted retryable=false had_no_effect=true  precondition failed
         SUPERSEDED       409 FailedPrecondition retryable=false had_no_effect=true  superseded
         STALE_SEQUENCE   409 FailedPrecondition retryable=false had_no_effect=false stale sequence number
+        LOST_BALANCERS   409 FailedPrecondition retryable=false had_no_effect=true  balancers are lost
         COMPACTED        410 OutOfRange retryable=false had_no_effect=true  revision compacted
         REFUSED          409 FailedPrecondition retryable=false had_no_effect=true  refused in the current state
         INVALID          400 InvalidArgument retryable=false had_no_effect=true  invalid request

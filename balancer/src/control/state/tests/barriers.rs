@@ -207,7 +207,7 @@ fn no_request_starts_after_a_confirmed_drain() {
 
 #[test]
 fn injected_early_acknowledgement_leaves_the_endpoint_open() {
-    for bug in [None, Some(failpoints::Bug::EarlyDrainAck)] {
+    for bug in [None, Some(Bug::EarlyDrainAck)] {
         let (mut r, endpoint) = Reported::with_endpoint();
         let mut instance = flux_client::Instance::new("web", "a", 80).id("a");
         (instance.status, instance.reg_rev) = (flux_client::Status::Draining, 1);

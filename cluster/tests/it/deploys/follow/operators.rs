@@ -95,3 +95,24 @@ fn rollback_returns_to_the_process_that_is_still_draining() {
         assert_eq!(site.log(0).matches("started process").count(), 2, "{}", site.log(0));
     });
 }
+
+#[test]
+fn end_of_a_maintenance_outlasts_a_supervisor_that_missed_it() {
+    with_cluster(one_node("follow_missed_up"), async |cluster| {
+        let mut site = Site::start(cluster, 1, "--version good1").await;
+        let id = instance(&site, "good1").await.id;
+        site.expect(0, &format!("maintenance {id}")).await;
+        let is_saved = async || {
+            std::fs::read_to_string(site.path("host-0/web.slots")).is_ok_and(|it| it.contains("maintenance"))
+        };
+        eventually("the supervisor has stored the status", TIMEOUT, is_saved).await;
+        assert!(site.expect(0, "doctor").await.contains(&format!("web has 1 instance in maintenance: {id}")));
+
+        site.signal(0, Signal::SIGSTOP);
+        site.expect(0, &format!("up {id}")).await;
+        site.kill_last_program(0);
+        site.hosts[0].kill().await.expect("the host is running");
+        site.restart(0).await;
+        assert!(!site.log(0).contains("status maintenance"), "{}", site.log(0));
+    });
+}

@@ -17,7 +17,7 @@ pub(crate) const DEPLOY_HELP: &str = "Examples:
 
 Each host of the service starts the new version beside the old one and checks it. One host goes before the others. At first the new version gets only GET and HEAD requests, which are repeated on the old version if they fail. It then gets a growing percentage of all requests. The registry completes the deploy even if this command ends.
 
-Exit codes: 0 promoted, 7 rolled back, 8 waiting for `promote` or `rollback`, 6 refused.";
+Exit codes: 0 promoted, 7 rolled back, 8 waiting for `promote` or `rollback`, 6 refused, 4 refused because balancers are lost.";
 
 pub(crate) const RESTART_HELP: &str = "Examples:
   registryctl restart web
@@ -100,6 +100,9 @@ pub(super) struct Replace {
     /// If another deploy is running, wait for it instead of failing. Deploys that were queued earlier go first.
     #[arg(long)]
     pub(super) queue: bool,
+    /// Go ahead although no balancer is connected, or although the old copies cannot keep running for a lost balancer.
+    #[arg(long)]
+    ignore_lost_balancers: bool,
     /// Return once the deploy or restart has started.
     #[arg(long)]
     pub(super) detach: bool,
@@ -160,6 +163,9 @@ impl Replace {
         }
         if self.allow_status_change {
             options = options.allow_status_change();
+        }
+        if self.ignore_lost_balancers {
+            options = options.ignore_lost_balancers();
         }
         Ok(if self.queue { options.queue() } else { options })
     }

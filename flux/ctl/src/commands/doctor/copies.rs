@@ -22,6 +22,7 @@ pub(super) fn judge(services: &Result<Services, Error>) -> Vec<Finding> {
         let message = format!("{} under `run`, and no host lacks a copy", count(placed, "service"));
         findings.push(Finding { check: "copies", severity: Severity::Ok, message, remedy: String::new() });
     }
+    findings.extend(services.values().flat_map(|service| &service.placements).filter_map(kept));
     findings.extend(services.values().filter_map(|service| service.unserved.as_ref()).map(route));
     findings
 }
@@ -41,6 +42,17 @@ fn host(Placement { service, host, installed, copies, ready, problem, .. }: &Pla
          {service} --host {host}`"
     );
     Finding { check: "copies", severity: Severity::Problem, message, remedy }
+}
+
+fn kept(Placement { service, host, kept, .. }: &Placement) -> Option<Finding> {
+    (!kept.is_empty()).then(|| Finding {
+        check: "copies",
+        severity: Severity::Warning,
+        message: format!("{service} on {host} keeps {kept}"),
+        remedy: "they stop once the balancer has confirmed their drain, or after a day; if it is gone, run `registryctl \
+                 balancers remove NAME`"
+            .to_owned(),
+    })
 }
 
 fn route(UnservedRoutes { service, count: routes, problem, .. }: &UnservedRoutes) -> Finding {

@@ -47,6 +47,9 @@ pub(crate) struct Install {
     /// with the SDK. It implies --pass-credentials. May be repeated.
     #[arg(long, value_name = "GRANT", value_delimiter = ',', value_parser = grant, conflicts_with = "image")]
     grant: Vec<String>,
+    /// Replace the copies although no balancer is connected, or although they cannot keep running for a lost balancer.
+    #[arg(long)]
+    ignore_lost_balancers: bool,
     #[command(flatten)]
     sandbox: SandboxFlags,
 }
@@ -159,6 +162,7 @@ impl Service<'_> {
         let copy = variables.as_deref().unwrap_or_default();
         Ok(Files {
             grants: &given.grant,
+            ignores_lost: given.ignore_lost_balancers,
             env: env_file(&flags.command, !has_image, &flags.options(), &own_lines, copy),
             host: self.host_for(&run.instance).await,
             flags,

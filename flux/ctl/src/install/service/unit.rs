@@ -5,12 +5,13 @@ use std::time::SystemTime;
 use super::account::{Supervisor, find_user};
 use super::sandbox::{DROP_INS, MEMORY_DROP_IN, SANDBOX_DROP_IN, Sandbox};
 use super::{Service, hints, interruptible};
+use crate::commands::balancers;
 use crate::install::changes::Changes;
 use crate::install::run_flags::RunFlags;
 use crate::install::running::{self, State};
 use crate::install::service_files::{follows, normalised};
 use crate::install::{journal, layout, start, units};
-use crate::supervisor::FAILED;
+use crate::supervisor::{FAILED, ignore_lost_balancers};
 use crate::{CliError, Session};
 
 /// What a service is to run from.
@@ -25,6 +26,8 @@ pub(super) struct Files<'a> {
     pub sandbox: Sandbox<'a>,
     /// The name under which the supervisor will report.
     pub host: Option<String>,
+    /// `--ignore-lost-balancers`.
+    pub ignores_lost: bool,
 }
 
 impl Files<'_> {
@@ -66,6 +69,10 @@ impl Service<'_> {
         };
         let verb = verb.map(|verb| if can_reload { verb } else { "restart" });
         let (was_installed, restarts) = (self.layout.has(&self.token), verb == Some("restart"));
+        let replaces = verb.is_some() && is_running && !files.flags.check()?.is_worker();
+        if replaces {
+            Box::pin(self.mind_lost_balancers(session, files, supervisor.as_ref(), restarts)).await?;
+        }
         if let Some(verb) = verb {
             if is_running && restarts {
                 changes.systemctl_on_failure(&["restart", &self.unit]);
@@ -91,7 +98,15 @@ impl Service<'_> {
         let (since, starts_anew) = (SystemTime::now(), restarts || !is_running);
         let start = Box::pin(self.start(session, changes, verb.filter(|_| is_running), starts_anew));
         let result = interruptible(session, start).await;
-        let Err(error) = result else { return Ok(verb.is_some() || !is_running) };
+        let Err(error) = result else {
+            if replaces && let Some(lost) = Box::pin(balancers::silent(session)).await {
+                session.log(&format!(
+                    "warning: {} has not confirmed the change; `registryctl doctor` names the old copies that keep running",
+                    lost.names
+                ));
+            }
+            return Ok(verb.is_some() || !is_running);
+        };
         let is_interrupted = matches!(error, CliError::Interrupted);
         if is_interrupted && starts_anew {
             units::control(session, "stop", &self.unit).await?;
@@ -110,6 +125,33 @@ impl Service<'_> {
             session.log(&format!("hint: {hint}"));
         }
         Err(CliError::Exit(code))
+    }
+
+    /// Fails if replacing the running copies would harm a lost balancer, unless the user has accepted that.
+    async fn mind_lost_balancers(
+        &self,
+        session: &Session<'_>,
+        files: &Files<'_>,
+        supervisor: Option<&Supervisor>,
+        restarts: bool,
+    ) -> Result<(), CliError> {
+        if files.ignores_lost {
+            if let Some(supervisor) = supervisor.filter(|_| !restarts) {
+                ignore_lost_balancers(supervisor.pid.as_raw().cast_unsigned()).await;
+            }
+            return Ok(());
+        }
+        let cannot_keep = match restarts {
+            true => Some("this change restarts the unit"),
+            false => files.flags.has("stop-first").then_some("--stop-first stops them"),
+        };
+        match balancers::silent(session).await.and_then(|lost| lost.objection(cannot_keep)) {
+            Some(why) => Err(CliError::TimedOut {
+                what: format!("cannot change {}: {why}", self.name),
+                hint: String::new(),
+            }),
+            None => Ok(()),
+        }
     }
 
     /// Returns whether the running supervisor can change to `flags`. It first adopts the volumes that it would delete.

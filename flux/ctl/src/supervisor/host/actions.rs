@@ -45,7 +45,7 @@ pub(super) struct Handle {
     /// Why it is not ready after `--deadline`.
     pub overdue: Option<String>,
     pub has_failed: bool,
-    /// The plan gives at most one order for each assignment, and one more.
+    /// The plan gives at most one order for each assignment, and two more.
     orders: mpsc::UnboundedSender<Order>,
 }
 
@@ -71,6 +71,7 @@ impl<'a, 's> Host<'a, 's> {
                 }
                 Action::Stop { id, force } => self.copies[&id].order(Order::Stop { force }),
                 Action::Resume(id) => self.copies[&id].order(Order::Resume),
+                Action::Release(id) => self.copies[&id].order(Order::Release),
                 Action::Reloaded(result) => self.end_reload(result),
                 Action::Exit(_) => return ControlFlow::Break(()),
             }
@@ -190,6 +191,7 @@ impl<'a, 's> Host<'a, 's> {
             }
             (Event::Waiting(detail), _) => self.plan.describe(id, detail),
             (Event::Note(text), _) => self.plan.note(text),
+            (Event::Kept(kept), _) => self.plan.kept(id, kept),
             (Event::Healthy(identity), Some(copy)) => {
                 copy.identity = Some(identity);
                 self.plan.healthy(id, Instant::now());

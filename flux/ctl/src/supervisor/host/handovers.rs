@@ -33,7 +33,7 @@ pub(super) async fn prepared(handover: &mut Option<Handover<'_>>) -> Result<Prep
 }
 
 fn busy() -> String {
-    format!("{BUSY} with a deploy, a reload or a copy that is not ready")
+    format!("{BUSY} with a deploy, a reload or a copy that is not ready or is kept for a lost balancer")
 }
 
 impl Host<'_, '_> {

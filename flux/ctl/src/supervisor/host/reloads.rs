@@ -1,5 +1,6 @@
 //! Takes a request for a reload to the plan, and its outcome back to the caller.
 
+use flux_records::follow::CopyState;
 use flux_runtime::systemd;
 
 use super::Host;
@@ -116,7 +117,10 @@ impl Host<'_, '_> {
                 let release = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref());
                 let directory = release.and_then(|it| std::fs::canonicalize(it.launch.directory()?).ok());
                 let place = directory.map(|it| format!(", started in {}", it.display())).unwrap_or_default();
-                Ok(format!("{names} {} serving{place}", if is_one { "is" } else { "are" }))
+                let kept =
+                    self.plan.report().bounded().copies.into_iter().filter(|it| it.state == CopyState::Kept);
+                let kept: String = kept.map(|it| format!("; it keeps {}", it.describe_kept())).collect();
+                Ok(format!("{names} {} serving{place}{kept}", if is_one { "is" } else { "are" }))
             }
         };
         self.reload = Some(Reload::Ended(reply, outcome));

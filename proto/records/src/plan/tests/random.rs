@@ -31,6 +31,9 @@ impl Machine {
                 }
                 Action::Stop { id, .. } => self.copies.get_mut(&id).unwrap().1 = true,
                 Action::Resume(id) => self.copies.get_mut(&id).unwrap().1 = false,
+                Action::Release(id) => {
+                    assert!(self.copies[&id].1, "seed {seed}: a copy that serves is released")
+                }
                 Action::Reloaded(_) => self.reloads -= 1,
                 Action::Exit(_) => panic!("seed {seed}: the supervisor exits"),
             }
@@ -55,6 +58,9 @@ impl Machine {
                 plan.failed(id, Failure::new("exited with 3"), now);
             }
             None => plan.finished(id, rng.bool()),
+            Some((_, true)) if rng.bool() => {
+                plan.kept(id, KeptFor { balancers: "lb".to_owned(), is_known: rng.bool() })
+            }
             Some((_, true)) => {
                 self.copies.remove(&id);
                 plan.ended(id);
@@ -74,7 +80,7 @@ fn change(assignment: &mut Assignment, rng: &mut Rng) {
     let (version, is_set) = (format!("v{}", rng.u8(1..4)), rng.u8(..3) == 0);
     let kind = rng.choice([BeforeDeploy, Prepare, Restart, Refresh, RefreshFirst]).unwrap();
     let orders = assignment.orders.get_or_insert_default();
-    match rng.u8(..9) {
+    match rng.u8(..10) {
         0 => assignment.version = version,
         1 => assignment.candidate = rng.bool().then_some(version),
         2 => assignment.deploy_id = rng.u64(..3),
@@ -83,6 +89,7 @@ fn change(assignment: &mut Assignment, rng: &mut Rng) {
         5 => orders.stops_old = is_set,
         6 => orders.may_stop = is_set,
         7 => orders.is_rollback = is_set,
+        8 => orders.keeps_copies = !is_set,
         _ => orders.delays_start = is_set,
     }
 }

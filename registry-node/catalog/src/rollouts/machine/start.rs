@@ -154,6 +154,7 @@ impl ServiceDeploys {
             });
             deploy.outcome = Some(DeployOutcome::Promoted);
             deploy.stages = vec![stage(Phase::Done, 100, at_ms)];
+            fleet.note_unreplaced(&mut deploy);
             self.record(&deploy.to);
         } else if let Some(version) = serving {
             self.record(&version);

@@ -95,6 +95,7 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &View<'_>, hosts: &[Hos
     if let Some(hosts) = name_hosts(fleet.missing().into_iter().map(|it| it.0).filter(|it| !is_named(it))) {
         deploy.note(format!("missed {hosts}, whose supervisor is stopped or unreachable"));
     }
+    fleet.note_unreplaced(deploy);
     if let Some(duty) = &control.duty {
         let what = if duty.task.kind == TaskKind::BeforeDeploy { "--before-deploy" } else { "the restart" };
         deploy.note(format!("{what} is still running on {}, and no deploy starts until it ends", duty.host));

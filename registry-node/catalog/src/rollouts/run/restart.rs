@@ -5,12 +5,15 @@ use std::time::Duration;
 use flux_records::follow::{CopyState, TaskKind, TaskState};
 
 use super::view::{Next, name_hosts, with_detail};
-use crate::rollouts::{
-    control::Turn,
-    fleet::Fleet,
-    followers::Follower,
-    machine::ServiceDeploys,
-    record::{Deploy, DeployKind, HostState, HostStatus},
+use crate::{
+    barriers::State,
+    rollouts::{
+        control::Turn,
+        fleet::Fleet,
+        followers::Follower,
+        machine::ServiceDeploys,
+        record::{Deploy, DeployKind, HostState, HostStatus},
+    },
 };
 
 /// How long a version that is down gets to recover. A supervisor tries it again at least every 10 s.
@@ -46,6 +49,9 @@ pub(super) fn next(
     }
     let turns = members(rows, deploy, fleet).map(|follower| (Some(turn(follower)), follower));
     if let Some((turn, follower)) = turns.filter(|it| it.0 > control.turn).min_by(|a, b| a.0.cmp(&b.0)) {
+        if let Some(reason) = fleet.objection(deploy, &[State::Lost]) {
+            return Ok(Next::RollBack(reason));
+        }
         let kind = match deploy.kind {
             DeployKind::Refresh if deploy.replaced == 0 && deploy.undoes == 0 => TaskKind::RefreshFirst,
             DeployKind::Refresh => TaskKind::Refresh,

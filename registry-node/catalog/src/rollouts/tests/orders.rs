@@ -6,20 +6,20 @@ use super::{supervisor::profile, *};
 use crate::{SettingsChange, tables::RowWrite};
 
 const SECOND: Duration = Duration::from_secs(1);
-const ROLL_BACK: Request = Request::RollBack { id: 0, to: None };
+pub(super) const ROLL_BACK: Request = Request::RollBack { id: 0, to: None };
 
-fn deploy(version: &str, plan: Plan) -> Request {
+pub(super) fn deploy(version: &str, plan: Plan) -> Request {
     Request::Deploy { version: version.to_owned(), plan, request_id: String::new(), queued_ms: None }
 }
 
-fn restart() -> Request {
+pub(super) fn restart() -> Request {
     Request::Restart { plan: plan(), request_id: String::new(), queued_ms: None }
 }
 
 impl World {
     /// Runs a request to its end, and returns what the hosts have done.
     #[track_caller]
-    fn succeeds(&mut self, request: Request) -> String {
+    pub(super) fn succeeds(&mut self, request: Request) -> String {
         self.events.clear();
         assert!(self.request(request).unwrap().1);
         self.reach(Phase::Done, 100);

@@ -19,6 +19,8 @@ pub(super) struct Supervisor {
     pub has_new_image: bool,
     pub last_load: Option<plan::Cause>,
     pub is_silent: bool,
+    /// Whether a lost balancer has not seen the drains of its copies.
+    pub keeps: bool,
 }
 
 pub(super) fn profile() -> Profile {
@@ -100,7 +102,15 @@ impl World {
                 host.versions.insert(start.id, start.version.clone());
                 (start.id, format!("start {}", start.version))
             }
-            Action::Stop { id, .. } => (*id, format!("stop {}", host.versions[id])),
+            Action::Stop { id, force: false } if host.keeps => {
+                self.apply(Command::SetStatus {
+                    id: super::id(&format!("{name}-{id}")),
+                    status: Status::Draining,
+                    reg_rev: None,
+                });
+                return host.plan.kept(*id, plan::KeptFor { balancers: "edge".to_owned(), is_known: true });
+            }
+            Action::Stop { id, .. } | Action::Release(id) => (*id, format!("stop {}", host.versions[id])),
             Action::Resume(id) => (*id, format!("keep {}", host.versions[id])),
             other => panic!("{other:?}"),
         };
@@ -121,7 +131,7 @@ impl World {
                 self.now,
             );
         }
-        if fails || matches!(action, Action::Stop { .. }) {
+        if fails || matches!(action, Action::Stop { .. } | Action::Release(_)) {
             host.versions.remove(&id);
             host.plan.ended(id);
             self.deregister(&format!("{name}-{id}"));

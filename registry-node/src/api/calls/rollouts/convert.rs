@@ -32,6 +32,7 @@ pub(super) fn plan(request: &pb::StartDeployRequest) -> Result<Plan, Invalid> {
         allow_status_change: request.allow_status_change,
         standby_ms: request.standby_ms,
         stop_first: request.stop_first,
+        ignores_lost: request.ignore_lost_balancers,
     };
     plan.validated()
 }

@@ -8,7 +8,8 @@ use proto::registry::v1 as pb;
 use registry_catalog::{Invalid, check_label, rollouts::FollowerReport};
 
 pub(super) fn report(request: pb::FollowRequest) -> Result<FollowerReport, Invalid> {
-    let pb::FollowRequest { id, host, copies, has_started, wants_pause, notes, output, .. } = request;
+    let pb::FollowRequest { id, host, copies, has_started, wants_pause, notes, output, can_keep, .. } =
+        request;
     if copies.len() > ENTRIES_MAX {
         return Err(Invalid::new(
             "copies",
@@ -17,7 +18,7 @@ pub(super) fn report(request: pb::FollowRequest) -> Result<FollowerReport, Inval
     }
     let copies = copies.into_iter().map(copy).collect::<Result<_, _>>()?;
     let task = request.task.map(task_report).transpose()?;
-    let state = Report { copies, has_started, task, wants_pause, notes, output };
+    let state = Report { copies, has_started, task, wants_pause, notes, output, can_keep };
     let mut acted_on = Assignment::default();
     (acted_on.revision, acted_on.deploy_id) = (request.revision, request.deploy_id);
     let (host, profile) =
@@ -33,6 +34,7 @@ fn copy(from: pb::FollowerCopy) -> Result<CopyReport, Invalid> {
         State::Ready => CopyState::Ready,
         State::Failed => CopyState::Failed,
         State::Stopping => CopyState::Stopping,
+        State::Kept => CopyState::Kept,
         _ => return Err(Invalid::new("copies", "has an entry without a state")),
     };
     check_label("version", &from.version)?;
@@ -82,6 +84,9 @@ fn orders(from: Orders) -> pb::FollowerOrders {
     (to.delays_start, to.stops_old, to.may_stop) = (from.delays_start, from.stops_old, from.may_stop);
     (to.is_rollback, to.allow_status_change) = (from.is_rollback, from.allow_status_change);
     to.reverts = from.reverts;
+    to.keeps_copies = from.keeps_copies;
+    (to.lost_balancers, to.all_balancers_lost) =
+        from.lost.map(|it| (it.names, it.are_all)).unwrap_or_default();
     (to.checks, to.no_checks) = from.checks.into_fields();
     to
 }

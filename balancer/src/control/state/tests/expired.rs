@@ -1,0 +1,137 @@
+//! Instances that stay although their leases have expired.
+
+use failpoints::here;
+
+use super::*;
+use crate::control::record::RouteTags;
+
+const KEEP: Duration = Duration::from_secs(3_600);
+
+fn routes(selector: Selector, keep: Duration) -> Arc<Routes> {
+    Arc::new(Routes::over(vec![selector]).with_keep_expired(keep))
+}
+
+/// Returns a script in which these instances are healthy.
+fn serving(ids: &str) -> Script {
+    let mut script = Script::new(Policy::default());
+    script.state.set_routes(routes(Selector::of("web"), KEEP), script.start);
+    script.line(&format!("0 reset {ids}"));
+    ids.split(' ').for_each(|id| _ = script.line(&format!("1 ok {id}")));
+    script
+}
+
+impl Script {
+    /// Runs lines that are separated by commas, and lists the endpoints. A star marks those that have expired.
+    fn pool_after(&mut self, lines: &str) -> String {
+        lines.split(", ").for_each(|line| _ = self.line(line));
+        let name =
+            |entry: &Entry| format!("{}{}", entry.endpoint.id, if entry.is_expired { "*" } else { "" });
+        let names = Vec::from_iter(self.state.table().entries().map(name));
+        assert_eq!(self.state.expired().count(), names.iter().filter(|it| it.ends_with('*')).count());
+        names.join(" ")
+    }
+
+    fn put_record(&mut self, record: Record) {
+        self.state.apply(Change::Events { revision: 99, events: vec![Event::Put(record)] }, self.start);
+    }
+}
+
+#[test]
+fn instances_are_kept_if_most_of_them_expire_together() {
+    for (ids, lines, expected) in [
+        ("a", "10 expire a", "a*"),
+        ("a b", "10 expire a b", "a* b*"),
+        ("a b", "10 expire a", "b"),
+        ("a b c", "10 expire a b", "a* b* c"),
+        ("a b c", "10 expire a, 4000 expire b", "a* b* c"),
+        ("a b c", "10 expire a, 70000 expire b", "c"),
+        ("a b c", "10 expire a b, 900000 expire c", "a* b* c*"),
+        // The other instance cannot take the requests.
+        ("a b", "10 drain b, 20 expire a", "a* b"),
+        ("a b", "10 fail b refused, 20 expire a", "a* b"),
+        // Neither of these returns with the majority.
+        ("a b", "10 fail a refused, 20 expire a, 30 expire b", "b*"),
+        ("a b c", "10 expire a, 20 put d http://a:80, 30 expire b c", "b* c* d"),
+        ("a", "10 drain a, 20 expire a", ""),
+        ("a", "10 gone a", ""),
+    ] {
+        assert_eq!(serving(ids).pool_after(lines), expected, "{ids}: {lines}");
+    }
+}
+
+#[test]
+fn keeping_ends_at_the_first_sign_against_the_instance() {
+    for (lines, expected) in [
+        ("300 ok a, 3500000 tick", "a*"),
+        ("300 ok a, 3601000 tick", ""),
+        ("300 bad a", ""),
+        ("300 refused a", ""),
+        ("300 fail a refused", ""),
+        ("300 put b http://a:80", "b"),
+        ("300 put b http://a:81", "a* b"),
+        ("300 gone a", ""),
+        ("300 reborn a, 3601000 tick", "a"),
+    ] {
+        assert_eq!(serving("a").pool_after(&format!("200 expire a, {lines}")), expected, "{lines}");
+    }
+    let with_bug =
+        here(Some(Bug::ExpiredOutlivesCheck), || serving("a").pool_after("200 expire a, 300 bad a"));
+    assert_eq!(with_bug, "a*");
+
+    let mut script = serving("a");
+    script.line("10 expire a");
+    script.put_record(Record { service: "other".into(), ..record("b", Some("http://a:80/base")) });
+    assert_eq!(script.pool_after("20 tick"), "b");
+}
+
+#[test]
+fn reset_neither_ends_nor_extends_the_time() {
+    for reset in ["reset", "reset c"] {
+        let mut script = serving("a b");
+        let before = script.pool_after(&format!("10 expire a b, 3000000 {reset}, 3100000 tick"));
+        assert!(before.starts_with("a* b*"), "{before}");
+        assert!(!script.pool_after("3601000 tick").contains('*'));
+    }
+    // The balancer has missed the expiry.
+    assert_eq!(serving("a b c").pool_after("10 reset c"), "a* b* c");
+    assert_eq!(serving("a b c").pool_after("10 reset b c"), "b c");
+}
+
+#[test]
+fn nothing_is_kept_without_the_setting_or_a_route() {
+    for routes in [routes(Selector::of("web"), Duration::ZERO), routes(Selector::of("other"), KEEP)] {
+        for (before, after) in [("10 expire a", "20 tick"), ("10 tick", "20 expire a")] {
+            let mut script = serving("a");
+            script.line(before);
+            script.state.set_routes(routes.clone(), script.start);
+            assert_eq!(script.pool_after(&format!("15 tick, {after}")), "");
+        }
+    }
+}
+
+#[test]
+fn instance_that_a_tag_selects_is_not_kept() {
+    let run = || {
+        let mut script = serving("a");
+        let primary = Selector { tag: Some("primary".into()), ..Selector::of("web") };
+        script.state.set_routes(routes(primary, KEEP), script.start);
+        script.put_record(Record { tags: RouteTags::of(&["primary".to_owned()]), ..record("a", None) });
+        script.pool_after("10 expire a")
+    };
+    assert_eq!(run(), "");
+    assert_eq!(here(Some(Bug::TaggedExpiredKept), run), "a*");
+}
+
+#[test]
+fn old_version_is_kept_only_while_it_has_a_share_or_no_successor() {
+    let mut script = serving("a");
+    script.put_record(Record { version: "v1".into(), ..record("a", None) });
+    let shares =
+        |old: u32| Traffic::from([("web".into(), [("v1".into(), old), ("v2".into(), 100 - old)].into())]);
+    script.state.set_traffic(shares(90), 1);
+    script.line("10 expire a");
+    script.put_record(Record { version: "v2".into(), ..record("b", None) });
+    assert_eq!(script.pool_after("20 tick, 30 ok b"), "a* b");
+    script.state.set_traffic(shares(0), 2);
+    assert_eq!(script.pool_after("40 tick"), "b");
+}

@@ -1,0 +1,87 @@
+//! A supervisor that is frozen sends no heartbeats, while its program keeps serving.
+
+use cluster::{Cluster, Kind, Options};
+use hyper::Method;
+use nix::sys::signal::Signal;
+
+use super::{Site, Traffic, one_node};
+use crate::{
+    deploys::shows,
+    support::{TIMEOUT, balancers, eventually, get_json, metric, request, with_cluster},
+};
+
+const FLAGS: &str = "--version good1 --ttl 3s --no-capture";
+
+fn options(name: &str) -> Options {
+    let mut options = one_node(name);
+    options.balancer_args.extend(["--keep-expired".to_owned(), "1h".to_owned()]);
+    options
+}
+
+async fn responds(cluster: &Cluster, status: u16) {
+    eventually(&format!("the site responds with {status}"), TIMEOUT, async || {
+        request(Method::GET, &balancers(cluster)[0], None).await.is_ok_and(|(found, _)| found == status)
+    })
+    .await;
+}
+
+async fn ids(site: &Site<'_>) -> Vec<String> {
+    site.registry
+        .list(Some("web"))
+        .await
+        .expect("the registry runs")
+        .value
+        .into_iter()
+        .map(|it| it.id)
+        .collect()
+}
+
+#[test]
+fn expired_instances_serve_until_an_operator_ends_that() {
+    with_cluster(options("follow_expired"), async |cluster| {
+        let site = Site::start(cluster, 2, FLAGS).await;
+        let (ids, traffic) = (ids(&site).await, Traffic::at_rate(cluster, 20));
+        (0..2).for_each(|nth| site.signal(nth, Signal::SIGSTOP));
+        shows(cluster, 1, "doctor", &["web has 2 instances expired and still serving", &ids[0], &ids[1]])
+            .await;
+        shows(cluster, 0, "instances web", &["expired, serving", &ids[0], "lb-1"]).await;
+        let Kind::Balancer { admin, .. } = cluster.spec("lb-1").expect("it exists").kind else {
+            unreachable!()
+        };
+        let endpoints = get_json(&format!("{admin}/v1/endpoints")).await.expect("the balancer runs");
+        assert_eq!(endpoints["endpoints"][0]["expired"], true);
+        assert_eq!(metric(&admin, "balancer_expired_endpoints").await, 2.0);
+        traffic.finish_without_failures(&["good1"]).await;
+
+        cluster.stop("lb-1").await.expect("it is running");
+        cluster.start("lb-1").await.expect("it is stopped");
+        shows(cluster, 1, "doctor", &["web has 2 instances expired"]).await;
+        responds(cluster, 200).await;
+
+        site.expect(0, &format!("drain {} --wait", ids[0])).await;
+        shows(cluster, 1, "doctor", &["web has 1 instance expired"]).await;
+        site.expect(0, &format!("deregister {}", ids[1])).await;
+        responds(cluster, 503).await;
+
+        site.signal(1, Signal::SIGCONT);
+        site.signal(0, Signal::SIGCONT);
+        responds(cluster, 200).await;
+    });
+}
+
+#[test]
+fn balancer_that_was_down_tells_an_expiry_from_a_deregistration() {
+    with_cluster(options("follow_expired_unseen"), async |cluster| {
+        let site = Site::start(cluster, 2, FLAGS).await;
+        let before = ids(&site).await;
+        cluster.stop("lb-1").await.expect("it is running");
+        (0..2).for_each(|nth| site.signal(nth, Signal::SIGSTOP));
+        site.registry.deregister(&before[0], None).await.expect("the registry runs");
+        eventually("the other lease expires", TIMEOUT, async || ids(&site).await.is_empty()).await;
+        cluster.start("lb-1").await.expect("it is stopped");
+        let expected = format!("web has 1 instance expired and still serving: {}", before[1]);
+        shows(cluster, 1, "doctor", &[&expected]).await;
+        responds(cluster, 200).await;
+        (0..2).for_each(|nth| site.signal(nth, Signal::SIGCONT));
+    });
+}
