@@ -164,6 +164,30 @@ pub struct Report {
 }
 
 impl Report {
+    /// The report of a run whose history contains only faults. The caller adds the counts of its other records.
+    fn of_faults(history: &History, findings: Findings, gates: Vec<String>) -> Self {
+        Self {
+            operations: 0,
+            ok: 0,
+            ok_per_second: 0,
+            failed: 0,
+            unknown: 0,
+            faults: history.episodes().len() as u64,
+            watchers: 0,
+            revisions: 0,
+            uncovered: 0,
+            resolved: nodes::Resolved::default(),
+            requests: None,
+            deploys: None,
+            site: None,
+            judged: CheckedCounts::default(),
+            stalls: Vec::new(),
+            violations_more: findings.more.values().sum(),
+            violations: findings.list,
+            gates,
+        }
+    }
+
     /// Returns whether there are no violations and coverage is sufficient.
     pub fn passed(&self) -> bool {
         self.violations.is_empty() && self.gates.is_empty()

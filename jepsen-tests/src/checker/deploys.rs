@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::{Findings, Report, coverage, nodes};
+use super::{Findings, Report, coverage};
 use crate::deploy_log::{Change, Drain, Event, Request, State};
 use crate::history::{CheckedCounts, History};
 
@@ -49,26 +49,8 @@ pub fn analyze(history: &History, events: &[Event]) -> Report {
     let tally = check(events, &mut findings);
     let mut gates = coverage::missed(history, &[], 0, &CheckedCounts::default());
     gates.extend(missed(events, tally));
-    Report {
-        operations: 0,
-        ok: 0,
-        ok_per_second: 0,
-        failed: 0,
-        unknown: 0,
-        faults: history.episodes().len() as u64,
-        watchers: 1,
-        revisions: events.iter().filter(|event| matches!(event, Event::Change(_))).count() as u64,
-        uncovered: 0,
-        resolved: nodes::Resolved::default(),
-        requests: None,
-        deploys: Some(tally),
-        site: None,
-        judged: CheckedCounts::default(),
-        stalls: Vec::new(),
-        violations_more: findings.more.values().sum(),
-        violations: findings.list,
-        gates,
-    }
+    let revisions = events.iter().filter(|event| matches!(event, Event::Change(_))).count() as u64;
+    Report { watchers: 1, revisions, deploys: Some(tally), ..Report::of_faults(history, findings, gates) }
 }
 
 /// Reports the violations of P1 and P2.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use key_checker::{Event, Tally};
 
-use super::{Findings, Report, coverage, nodes};
+use super::{Findings, Report, coverage};
 use crate::history::{CheckedCounts, History};
 
 /// The history of such a run contains only faults.
@@ -38,19 +38,10 @@ pub(crate) fn analyze(history: &History, events: &[Event]) -> Report {
         ok_per_second: ok * 1_000_000_000 / took,
         failed: tally.failed,
         unknown: tally.unknown,
-        faults: history.episodes().len() as u64,
         watchers: watchers.len() as u64,
         revisions: tally.writes,
-        uncovered: 0,
-        resolved: nodes::Resolved::default(),
-        requests: None,
-        deploys: None,
-        site: None,
         judged,
-        stalls: Vec::new(),
-        violations_more: findings.more.values().sum(),
-        violations: findings.list,
-        gates,
+        ..Report::of_faults(history, findings, gates)
     }
 }
 

@@ -14,7 +14,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::{Findings, Report, coverage, nodes};
+use super::{Report, coverage};
 use crate::history::{CheckedCounts, History};
 use crate::site_log::{Action, At, Client, Command, Effect, SECOND, Service, SiteLog};
 
@@ -66,7 +66,7 @@ impl fmt::Display for Tally {
 
 /// The history of such a run contains only faults.
 pub(crate) fn analyze(history: &History, log: &SiteLog) -> Report {
-    let Verdicts { findings: Findings { list, more }, excused, expected, .. } = check(log);
+    let Verdicts { findings, excused, expected, .. } = check(log);
     let mut gates = coverage::missed(history, &[], 0, &CheckedCounts::default());
     gates.extend(missed(log));
     let tally = Tally {
@@ -77,26 +77,7 @@ pub(crate) fn analyze(history: &History, log: &SiteLog) -> Report {
         expected,
         story: story(history.header.seed, log),
     };
-    Report {
-        operations: 0,
-        ok: 0,
-        ok_per_second: 0,
-        failed: 0,
-        unknown: 0,
-        faults: history.episodes().len() as u64,
-        watchers: 0,
-        revisions: 0,
-        uncovered: 0,
-        resolved: nodes::Resolved::default(),
-        requests: None,
-        deploys: None,
-        site: Some(tally),
-        judged: CheckedCounts::default(),
-        stalls: Vec::new(),
-        violations_more: more.values().sum(),
-        violations: list,
-        gates,
-    }
+    Report { site: Some(tally), ..Report::of_faults(history, findings, gates) }
 }
 
 fn check(log: &SiteLog) -> Verdicts {

@@ -209,7 +209,7 @@ impl Site {
 
     /// Asserts that the record is an expected failure, and a violation of `rule` with `--strict`.
     #[track_caller]
-    fn is_known_as(mut self, expected: &str, rule: &str) {
+    fn gives_known(mut self, expected: &str, rule: &str) {
         self.gives(expected);
         self.0.is_strict = true;
         self.gives(rule);
@@ -281,7 +281,7 @@ fn pause_excuses_only_requests_that_waited_for_its_limit() {
     paused(Site::new()).failed(29).lasting(2).gives("Served");
     paused(Site::new()).failed(35).lasting(3).gives("Served");
     let limited = Site::new().set(10, Web, Setting::Limit(1));
-    paused(limited.clone()).failed(29).lasting(2).is_known_as("HeldRequestsOverflow", "Served");
+    paused(limited.clone()).failed(29).lasting(2).gives_known("HeldRequestsOverflow", "Served");
     limited.failed(29).lasting(2).gives("Served");
 }
 
@@ -336,7 +336,7 @@ fn restart_brings_new_copies_that_last_and_have_the_new_variables() {
     let mut restarted = Site::new().deployed("v1", "restart");
     restarted.clone().served(41, 3).gives("");
     restarted.clone().served(41, WEB_1).gives("True");
-    restarted.clone().crash(3, 35).is_known_as("RestartIgnoresCrashes", "True");
+    restarted.clone().crash(3, 35).gives_known("RestartIgnoresCrashes", "True");
     restarted.0.edits.push(Edit { service: Web, generation: 1, crashes: false, at: 29 * SECOND });
     restarted.clone().served(41, 3).gives("True");
     let standby =
@@ -344,7 +344,7 @@ fn restart_brings_new_copies_that_last_and_have_the_new_variables() {
     standby
         .command(50..51, Action::Rollback(Web), "rollback")
         .served(52, 5)
-        .is_known_as("StandbyKeepsVariables", "True");
+        .gives_known("StandbyKeepsVariables", "True");
 }
 
 #[test]
