@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use flux_client::Client;
+use flux_client::internal::within;
 use flux_client::tables::Table;
 use flux_records::{ExpiredInstance, KEY_SEPARATOR};
 use proto::registry::v1::participant::State;
@@ -26,7 +27,7 @@ pub(crate) struct Served {
 pub(crate) async fn read(client: &Client, service: Option<&str>) -> Vec<Served> {
     let prefix = service.map(|service| format!("{service}{KEY_SEPARATOR}")).unwrap_or_default();
     let call = Box::pin(client.reports(Some(Table::INSTANCE_NOTES), &prefix));
-    let Ok(Ok(reports)) = tokio::time::timeout(TIMEOUT, call).await else { return Vec::new() };
+    let Some(Ok(reports)) = within(client, TIMEOUT, call).await else { return Vec::new() };
     let mut all = BTreeMap::new();
     for report in &reports {
         let Some(balancer) = report.participant.as_ref().filter(|it| it.state() != State::Lost) else {
