@@ -172,9 +172,10 @@ impl Consensus {
         self.0.leadership.lease().await_lease(term).await
     }
 
-    /// Returns whether this node has not heard from a leader or a quorum for longer than an election takes.
+    /// Returns whether this node has not heard from a leader or a quorum, or has been stuck behind the leader, for longer
+    /// than an election takes.
     pub fn is_out_of_contact(&self) -> bool {
-        self.0.leadership.is_out_of_contact()
+        self.age(&self.leader_state()) > 2 * self.election_max()
     }
 
     /// Transfers leadership to a reachable voter and waits until this node has stepped down. Leader only.

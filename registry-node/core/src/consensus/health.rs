@@ -77,8 +77,8 @@ pub struct Health {
     network: Network,
     store: Store,
     patience: Patience,
-    /// The applied index at the last check, and for how long later entries had been waiting by then.
-    waiting: Mutex<(u64, Duration)>,
+    /// The applied index at the last check, and for how long later entries had been waiting by then, if any were.
+    waiting: Mutex<(u64, Option<Duration>)>,
 }
 
 impl Health {
@@ -96,7 +96,7 @@ impl Health {
     /// quorum.
     pub fn waited(&self) -> Duration {
         let (index, waited) = *self.waiting.lock().expect("the lock is not poisoned");
-        if index == self.applied_index() { waited } else { Duration::ZERO }
+        waited.filter(|_| index == self.applied_index()).unwrap_or_default()
     }
 
     /// Describes the symptom if the disk hangs.
@@ -173,6 +173,7 @@ impl Health {
             misses: peers(&PeerLink::misses),
             serves: peers(&|link| link.is_good(own)),
             has_fast_disk: self.store.fsync_latency().latest(Instant::now()) < self.patience.fast_fsync,
+            has_hung_disk: self.hung_disk().is_some(),
             may_lead: self.node.check_serving().is_ok() && self.store.space().for_proposals().is_ok(),
             stalled_at: (leads && self.waited() >= self.patience.stall).then(|| self.applied_index()),
         }
@@ -236,7 +237,8 @@ impl Health {
         };
         let counts = is_waiting && !self.leadership.is_out_of_contact();
         let mut waiting = self.waiting.lock().expect("the lock is not poisoned");
-        *waiting = (index, if counts && waiting.0 == index { waiting.1 + TICK } else { Duration::ZERO });
+        let before = waiting.1.filter(|_| waiting.0 == index);
+        *waiting = (index, counts.then(|| before.map_or(Duration::ZERO, |waited| waited + TICK)));
     }
 
     fn applied_index(&self) -> u64 {

@@ -83,9 +83,9 @@ impl Leadership {
         let answering = followers::answering(&self.node, &metrics);
         match to {
             Some(to) if !others.contains(&to) => refused(format!("node {to} is not one of the other voters")),
-            Some(to) if !answering.contains(&to) => {
-                refused(format!("node {to} has not responded yet: check that it is running"))
-            }
+            Some(to) if !answering.contains(&to) => refused(format!(
+                "node {to} has not responded yet: check that it is running and that its disk works"
+            )),
             Some(to) => Ok(to),
             None => {
                 let candidates =

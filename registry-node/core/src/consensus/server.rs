@@ -219,6 +219,7 @@ impl PeerServer {
         let ends = [append.entries.first(), append.entries.last()].into_iter().flatten();
         let told = ends.map(|entry| entry.log_id).chain(append.prev_log_id).chain(append.leader_commit);
         shares_history(&consensus.0.node, &append.vote, told)?;
+        consensus.0.node.peers().known_commit().note(append.leader_commit);
         if let Some(why) = consensus.0.health.hung_disk() {
             if append.vote >= consensus.0.node.raft().server_metrics().borrow_watched().vote {
                 consensus.0.node.note_leader(append.vote);
@@ -232,7 +233,6 @@ impl PeerServer {
         // A failed append would stop this node, whereas the leader retries a rejected one.
         let bytes = request.entries.iter().map(|entry| entry.len() as u64).sum();
         check_space(self.0.store.space(), &append, bytes).map_err(full)?;
-        consensus.0.node.peers().known_commit().note(append.leader_commit);
         consensus.0.leadership.elections().record_contact(append.vote, lease).await;
         // A request without entries always follows an entry that this node has acknowledged to that leader.
         let (leader, acknowledged) = (append.vote, append.prev_log_id.filter(|_| append.entries.is_empty()));

@@ -26,7 +26,7 @@ pub struct Header {
     pub compact_revision: u64,
     /// The leader, if one is known.
     pub leader: Option<Member>,
-    /// The time since the last contact with a leader. Zero on a leader that has a quorum.
+    /// The time since the last contact with a leader, or for which a follower has been stuck behind it. Zero on a leader that has a quorum.
     pub age: Duration,
 }
 
@@ -107,10 +107,20 @@ pub struct NodePosition {
 }
 
 impl Consensus {
+    /// Returns how old this node's knowledge may be. Contact with the leader does not count while a follower applies none
+    /// of the committed entries that it lacks, so that its watchers move to another node.
+    pub(super) fn age(&self, lead: &LeaderState) -> Duration {
+        let contact = self.0.leadership.age(lead);
+        match lead {
+            LeaderState::Elsewhere { .. } => contact.max(self.0.health.waited()),
+            _ => contact,
+        }
+    }
+
     /// Builds the header for a response at `revision`.
     pub fn header(&self, revision: u64, compact_revision: u64) -> Header {
         let lead = self.leader_state();
-        let age = self.0.leadership.age(&lead);
+        let age = self.age(&lead);
         let leader = match lead {
             LeaderState::Here { .. } => {
                 // Report the address recorded in the membership.
@@ -209,9 +219,9 @@ impl Consensus {
     /// flag that disagrees with the membership, or a bad link.
     pub fn alarm(&self) -> Option<String> {
         let halted = self.0.node.halted().map(str::to_owned).or_else(|| self.quarantined());
-        halted
-            .or_else(|| self.0.integrity.alarm())
-            .or_else(|| self.0.members.monitor().flag_mismatch())
-            .or_else(|| self.0.health.bad_links())
+        let own =
+            halted.or_else(|| self.0.integrity.alarm()).or_else(|| self.0.members.monitor().flag_mismatch());
+        // The other conditions can last for long, and must not hide a bad link.
+        own.into_iter().chain(self.0.health.bad_links()).reduce(|own, links| format!("{own}; {links}"))
     }
 }

@@ -180,7 +180,10 @@ impl NodeFacts {
 fn reachability(cluster: &Observations, report: &mut Report) -> String {
     let has_majority =
         cluster.responding().any(|(_, facts)| facts.status.ready && facts.cluster_id == cluster.cluster_id);
-    let is_rolled_back = cluster.responding().any(|(_, facts)| facts.is_rolled_back());
+    // Without the metrics, any alarm may be that of a rollback.
+    let is_rolled_back = cluster.responding().any(|(_, facts)| {
+        facts.is_rolled_back() || (facts.metrics.is_err() && !facts.status.alarm.is_empty())
+    });
     for (Member { id, name, rest, .. }, facts) in &cluster.nodes {
         let remove_host = format!(
             "replace the host: `registryctl hosts remove {name}`, `registryctl invite`, and `join` on the new one"
@@ -378,7 +381,12 @@ fn lag(cluster: &Observations, report: &mut Report) -> String {
     {
         let behind = committed.saturating_sub(facts.status.applied_index);
         worst = worst.max(behind);
-        if facts.age > LEADER_SILENCE_MAX {
+        let is_stuck = facts.metric("registry_raft_stalled_seconds").is_some_and(|seconds| seconds > 0.0);
+        if facts.age > LEADER_SILENCE_MAX && is_stuck {
+            let message =
+                format!("node {id} is behind, and has applied nothing for {} s", facts.age.as_secs());
+            report.add(Problem, message, "check its disk and its link to the leader");
+        } else if facts.age > LEADER_SILENCE_MAX {
             let message = format!("node {id} has had no contact with a leader for {} s", facts.age.as_secs());
             report.add(Problem, message, "check that the nodes can reach each other's peer ports");
         } else if behind > LAG_MAX {

@@ -19,7 +19,9 @@ pub fn has_caught_up(node: &Node, id: u64) -> Result<(), Error> {
         return refused(format!("node {id} is not a member: add it first"));
     };
     if matched.is_none() || !answering(node, &metrics).contains(&id) {
-        return refused(format!("node {id} has not responded yet: check that it is running"));
+        return refused(format!(
+            "node {id} has not responded yet: check that it is running and that its disk works"
+        ));
     }
     let (last, at) = (metrics.last_log_index.unwrap_or(0), matched.map_or(0, |id| id.index));
     if last.saturating_sub(at) > PROMOTION_LAG_MAX {
@@ -35,10 +37,14 @@ pub fn liveness_window(node: &Node) -> Duration {
     2 * node.timers().election_max
 }
 
-/// Returns this leader and the nodes that have recently responded to it.
+/// Returns this leader and the nodes that have recently responded to it. A node whose disk hangs answers heartbeats, but
+/// is of no use to a quorum, so it is left out.
 pub fn answering(node: &Node, metrics: &RaftMetrics<Types>) -> BTreeSet<u64> {
     let liveness_window = liveness_window(node);
     let heard = metrics.heartbeat.iter().flatten().filter_map(|(id, acked)| acked.map(|at| (*id, at)));
     let fresh = heard.filter(|(_, at)| openraft::Instant::elapsed(&at.into_inner()) < liveness_window);
-    fresh.map(|(id, _)| id).chain([node.id()]).collect()
+    let links = node.peers().links().all();
+    let stores =
+        |id: &u64| links.get(id).and_then(|link| link.report.as_ref()).is_none_or(|it| !it.has_hung_disk);
+    fresh.map(|(id, _)| id).filter(stores).chain([node.id()]).collect()
 }

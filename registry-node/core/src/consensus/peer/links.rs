@@ -40,6 +40,8 @@ pub struct Report {
     pub serves: BTreeSet<u64>,
     /// Whether its disk is quick enough to commit entries.
     pub has_fast_disk: bool,
+    /// Whether its disk hangs, so that it stores no entries.
+    pub has_hung_disk: bool,
     /// Whether it is in service and has the disk space for writes.
     pub may_lead: bool,
     /// Its applied index, if it is a leader that has ceased to commit entries.

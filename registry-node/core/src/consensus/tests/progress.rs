@@ -4,7 +4,10 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
-use super::trio::{Node, TEST_TIMEOUT, Trio, registration_at, until};
+use super::{
+    super::{Error, LinkState},
+    trio::{Node, TEST_TIMEOUT, Trio, registration_at, until},
+};
 
 const FOREVER_MS: u64 = 3_600_000;
 
@@ -94,4 +97,56 @@ async fn follower_on_a_slow_link_catches_up_without_repetitions() {
     let (sent, behind) = (trio.throttled_bytes(), ENTRIES * ENTRY_BYTES);
     assert!((behind..behind * 3 / 2).contains(&sent), "{sent} bytes were sent for {behind}");
     assert_eq!(leader.consensus.confirmed_term(), Some(term));
+}
+
+/// Watchers leave a node whose responses have an age of more than 3 s. The node is a former leader, and then a follower.
+#[tokio::test(start_paused = true)]
+async fn node_with_a_hung_disk_sends_its_watchers_away() {
+    for leads in [true, false] {
+        let trio = Trio::start().await;
+        let leader = trio.leader().await;
+        let follower = trio.others(leader.id).next().expect("a follower");
+        let (hung, other) = if leads { (leader, follower) } else { (follower, leader) };
+        hung.disk_ms.store(FOREVER_MS, Ordering::Relaxed);
+        other.register_again("first").await;
+        sleep(Duration::from_secs(7)).await;
+        let revision = other.register_again("missed").await.revision;
+        sleep(Duration::from_secs(5)).await;
+        assert!(hung.watchable.revision() < revision);
+        let age = hung.consensus.header(0, 0).age;
+        assert!(age > Duration::from_secs(3) && hung.consensus.is_out_of_contact(), "{age:?}");
+        assert!(!other.consensus.is_out_of_contact());
+    }
+}
+
+/// The remaining voters could commit nothing, so the change could not be undone.
+#[tokio::test(start_paused = true)]
+async fn voter_with_a_hung_disk_does_not_count_for_a_removal() {
+    let trio = Trio::start().await;
+    let leader = trio.leader().await;
+    let followers: Vec<&Node> = trio.others(leader.id).collect();
+    followers[0].disk_ms.store(FOREVER_MS, Ordering::Relaxed);
+    leader.register("first").await.expect("a quorum of two");
+    sleep(Duration::from_secs(5)).await;
+    for refused in [
+        leader.consensus.remove(followers[1].id).await,
+        leader.consensus.transfer(Some(followers[0].id)).await,
+    ] {
+        assert!(matches!(refused, Err(Error::Refused { .. })), "{refused:?}");
+    }
+    leader.consensus.remove(followers[0].id).await.expect("the other two work");
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_alarm_does_not_hide_a_bad_link() {
+    let trio = Trio::start().await;
+    let leader = trio.leader().await;
+    let node = trio.others(leader.id).next().expect("a follower");
+    node.consensus.quarantine("a test").await.expect("the disk works");
+    let links = node.consensus.0.node.peers().links();
+    for _ in 0..2 {
+        links.record(leader.id, LinkState::SmallPackets, Instant::now(), Duration::ZERO);
+    }
+    let alarm = node.consensus.alarm().expect("an alarm");
+    assert!(alarm.contains("a test") && alarm.contains("only small packets"), "{alarm}");
 }

@@ -168,7 +168,17 @@ fn stall_all(cluster: &mut Observations) {
 #[test]
 fn no_node_is_to_be_replaced_unless_it_is_down_and_the_others_have_every_write() {
     type Fault = fn(&mut Observations);
-    let cases: [(Fault, &str); 6] = [
+    let cases: [(Fault, &str); 7] = [
+        (
+            |c| {
+                stop(c, 2);
+                let status =
+                    NodeStatus { alarm: "the registry was rolled back".into(), ..second(c).status.clone() };
+                c.nodes[1].1 =
+                    Ok(NodeFacts::relayed(status, "c".into(), Error::new(Code::Unavailable, "refused")));
+            },
+            "may have the only copy",
+        ),
         (
             |c| {
                 let error = Error::new(Code::Unavailable, "no connection");
