@@ -71,8 +71,9 @@ impl SessionKeeper {
             if table.revision.is_none() {
                 self.sync(table);
             }
-            match self.session(id)?.spec.lifetime() {
-                Some(lifetime) => table.deadlines.renew(timer.clone(), lifetime, Instant::now()),
+            let spec = &self.session(id)?.spec;
+            match spec.lifetime() {
+                Some(lifetime) => table.deadlines.renew(timer.clone(), lifetime, spec.native, Instant::now()),
                 None => Some(Record::None),
             }
         })?;
@@ -225,6 +226,7 @@ impl SessionKeeper {
             // Later records are this leader's own.
             let listed = |(timer, length)| Listed {
                 remaining: if is_first { keys.remaining(&timer) } else { None },
+                is_native: matches!(&timer, Timer::Session(id) if keys.session(id).is_some_and(|it| it.spec.native)),
                 timer,
                 length,
             };

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 #[cfg(test)]
 mod tests;
 
-/// A session is overdue after two fifths of its lifetime without a renewal, or after this time. Clients renew three times
-/// in a lifetime, and the SDK at least every 10 s.
+/// A session is overdue after two fifths of its lifetime without a renewal. Clients renew three times in a lifetime. A
+/// native session is overdue after this time at the latest, because the SDK renews it at least every 10 s.
 const OVERDUE_AFTER_MAX: Duration = Duration::from_secs(15);
 
 /// The range of the time between two records of a timer. Within it, that time is a quarter of what the timer has run in
@@ -51,6 +51,8 @@ pub(super) enum Record {
 pub(super) struct Listed {
     pub timer: Timer,
     pub length: Duration,
+    /// Whether it is a session that was not created through Consul's API.
+    pub is_native: bool,
     /// The catalog's record of its remaining time.
     pub remaining: Option<Duration>,
 }
@@ -63,8 +65,9 @@ pub(super) struct Due {
 }
 
 impl Running {
-    fn renewed(lifetime: Duration, now: Instant) -> Running {
-        let record_at = now + OVERDUE_AFTER_MAX.min(lifetime * 2 / 5);
+    fn renewed(lifetime: Duration, is_native: bool, now: Instant) -> Running {
+        let overdue_after = lifetime * 2 / 5;
+        let record_at = now + if is_native { overdue_after.min(OVERDUE_AFTER_MAX) } else { overdue_after };
         Running { deadline: now + lifetime, started: now, record_at, record: Record::None }
     }
 }
@@ -72,9 +75,9 @@ impl Running {
 impl Deadlines {
     /// Starts those of `timers` that are new, and forgets all others. `are_inherited` if an earlier leader has run them.
     pub fn sync(&mut self, timers: Vec<Listed>, are_inherited: bool, now: Instant) {
-        let with_state = |Listed { timer, length, remaining }| {
+        let with_state = |Listed { timer, length, is_native, remaining }| {
             let start = || {
-                let mut running = Running::renewed(remaining.unwrap_or(length), now);
+                let mut running = Running::renewed(remaining.unwrap_or(length), is_native, now);
                 running.record = remaining.map_or(Record::None, |_| Record::Valid);
                 // The last renewal of an inherited session may be long ago, and this term may be short.
                 if are_inherited || !matches!(timer, Timer::Session(_)) {
@@ -89,8 +92,14 @@ impl Deadlines {
     }
 
     /// Lets `timer` run for at least `lifetime`, and returns the state of its record. Returns `None` if it has expired.
-    pub fn renew(&mut self, timer: Timer, lifetime: Duration, now: Instant) -> Option<Record> {
-        let mut renewed = Running::renewed(lifetime, now);
+    pub fn renew(
+        &mut self,
+        timer: Timer,
+        lifetime: Duration,
+        is_native: bool,
+        now: Instant,
+    ) -> Option<Record> {
+        let mut renewed = Running::renewed(lifetime, is_native, now);
         let State::Running(current) = self.0.entry(timer).or_insert(State::Running(renewed)) else {
             return None;
         };

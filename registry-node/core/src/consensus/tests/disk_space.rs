@@ -12,7 +12,7 @@ use super::{
 
 /// The `--disk-free-min-mib` threshold for new writes. A follower accepts entries down to half of it.
 const FREE_MIN: u64 = 64 << 20;
-const FULL: u64 = FREE_MIN - 1;
+pub(super) const FULL: u64 = FREE_MIN - 1;
 const AMPLE: u64 = 2 * FREE_MIN;
 /// Free space at which a follower refuses entries.
 const TOO_FULL_TO_FOLLOW: u64 = FREE_MIN / 2 - 1;

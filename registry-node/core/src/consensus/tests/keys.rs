@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     checks::Cluster,
+    disk_space::FULL,
     trio::{TEST_TIMEOUT, Trio, until},
 };
 use crate::registry::{
@@ -161,4 +162,25 @@ async fn remaining_times_need_every_node_at_their_level() {
     let id = session(cluster.registry(leader), true, TTL).await;
     sleep(TTL * 3 / 4).await;
     assert_eq!(leader.watchable.read(|catalog| catalog.keys().remaining(&Timer::Session(id))), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn holders_renew_while_the_disks_are_full() {
+    let cluster = Cluster::start().await;
+    let (leader, _) = cluster.roles().await;
+    let (registry, ttl) = (cluster.registry(leader), Duration::from_secs(40));
+    let ids = [session(registry, true, ttl).await, session(registry, false, ttl).await];
+    let has_record = |id: &SessionId| {
+        leader.watchable.read(|catalog| catalog.keys().remaining(&Timer::Session(id.clone())).is_some())
+    };
+    sleep(ttl / 2).await;
+    assert_eq!(ids.each_ref().map(has_record), [true, false], "Consul's clients renew at half of the TTL");
+    cluster.trio.nodes().for_each(|node| node.space.leave(FULL));
+    for _ in 0..2 {
+        for id in &ids {
+            registry.renew_session(id).await.expect("a renewal needs no free space");
+        }
+        sleep(ttl / 2).await;
+    }
+    assert!(put(registry, "a").await.is_err() && !has_record(&ids[0]));
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::{Raft, errors::ClientWriteError, impls::ProgressResponder};
-use registry_catalog::{Effect, Proposal, decode_proposal, encode_proposal};
+use registry_catalog::{Command, Effect, Proposal, decode_proposal, encode_proposal, keys::KeyCommand};
 use registry_envelope as envelope;
 use registry_storage::Space;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -90,7 +90,11 @@ impl Proposer {
         if let Err(error) = encoded.check() {
             return reply.send(Err(error));
         }
-        if let Err(full) = self.space.for_proposals() {
+        let space = match is_needed_by_renewals(&encoded.proposal) {
+            true => self.space.for_replication(encoded.bytes.len() as u64),
+            false => self.space.for_proposals(),
+        };
+        if let Err(full) = space {
             return reply.send(Err(Error::DiskFull { why: full.to_string() }));
         }
         if let Err(full) = self.network.check_quorum_space() {
@@ -101,6 +105,13 @@ impl Proposer {
             reply.send(Err(error));
         }
     }
+}
+
+/// A holder keeps its lock while the disk is full, so the removal of a remaining time may use the reserve. That happens at
+/// most once for each session, because no new time is recorded then.
+fn is_needed_by_renewals(proposal: &Proposal) -> bool {
+    let Command::Keys(command) = &proposal.command else { return false };
+    matches!(&**command, KeyCommand::SetRemaining { timers, .. } if timers.iter().all(|(_, ms)| ms.is_none()))
 }
 
 async fn pack(
