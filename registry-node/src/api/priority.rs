@@ -7,17 +7,19 @@ use proto::calls::{self, Call};
 
 use crate::http::overload::is_probe_path;
 
-/// The reads that keep their priority. Clients find a node with the first, operators diagnose it with the second, and
-/// balancers follow the catalog with the third.
-static URGENT: [&Call; 3] = [&calls::ADMIN_MEMBERS, &calls::ADMIN_STATUS, &calls::REGISTRY_WATCH];
+/// The reads that keep their priority: those that find and diagnose a node, and the feeds of the balancers.
+static URGENT: [&Call; 6] = [
+    &calls::ADMIN_MEMBERS,
+    &calls::ADMIN_STATUS,
+    &calls::OVERVIEW_LIST_NODES,
+    &calls::REGISTRY_WATCH,
+    &calls::SETTINGS_LIST_SETTINGS,
+    &calls::TABLES_READ_ROWS,
+];
 
 /// The reads that have no REST route of their own.
-static GRPC_READS: [&Call; 4] = [
-    &calls::REGISTRY_LIST,
-    &calls::REGISTRY_HISTORY,
-    &calls::DEPLOYS_GET_SERVICE_SETTINGS,
-    &calls::DEPLOYS_LIST_SERVICE_SETTINGS,
-];
+static GRPC_READS: [&Call; 3] =
+    [&calls::REGISTRY_LIST, &calls::REGISTRY_HISTORY, &calls::DEPLOYS_GET_SERVICE_SETTINGS];
 
 /// Returns whether `request` is a read that can wait. It serves the adapters' ports too, whose reads are all GET.
 pub fn is_sheddable_read(request: &Request) -> bool {
@@ -26,10 +28,19 @@ pub fn is_sheddable_read(request: &Request) -> bool {
         calls::ALL.iter().copied().filter(is_get).chain(GRPC_READS).filter_map(|call| call.grpc).collect()
     });
     let path = request.uri().path();
-    let has_path = |call: &&Call| call.grpc == Some(path) || call.rest.iter().any(|route| route.path == path);
+    let has_path =
+        |call: &&Call| call.grpc == Some(path) || call.rest.iter().any(|route| is_route_of(route.path, path));
     (request.method() == Method::GET || GRPC_PATHS.contains(path))
         && !is_probe_path(path)
         && !URGENT.iter().any(has_path)
+}
+
+/// Returns whether `path` matches `route`, in which `{name}` stands for any segment.
+fn is_route_of(route: &str, path: &str) -> bool {
+    let mut segments = path.split('/');
+    let matches =
+        |part: &str| segments.next().is_some_and(|segment| part == segment || part.starts_with('{'));
+    route.split('/').all(matches) && segments.next().is_none()
 }
 
 #[cfg(test)]
@@ -49,6 +60,8 @@ mod tests {
             ("POST", "/v1/instances/a/heartbeat", false),
             ("PUT", "/v1/session/renew/a", false),
             ("GET", "/v1/watch", false),
+            ("GET", "/v1/tables/routes/rows", false),
+            ("POST", "/registry.v1.Settings/ListSettings", false),
             ("GET", "/readyz", false),
         ] {
             let request = Request::builder().method(method).uri(path).body(Default::default());

@@ -113,6 +113,9 @@ pub async fn serve(
         };
         let (limit, reject) = if no_slot == NoSlot::PortFull { &full } else { &reserved };
         refusals.note_from(*limit, Some(peer.ip()));
+        if no_slot == NoSlot::Reserved && settings.1.is_some() && settings.2.is_overloaded() {
+            continue; // its error would need a handshake, for which other addresses are waiting
+        }
         let Ok(permit) = rejection_permits.clone().try_acquire_owned() else {
             // The rejection limit is reached too. A pause slows down reconnecting clients, but also other addresses.
             drop(stream);

@@ -100,9 +100,13 @@ impl Shedder {
         }
     }
 
+    pub fn is_overloaded(&self) -> bool {
+        self.is_overloaded.load(Ordering::Relaxed)
+    }
+
     /// Waits until the handshake of `stream` may start. Returns `false` if the connection must be closed instead.
     pub async fn admit_handshake(&self, stream: &TcpStream) -> bool {
-        if !self.is_overloaded.load(Ordering::Relaxed) {
+        if !self.is_overloaded() {
             return true;
         }
         let Some(turn) = self.turn(&self.handshakes, HANDSHAKE_WAIT).await else { return false };
@@ -119,7 +123,7 @@ impl Shedder {
     pub fn shed_reads(self: &Arc<Self>, handler: Handler, is_read: fn(&Request) -> bool) -> Handler {
         let shedder = Arc::clone(self);
         Handler::new(move |request| {
-            if !shedder.is_overloaded.load(Ordering::Relaxed) || !is_read(&request) {
+            if !shedder.is_overloaded() || !is_read(&request) {
                 return handler.call(request);
             }
             let (shedder, handler) = (Arc::clone(&shedder), handler.clone());
