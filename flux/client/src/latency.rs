@@ -20,6 +20,10 @@ const SLOW_FROM: Duration = Duration::from_millis(250);
 /// The highest estimate. A response that has waited for the end of an outage says little about the next one.
 const ESTIMATE_MAX: Duration = Duration::from_secs(5);
 
+/// The highest estimate that delays a failover, until a later response confirms it. A node that has stalled once may be
+/// about to fail.
+const UNCONFIRMED_MAX: Duration = Duration::from_secs(1);
+
 /// An estimate is forgotten if nothing confirms it for this long.
 const ESTIMATE_LIFETIME: Duration = Duration::from_secs(30);
 
@@ -42,10 +46,20 @@ pub(crate) struct Latency(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The estimate and the time of its last confirmation, if the node is slow.
-    slow: Option<(Duration, Instant)>,
+    /// `None` unless the node is slow.
+    slow: Option<Slow>,
     /// When data last arrived on an HTTP/2 connection.
     heard_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Slow {
+    estimate: Duration,
+    /// The part of it that two responses in succession have shown.
+    confirmed: Duration,
+    /// When the estimate last jumped. The requests that were open then may all have waited for the same stall.
+    jumped_at: Instant,
+    updated_at: Instant,
 }
 
 impl Latencies {
@@ -66,7 +80,7 @@ impl Latency {
     pub(crate) fn record(&self, elapsed: Duration, held: Duration) {
         let estimate = self.estimate();
         if elapsed < estimate {
-            self.set(elapsed.max(estimate / 4));
+            self.set(elapsed.max(estimate / 4), elapsed);
         } else {
             self.raise(elapsed.saturating_sub(held));
         }
@@ -77,7 +91,7 @@ impl Latency {
         if least >= SLOW_FROM {
             let estimate = self.estimate();
             if least >= estimate / 2 {
-                self.set(least.max(estimate));
+                self.set(least.max(estimate), least);
             }
         }
     }
@@ -94,12 +108,12 @@ impl Latency {
 
     /// Returns how long to wait for one response: `usual`, or twice the response time if that is longer.
     pub(crate) fn timeout(&self, usual: Duration) -> Duration {
-        usual.max(2 * self.estimate())
+        usual.max(2 * self.failover_estimate())
     }
 
     /// Returns how long to wait for the next data of a stream, which may first need a new connection.
     pub(crate) fn idle_timeout(&self) -> Duration {
-        STREAM_IDLE_TIMEOUT.max(STREAM_INTERVAL + 4 * self.estimate())
+        STREAM_IDLE_TIMEOUT.max(STREAM_INTERVAL + 4 * self.failover_estimate())
     }
 
     /// Returns the time to add to the timeout of a whole call. It is zero unless the node is slow.
@@ -108,13 +122,29 @@ impl Latency {
     }
 
     fn estimate(&self) -> Duration {
-        let slow = self.lock().slow.filter(|(_, confirmed_at)| confirmed_at.elapsed() < ESTIMATE_LIFETIME);
-        slow.map_or(Duration::ZERO, |(estimate, _)| estimate)
+        self.slow().map_or(Duration::ZERO, |slow| slow.estimate)
     }
 
-    fn set(&self, estimate: Duration) {
-        let estimate = rounded(estimate.min(ESTIMATE_MAX));
-        self.lock().slow = (estimate >= SLOW_FROM).then(|| (estimate, Instant::now()));
+    fn failover_estimate(&self) -> Duration {
+        self.slow().map_or(Duration::ZERO, |slow| slow.estimate.min(slow.confirmed.max(UNCONFIRMED_MAX)))
+    }
+
+    fn slow(&self) -> Option<Slow> {
+        self.lock().slow.filter(|slow| slow.updated_at.elapsed() < ESTIMATE_LIFETIME)
+    }
+
+    /// Sets the estimate after a response that has taken `elapsed`.
+    fn set(&self, estimate: Duration, elapsed: Duration) {
+        let (estimate, now) = (rounded(estimate.min(ESTIMATE_MAX)), Instant::now());
+        let (confirmed, jumped_at) = match self.slow() {
+            None => (Duration::ZERO, now),
+            Some(old) => {
+                let confirmed = if now - old.jumped_at >= elapsed { old.estimate } else { old.confirmed };
+                (confirmed.min(estimate), if estimate > 2 * old.estimate { now } else { old.jumped_at })
+            }
+        };
+        self.lock().slow =
+            (estimate >= SLOW_FROM).then_some(Slow { estimate, confirmed, jumped_at, updated_at: now });
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

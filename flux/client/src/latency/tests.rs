@@ -52,3 +52,16 @@ async fn only_a_response_lengthens_a_wait() {
         assert_eq!(began.elapsed(), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_stall_does_not_delay_a_failover() {
+    let (latency, usual, stall) = (Latency::default(), 2 * SECOND, 4 * SECOND);
+    // Several calls wait for the same stall.
+    for _ in 0..3 {
+        latency.record(stall, Duration::ZERO);
+    }
+    assert_eq!((latency.timeout(usual), latency.idle_timeout()), (usual, 5 * SECOND));
+    advance(stall).await;
+    latency.record(stall, Duration::ZERO);
+    assert_eq!((latency.timeout(usual), latency.idle_timeout()), (2 * stall, 17 * SECOND));
+}
