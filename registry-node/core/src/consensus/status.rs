@@ -26,7 +26,8 @@ pub struct Header {
     pub compact_revision: u64,
     /// The leader, if one is known.
     pub leader: Option<Member>,
-    /// The time since the last contact with a leader, or for which a follower has been stuck behind it. Zero on a leader that has a quorum.
+    /// The time since the last contact with a leader, or for which a follower has been stuck behind it. Zero on a leader
+    /// that has a quorum.
     pub age: Duration,
 }
 
