@@ -22,6 +22,9 @@ use crate::{Code, Error};
 /// With fewer configured addresses than this, one reused address could be half of them.
 const MAJORITY_ADDRESSES_MIN: usize = 3;
 
+/// The number of replaced clusters that a client remembers.
+const REPLACED_MAX: usize = 16;
+
 /// The cluster that a client follows, and the strangers that it has met.
 #[derive(Debug)]
 pub(crate) struct Home {
@@ -48,6 +51,9 @@ pub(crate) struct Cluster {
     checks_requests: bool,
     /// The addresses that the client was configured with.
     endpoints: Vec<String>,
+    /// The former homes that it was recovered from. Their nodes may return, but have none of the later writes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    replaced: Vec<String>,
 }
 
 /// How a node has revealed its cluster.
@@ -59,6 +65,13 @@ enum Sign<'a> {
     Refused,
     /// Only the body of its response names the cluster.
     Unchecked,
+}
+
+impl Sign<'_> {
+    /// Returns whether a node of another cluster has shown that it was recovered from the cluster `id`.
+    fn descends_from(self, id: &str) -> bool {
+        matches!(self, Sign::Served { asked } if *asked == *id)
+    }
 }
 
 /// One request to one node.
@@ -135,7 +148,7 @@ impl Home {
     /// Returns to the home of an earlier process, unless the user has since replaced all of its addresses.
     pub(crate) fn resume(&self, cluster: &Cluster) {
         if self.configured.iter().any(|node| cluster.endpoints.iter().any(|saved| **saved == *node.rest)) {
-            self.settle(&mut self.state(), &cluster.id, cluster.checks_requests);
+            self.settle(&mut self.state(), &cluster.id, cluster.checks_requests, cluster.replaced.clone());
         }
     }
 
@@ -143,7 +156,7 @@ impl Home {
     fn observe(&self, node: &Node, id: &str, sign: Sign<'_>) -> bool {
         let (state, checks_requests) = (&mut *self.state(), !matches!(sign, Sign::Unchecked));
         let Some((home, _)) = &mut state.cluster else {
-            self.settle(state, id, checks_requests);
+            self.settle(state, id, checks_requests, Vec::new());
             return true;
         };
         if home.id == id {
@@ -160,7 +173,11 @@ impl Home {
             return false;
         };
         warn!(node = %node.rest, from = home.id, to = id, reason, "following another cluster");
-        self.settle(state, id, checks_requests);
+        let descends = sign.descends_from(&home.id);
+        let mut replaced = home.replaced;
+        replaced.extend(descends.then_some(home.id));
+        replaced.drain(..replaced.len().saturating_sub(REPLACED_MAX));
+        self.settle(state, id, checks_requests, replaced);
         true
     }
 
@@ -177,9 +194,10 @@ impl Home {
             self.configured.iter().filter(|other| strangers.get(other) == strangers.get(node)).count();
         let is_verified = self.has_ca && [&node.grpc, &node.rest].iter().all(|url| url.starts_with("https:"));
         match sign {
-            Sign::Served { asked } if *asked == *home.id => Some("it was recovered from the former one"),
-            _ if is_verified => Some("the configured CA has signed its certificate"),
+            _ if sign.descends_from(&home.id) => Some("it was recovered from the former one"),
             _ if listed == 1 && agreeing == 1 => Some("it has the only configured address"),
+            _ if strangers.get(node).is_some_and(|id| home.replaced.contains(id)) => None,
+            _ if is_verified => Some("the configured CA has signed its certificate"),
             _ if listed >= MAJORITY_ADDRESSES_MIN && 2 * agreeing > listed => {
                 Some("it has most of the configured addresses")
             }
@@ -190,9 +208,9 @@ impl Home {
         }
     }
 
-    fn settle(&self, state: &mut State, id: &str, checks_requests: bool) {
+    fn settle(&self, state: &mut State, id: &str, checks_requests: bool, replaced: Vec<String>) {
         let endpoints = self.configured.iter().map(|node| node.rest.to_string()).collect();
-        let cluster = Cluster { id: id.to_owned(), checks_requests, endpoints };
+        let cluster = Cluster { id: id.to_owned(), checks_requests, endpoints, replaced };
         state.cluster = HeaderValue::from_str(id).ok().map(|header| (cluster, header));
         self.change_strangers(state, HashMap::clear);
     }

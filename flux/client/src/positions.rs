@@ -74,6 +74,16 @@ impl Positions {
         lock(&self.feeds).entry(feed).or_default().advance(next, self);
     }
 
+    /// Replaces the position of `sent` with `history`, a later position of the same revision, so that a feed which rarely
+    /// changes does not age out of the registry's history. Does nothing until the application has got `sent`.
+    pub(crate) fn refresh(&self, feed: Feed, sent: &mut Delivery, history: &str) {
+        let mut feeds = lock(&self.feeds);
+        let Some(Held { last, .. }) = feeds.get_mut(&feed) else { return };
+        if (last.revision, &last.history) == (sent.revision, &sent.history) {
+            (last.history, sent.history) = (history.to_owned(), history.to_owned());
+        }
+    }
+
     pub(crate) fn earlier(&self) -> Vec<String> {
         lock(&self.earlier).clone()
     }
@@ -98,6 +108,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn position_is_refreshed_once_its_update_is_delivered() {
+        let positions = Positions::default();
+        let update = |history: &str| Delivery { revision: 4, history: history.into(), ..Delivery::default() };
+        let mut sent = update("second");
+        for (delivered, expected) in [("first", "first"), ("second", "later")] {
+            positions.deliver(Feed::Settings, update(delivered));
+            positions.refresh(Feed::Settings, &mut sent, "later");
+            assert_eq!(positions.get(Feed::Settings).last.history, expected);
+        }
+    }
 
     #[test]
     fn revision_from_before_a_reset_keeps_its_lost_position() {

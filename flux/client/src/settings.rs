@@ -219,6 +219,7 @@ impl SettingsWatch {
 async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Latest>) {
     // The cluster and revision of the last delivery.
     let mut held: Option<(String, u64)> = None;
+    let mut sent = Delivery::default();
     let (mut history, mut losses) = (dispatcher.positions.get(Feed::Settings).last.history, 0);
     let (mut access_failures, mut failures) = (AccessFailures::default(), 0u32);
     loop {
@@ -245,6 +246,9 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Latest>) {
                     held = Some((cluster_id.clone(), revision));
                     let settings = Settings::new(revision, value.settings);
                     latest.send_replace(Latest { cluster_id, settings, history: history.clone(), losses });
+                    sent = Delivery { revision, history: history.clone(), ..Delivery::default() };
+                } else if revision == sent.revision {
+                    dispatcher.positions.refresh(Feed::Settings, &mut sent, &history);
                 }
                 sleep_until(next).await;
             }

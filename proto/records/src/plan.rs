@@ -128,6 +128,10 @@ impl Plan {
     pub fn assign(&mut self, assignment: &Assignment) {
         let old = std::mem::replace(&mut self.assignment, assignment.clone());
         self.orders = assignment.orders.clone().unwrap_or_default();
+        // A registry that was rolled back issues the same task ids again.
+        if assignment.revision < old.revision && self.orders.task.is_none() {
+            self.task.take_if(|task| task.state != TaskState::Running);
+        }
         // Only the end of its deploy clears the failure of a candidate, so there is none outside a deploy.
         if self.profile().fixed || assignment.deploy_id == 0 {
             self.assignment.candidate = None;

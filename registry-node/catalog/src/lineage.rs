@@ -33,6 +33,10 @@ pub const REVISION_GAP: u64 = 1_000_000_000;
 /// Added to the leadership number after a rollback, so that the numbers of the lost history are all lower.
 const LEADERSHIP_GAP: u64 = 1_000_000;
 
+/// A lost history may have recorded a few rollbacks of its own. A leadership further ahead comes from a damaged position, which
+/// would be new evidence after every rollback that it causes.
+const EVIDENCE_AHEAD_MAX: u64 = 4 * LEADERSHIP_GAP;
+
 /// The least wait for locks after a rollback, which is the default TTL of a lock. The lost history may have had the
 /// cluster's first sessions.
 const LOCK_WAIT_MIN_MS: u32 = 15_000;
@@ -151,7 +155,14 @@ impl Lineage {
     /// Returns whether a lost position in `leadership` shows a rollback that has not been recorded. See
     /// [`LineageCommand::RecordRollback`].
     pub fn is_new_evidence(&self, leadership: Option<u64>) -> bool {
-        self.rollback().is_none_or(|last| leadership.map_or(last.is_cleared, |it| it >= last.leadership))
+        let Some(leadership) = leadership else { return self.alarm().is_none() };
+        let own = self.position().map_or(0, |position| position.leadership);
+        !self.precedes_rollback(leadership) && leadership <= own.saturating_add(EVIDENCE_AHEAD_MAX)
+    }
+
+    /// Returns whether a rollback was recorded after the leadership with this number began.
+    pub fn precedes_rollback(&self, leadership: u64) -> bool {
+        self.rollback().is_some_and(|last| leadership < last.leadership)
     }
 
     /// Returns the last recorded rollback.

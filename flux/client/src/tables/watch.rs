@@ -144,7 +144,7 @@ async fn follow(
     is_denied: Arc<AtomicBool>,
     refusal: CancellationToken,
 ) {
-    let (table, mut delivered) = (reader.table.as_str(), None);
+    let (table, mut delivered, mut sent) = (reader.table.as_str(), None, Delivery::default());
     reader.request.history = reader.dispatcher.positions.get(Feed::Table(reader.table)).last.history;
     let (mut access_failures, mut failures) = (AccessFailures::default(), 0u32);
     // A slow receiver delays the next poll, which then covers all changes so far.
@@ -157,7 +157,11 @@ async fn follow(
                 is_denied.store(false, Ordering::Relaxed);
                 if update.reset || delivered.as_ref() != Some(&update.position) {
                     delivered = Some(update.position.clone());
-                    slot.send((update, std::mem::take(&mut reader.delivery)));
+                    sent = std::mem::take(&mut reader.delivery);
+                    slot.send((update, sent.clone()));
+                } else if reader.request.prefix.is_empty() {
+                    let positions = &reader.dispatcher.positions;
+                    positions.refresh(Feed::Table(reader.table), &mut sent, &reader.delivery.history);
                 }
                 sleep_until(next).await;
             }

@@ -304,6 +304,19 @@ fn first_start_waits_for_the_command_and_asks_again_after_a_failure() {
 }
 
 #[test]
+fn task_id_that_a_rolled_back_registry_issues_again_is_a_new_task() {
+    let mut host = Host::serving(|it| it.profile.before_deploy = true);
+    for _ in 0..2 {
+        let orders = Some(task(TaskKind::BeforeDeploy, "v2"));
+        host.plan.assign(&Assignment { deploy_id: 7, revision: 9, orders, ..Assignment::default() });
+        assert_eq!([host.act(), host.finish()], ["migrate v2", ""]);
+        assert_eq!(host.task(), Some(TaskState::Done));
+        host.assign("v1", None, 0);
+        assert_eq!(host.task(), None);
+    }
+}
+
+#[test]
 fn task_of_a_deploy_that_has_ended_is_not_begun() {
     for kind in [TaskKind::Restart, TaskKind::BeforeDeploy] {
         let mut host = Host::serving(|_| {});

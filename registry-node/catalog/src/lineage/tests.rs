@@ -82,6 +82,7 @@ fn rollback_is_recorded_once_and_skips_the_lost_numbers() {
     let spec = SessionSpec { ttl_ms: 10_000, native: true, ..SessionSpec::default() };
     apply(&mut catalog, 1, 0, KeyCommand::CreateSession { id: "s".into(), spec }.into());
     let before = catalog.lineage().position().unwrap();
+    assert!(!change(&mut catalog, evidence(Some(u64::MAX))), "no history has got that far");
     assert!(change(&mut catalog, evidence(Some(7))));
     let revisions =
         [catalog.revision(), catalog.settings().revision(), catalog.table(Table::Routes).revision()];

@@ -38,7 +38,7 @@ pub(super) fn step(
         let holder = duty.follower.as_ref().and_then(|id| fleet.followers.get(id));
         let never_begins = rows.versions.offered_duty().is_none()
             && fleet.progress(duty).is_none()
-            && holder.is_some_and(|it| it.report.revision >= fleet.catalog.versions_revision(fleet.service));
+            && holder.is_some_and(|it| it.report.revision == fleet.catalog.versions_revision(fleet.service));
         if !is_awaited && (never_begins || state != TaskState::Running || fleet.is_abandoned(duty)) {
             if duty.deploy_id == 0 && state == TaskState::Done {
                 control.prepared = Some(duty.task.version.clone());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use registry_catalog::{Command, LEVEL_8, Outcome, Proposal, lineage::LineageCommand};
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::{debug, error};
 
 use super::{Inner, TICK};
@@ -17,6 +17,10 @@ use crate::{
 /// A leader whose wall clock moves this far between two ticks begins a new leadership. A virtual machine that is restored
 /// with its memory continues its term, and only the clock reveals that.
 const CLOCK_STEP: Duration = Duration::from_secs(2);
+
+/// The least time between two leaderships that begin for that reason. A starved process oversleeps again and again, and would
+/// otherwise push every earlier leadership out of the catalog.
+const CLOCK_STEP_PAUSE: Duration = Duration::from_secs(60);
 
 /// The pause after a failed proposal, as on a full disk.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -34,14 +38,34 @@ pub(crate) fn log_rollback(outcome: &Outcome, witness: &str) {
     }
 }
 
+/// Decides when a step of the wall clock begins a leadership.
+#[derive(Default)]
+struct ClockSteps {
+    is_pending: bool,
+    last: Option<Instant>,
+}
+
+impl ClockSteps {
+    /// `slept` is the length of the last tick by the wall clock.
+    fn is_due(&mut self, slept: Duration, now: Instant) -> bool {
+        self.is_pending |= slept > CLOCK_STEP;
+        let is_due = self.is_pending && self.last.is_none_or(|last| now >= last + CLOCK_STEP_PAUSE);
+        if is_due {
+            *self = ClockSteps { is_pending: false, last: Some(now) };
+        }
+        is_due
+    }
+}
+
 impl Inner {
     /// Never returns.
     pub(super) async fn keep_lineage(&self) {
-        let (mut begun, mut clock) = (None, real_time());
+        let (mut begun, mut steps) = (None, ClockSteps::default());
         loop {
+            let before = real_time();
             sleep(TICK).await;
-            let before = std::mem::replace(&mut clock, real_time());
-            if before.zip(clock).is_some_and(|(before, now)| before.abs_diff(now) > CLOCK_STEP) {
+            let slept = before.zip(real_time()).map(|(before, after)| before.abs_diff(after));
+            if steps.is_due(slept.unwrap_or_default(), Instant::now()) {
                 begun = None;
             }
             let term = self.consensus.confirmed_term();
@@ -89,5 +113,21 @@ impl Inner {
 
     async fn propose_lineage(&self, command: Command, why: &str) -> Result<Outcome, Error> {
         Ok(self.consensus.propose_here(Proposal::new(command, registry_cause(why).now())).await?.outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clock_steps_begin_one_leadership_a_minute() {
+        let (mut steps, start) = (ClockSteps::default(), Instant::now());
+        for (at, slept, expected) in
+            [(0, 1, false), (3, 3, true), (6, 3, false), (63, 1, true), (200, 1, false)]
+        {
+            let now = start + Duration::from_secs(at);
+            assert_eq!(steps.is_due(Duration::from_secs(slept), now), expected, "at {at} s");
+        }
     }
 }

@@ -95,7 +95,12 @@ impl InternalFilter {
     fn has_lost_mark(&self, record: &Record) -> bool {
         let history = record.spec.metadata.get(MARK_HISTORY_KEY);
         let position = history.and_then(|text| parse_history(text, &self.mark.cluster_id).ok()?);
-        position.is_some_and(|position| self.lineage.relation(position) != Relation::Included)
+        position.is_some_and(|position| match self.lineage.relation(position) {
+            Relation::Included => false,
+            Relation::Ahead | Relation::Lost => true,
+            // An instance may outlive all remembered leaderships without any rollback.
+            Relation::Forgotten => self.lineage.precedes_rollback(position.leadership),
+        })
     }
 
     fn batch(&self, shared: Arc<Shared>) -> Option<Arc<Shared>> {

@@ -48,8 +48,8 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
                     check: "rollback",
                     severity: Severity::Problem,
                     message: format!(
-                        "the balancer {name} keeps its own routes of {service}, because the registry was rolled back \
-                         to routes that lack their policy"
+                        "the balancer {name} keeps its own routes of {service}, because the registry's lack their \
+                         policy and may have been rolled back"
                     ),
                     remedy: format!(
                         "add the protected routes again with `registryctl routes add`; after any change of the routes \
