@@ -32,9 +32,10 @@ impl Command {
     /// Returns whether the exit code says that the command has changed nothing. Any other failure may come from
     /// the wait that follows the change.
     pub fn was_refused(&self) -> bool {
-        // A pause that a lost balancer cannot confirm exits with 6, and stays in force.
-        let is_pause = matches!(self.action, Action::Set(_, Setting::State(_)));
-        self.exit == Some(6) && !is_pause
+        // These also exit with 6 if the wait fails, because a balancer is lost or the instance is registered again.
+        let may_have_waited =
+            matches!(self.action, Action::Set(_, Setting::State(_) | Setting::Status { .. }));
+        self.exit == Some(6) && !may_have_waited
     }
 
     /// Returns the value of `flag`, which is empty for a flag without one.
