@@ -298,10 +298,14 @@ impl Draw {
     }
 
     fn drain(&mut self, service: Service, host: Host) {
-        let command = match self.rng.u8(..3) {
+        let mut command = match self.rng.u8(..3) {
             0 => self.vary(Invocation::new(Action::Other, "maintenance", &[]), &[]),
             _ => self.awaited(Invocation::new(Action::Other, "drain", &[])),
         };
+        let waits = command.flags.iter().any(|flag| flag == "--wait");
+        if waits && self.uses("--ignore-lost-balancers", 30) {
+            command = command.with("--ignore-lost-balancers");
+        }
         self.steps.push(Step::Drain(service, host, command));
         self.wait(1_000..8_000);
         self.steps.push(Step::Up(service, host));
