@@ -36,7 +36,7 @@ use std::time::{Duration, Instant, SystemTime};
 use arc_swap::ArcSwap;
 use flux_client::internal::Feed;
 use futures_util::FutureExt;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -112,6 +112,7 @@ pub struct Control {
     probes: JoinSet<(ProbeTicket, ProbeResult)>,
     /// Finds out which of the instances that a reset has removed were withdrawn, and must not be kept as expired.
     withdrawn: JoinSet<Vec<String>>,
+    resets: Arc<Notify>,
     store: Option<Store>,
     /// The running save. It returns its duration, or `None` if it failed.
     saving: JoinSet<Option<Duration>>,
@@ -220,6 +221,7 @@ impl Control {
             prober: Arc::new(parts.prober),
             probes: JoinSet::new(),
             withdrawn: JoinSet::new(),
+            resets: Arc::default(),
             store: parts.store,
             saving: JoinSet::new(),
             unsaved: false,
@@ -249,6 +251,11 @@ impl Control {
     /// Returns this balancer's handle on the roster, with which it leaves.
     pub fn participant(&self) -> flux_client::Participant {
         self.participant.clone()
+    }
+
+    /// Returns a signal for one task, which is notified at each reset of the catalog.
+    pub fn resets(&self) -> Arc<Notify> {
+        self.resets.clone()
     }
 
     /// Returns the routes that the workers have, from all sources. A change arrives before it is acknowledged.
@@ -340,6 +347,7 @@ impl Control {
         let is_reset = matches!(change, Change::Reset { .. });
         self.apply_change(change, now);
         if is_reset {
+            self.resets.notify_one();
             let ids = self.state.expired().take(notes::NOTES_MAX).map(|(record, _)| record.id.clone());
             self.withdrawn.abort_all();
             self.withdrawn.spawn(Box::pin(discovery::withdrawn(self.client.clone(), ids.collect())));

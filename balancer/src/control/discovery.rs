@@ -70,15 +70,23 @@ pub fn deploys(settings: &flux_client::Settings) -> Deploys {
 }
 
 /// Returns those of `ids` that the registry's history shows to have been drained or deregistered. A reset does not tell them
-/// from instances that have expired.
+/// from instances that have expired. It waits while the registry is unavailable.
 pub async fn withdrawn(client: flux_client::Client, ids: Vec<String>) -> Vec<String> {
     let is_withdrawal = |change: &flux_client::Change| {
         change.kind == flux_client::EventKind::Delete || change.instance.status != flux_client::Status::Up
     };
     let mut found = Vec::new();
     for id in ids {
-        let Ok(history) = client.history(&id, 1).await else { break };
-        found.extend(history.value.changes.last().is_some_and(is_withdrawal).then_some(id));
+        let mut failures = 0;
+        let last = loop {
+            match client.history(&id, 1).await {
+                Ok(mut history) => break history.value.changes.pop(),
+                Err(error) if error.is_retryable() => failures += 1,
+                Err(_) => break None,
+            }
+            tokio::time::sleep(flux_client::internal::retry_pause(failures)).await;
+        };
+        found.extend(last.as_ref().is_some_and(is_withdrawal).then_some(id));
     }
     found
 }

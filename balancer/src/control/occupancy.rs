@@ -89,6 +89,14 @@ impl Occupancy {
         self.places.get(place)?.last().map(|(_, id)| id)
     }
 
+    /// Iterates over the ids of the records at `host` and `port`.
+    pub fn at(&self, host: &str, port: u16) -> impl Iterator<Item = &String> {
+        let socket = (canonical(host), port);
+        let first = Place { socket: socket.clone(), ..Place::default() };
+        let places = self.places.range(first..).take_while(move |(place, _)| place.socket == socket);
+        places.flat_map(|(_, records)| records).map(|(_, id)| id)
+    }
+
     /// Iterates over the ids of the records on `host`.
     pub fn on_host(&self, host: &str) -> impl Iterator<Item = &String> {
         let host = canonical(host);

@@ -243,7 +243,12 @@ fn build_control(
         metrics: common.metrics.clone(),
     });
     if let Some(dir) = &config.state_dir {
-        tasks.spawn(Box::pin(roster::remove_predecessors(dir.join("roster"), client, control.participant())));
+        tasks.spawn(Box::pin(roster::remove_predecessors(
+            dir.join("roster"),
+            client,
+            control.participant(),
+            control.resets(),
+        )));
     }
     Ok((control, reporter))
 }

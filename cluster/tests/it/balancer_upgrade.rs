@@ -8,7 +8,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::{TIMEOUT, balancers, eventually, options, request, with_cluster};
+use crate::support::{TIMEOUT, balancers, eventually, options, request, rest_urls, with_cluster};
 
 fn pid(cluster: &Cluster) -> Option<Pid> {
     let running = cluster.running().expect("the state is readable");
@@ -60,5 +60,13 @@ fn new_process_removes_the_entry_of_one_that_could_not_leave_the_roster() {
         old.signal(Signal::SIGKILL);
         let is_replaced = async || ids().await.filter(|ids| ids.len() == 1 && *ids != entries);
         eventually("only the new process is listed", TIMEOUT, is_replaced).await;
+
+        // A rollback of the registry brings the entry back in the same way.
+        cluster.stop("lb-1").await.expect("it is running");
+        let url = format!("{}/v1/balancers/{}", rest_urls(cluster)["node-1"], entries[0]);
+        assert!(request(Method::PUT, &url, None).await.expect("the registry runs").0 < 300);
+        cluster.start("lb-1").await.expect("it is stopped");
+        let is_removed = async || ids().await.filter(|ids| !ids.contains(&entries[0]));
+        eventually("the old entry is removed again", TIMEOUT, is_removed).await;
     });
 }

@@ -46,6 +46,9 @@ pub(super) struct Expired {
     /// The services with an expiry in the change that is being applied, each with the endpoints that it may keep.
     pending: BTreeMap<Arc<str>, Vec<(String, Evidence)>>,
     dropped: BTreeMap<String, Dropped>,
+    /// By service, the versions that have or recently had a share, and when that was last seen. A deploy's candidate does
+    /// not count.
+    favoured: BTreeMap<String, (Vec<String>, Instant)>,
     has_changed: bool,
 }
 
@@ -161,14 +164,8 @@ impl State {
         if kept.is_empty() && pending.is_empty() {
             return;
         }
-        let has_port = |other: &&String| {
-            self.endpoints
-                .by_id()
-                .get(*other)
-                .is_some_and(|it| it.endpoint.address.port == endpoint.address.port)
-        };
         for other in
-            self.occupancy.on_host(&endpoint.address.host).filter(has_port).cloned().collect::<Vec<_>>()
+            self.occupancy.at(&endpoint.address.host, endpoint.address.port).cloned().collect::<Vec<_>>()
         {
             self.drop_expired(&other, "another instance has registered at its address", now);
         }
@@ -176,6 +173,7 @@ impl State {
 
     /// Removes the kept endpoints that may no longer stay, apart from those that fail a check.
     pub(super) fn review_expired(&mut self, now: Instant) {
+        self.note_shares(now);
         let Expired { kept, dropped, has_changed, .. } = &mut self.expired;
         dropped.retain(|_, it| now < it.at + TOGETHER);
         let (members, count) = (self.endpoints.by_id(), kept.len());
@@ -189,6 +187,8 @@ impl State {
                 Some("keepExpired has passed")
             } else if *replaced.entry(version).or_insert_with(|| self.is_replaced(member)) {
                 Some("another version has replaced it")
+            } else if self.has_successor(member, now) {
+                Some("another instance has registered at its address")
             } else {
                 self.obstacle_to_keeping(member)
             };
@@ -199,6 +199,33 @@ impl State {
             self.expired.kept.remove(&id);
             self.expired.has_changed = true;
         }
+    }
+
+    fn note_shares(&mut self, now: Instant) {
+        let favoured = &mut self.expired.favoured;
+        favoured.retain(|_, (_, seen)| now < *seen + TOGETHER);
+        if self.pools.routes().keep_expired().is_zero() {
+            return;
+        }
+        for (service, shares) in self.pools.traffic() {
+            let versions: Vec<String> = match self.pools.deploys().get(service) {
+                Some(deploy) => vec![deploy.old.clone()],
+                None => shares.iter().filter(|(_, share)| **share > 0).map(|(it, _)| it.clone()).collect(),
+            };
+            favoured.insert(service.clone(), (versions, now));
+        }
+    }
+
+    /// Returns whether a later registration at the host and port of `member` has outlived it. One process may register
+    /// several services, whose leases then expire within a TTL of each other.
+    fn has_successor(&self, member: &EndpointState, now: Instant) -> bool {
+        let (address, record) = (&member.endpoint.address, &member.record);
+        member.expired_at.is_some_and(|at| now >= at + record.ttl().min(TOGETHER))
+            && self
+                .occupancy
+                .at(&address.host, address.port)
+                .filter_map(|id| self.endpoints.by_id().get(id))
+                .any(|it| it.expired_at.is_none() && it.record.incarnation > record.incarnation)
     }
 
     /// Iterates over the selectors of all routes that reach `member`.
@@ -232,6 +259,15 @@ impl State {
             return false;
         }
         let whole = Selector::of(member.endpoint.service.clone());
+        if let Some((favoured, _)) = self.expired.favoured.get(service)
+            && !favoured.contains(version)
+            && self
+                .endpoints
+                .matching(&whole)
+                .any(|it| favoured.contains(&it.record.version) && it.is_probed() && it.passes_checks())
+        {
+            return true;
+        }
         let registered = || self.endpoints.matching(&whole).filter(|it| it.expired_at.is_none());
         registered().any(EndpointState::is_up) && registered().all(|it| it.record.version != *version)
     }

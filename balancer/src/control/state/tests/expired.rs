@@ -135,3 +135,44 @@ fn old_version_is_kept_only_while_it_has_a_share_or_no_successor() {
     script.state.set_traffic(shares(0), 2);
     assert_eq!(script.pool_after("40 tick"), "b");
 }
+
+#[test]
+fn version_without_a_share_does_not_return_when_every_host_has_expired() {
+    use crate::pool::{Deploy, DeployPhase};
+    let (old, new) = ("v1".to_owned(), "v2".to_owned());
+    let phase = DeployPhase::Step(50);
+    let running =
+        Deploy { id: 1, old, new, phase, pins: false, allows_status_change: false, is_standby: false };
+    // The shares may end before or after the balancer sees the expiry.
+    for (before, after) in [("10 expire a b", "20 tick"), ("10 tick", "20 expire a b")] {
+        for (share, deploy, expected) in
+            [(100, None, "b*"), (50, Some(running.clone()), "a*"), (50, None, "a* b*")]
+        {
+            let mut script = serving("a b");
+            script.put_record(Record { version: "v1".into(), ..record("a", None) });
+            script.put_record(Record { version: "v2".into(), ..record("b", None) });
+            let shares = BTreeMap::from([("v1".to_owned(), 100 - share), ("v2".to_owned(), share)]);
+            script.state.set_traffic(Traffic::from([("web".to_owned(), shares)]), 1);
+            script.state.set_deploys(deploy.into_iter().map(|it| ("web".to_owned(), it)).collect());
+            script.line(before);
+            script.state.set_traffic(Traffic::new(), 2);
+            script.state.set_deploys(BTreeMap::new());
+            assert_eq!(script.pool_after(after), expected, "{share}, {before}");
+        }
+    }
+}
+
+#[test]
+fn later_registration_at_the_address_ends_the_keeping_unless_it_expires_too() {
+    for (lines, is_kept) in [("61000 tick", false), ("2000 expire b, 61000 tick", true)] {
+        let mut script = serving("a");
+        let both = Routes::over(vec![Selector::of("web"), Selector::of("other")]).with_keep_expired(KEEP);
+        script.state.set_routes(Arc::new(both), script.start);
+        script.put_record(Record {
+            service: "other".into(),
+            incarnation: 9,
+            ..record("b", Some("http://a:80"))
+        });
+        assert_eq!(script.pool_after(&format!("10 expire a, {lines}")).contains("a*"), is_kept, "{lines}");
+    }
+}
