@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 
 pub use self::action::{Action, Cause, Comparison, Failure, Role, Settings, Start, Work};
 use self::job::Job;
+pub use self::kept::KEPT_MAX;
 use self::kept::Keeping;
-pub use self::kept::{KEPT_MAX, KeptFor};
 use crate::follow::CopyState::{self, Failed, Kept, Ready, Starting, Stopping};
 use crate::follow::{Assignment, CopyReport, ENTRIES_MAX, Orders, Profile, Report, TaskReport, TaskState};
 
@@ -292,7 +292,7 @@ impl Plan {
             CopyReport::new(&self.releases[&release].version, state).detail(detail)
         };
         let describe = |copy: &Replica| match copy.kept_for() {
-            Some(kept) => entry(copy.release, Kept, &kept.balancers),
+            Some(balancers) => entry(copy.release, Kept, balancers),
             None => entry(copy.release, copy.state, &copy.detail),
         };
         let mut copies: Vec<_> = self.copies.iter().map(describe).collect();

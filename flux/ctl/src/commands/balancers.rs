@@ -1,12 +1,18 @@
 //! The `balancers` commands, which show and edit the roster of deploy barriers.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
-use flux_client::{Answer, ParticipantInfo, ParticipantState};
+use flux_client::{Answer, Code, ParticipantInfo, ParticipantState};
 use flux_records::LostBalancers;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use crate::output::{line, table};
 use crate::{CliError, Session};
+
+/// How long a refused request waits for an unreachable balancer. By default, that is connected or lost within 12 s.
+const SILENCE_WAIT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
 pub(crate) struct Balancers {
@@ -38,10 +44,36 @@ pub(crate) async fn run(session: &mut Session<'_>, what: &Balancers) -> Result<(
     }
 }
 
-/// Lists the balancers, without the clients that balance for one service. Returns none if the registry does not respond.
-pub(crate) async fn list(session: &Session<'_>) -> Vec<ParticipantInfo> {
+/// Lists the balancers, without the clients that balance for one service. If that fails, it warns and returns none.
+async fn list(session: &Session<'_>) -> Vec<ParticipantInfo> {
     let roster = Box::pin(session.client.participants()).await.map(|answer| answer.value);
+    if let Err(error) = &roster
+        && error.code() != Code::Unimplemented
+    {
+        session.log(&format!("warning: cannot find out whether a balancer is lost: {error}"));
+    }
     roster.into_iter().flatten().filter(|participant| participant.service.is_empty()).collect()
+}
+
+/// Repeats a request that was refused for a balancer that has only just fallen silent, as it may after an election.
+pub(crate) async fn outwait_silence<T>(
+    session: &Session<'_>,
+    is_refused: fn(&T) -> bool,
+    request: impl AsyncFn() -> T,
+) -> T {
+    let (mut end, mut is_last) = (None, false);
+    loop {
+        let result = Box::pin(request()).await;
+        if is_last || !is_refused(&result) {
+            return result;
+        }
+        let silent = list(session).await.into_iter().find(|it| it.state == ParticipantState::Unreachable);
+        is_last = silent.is_none() || Instant::now() >= *end.get_or_insert(Instant::now() + SILENCE_WAIT);
+        if let Some(balancer) = silent {
+            session.console.progress(&format!("waiting for {}, which is unreachable", balancer.name));
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
 }
 
 /// Returns the balancers that are not connected.

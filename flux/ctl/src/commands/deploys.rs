@@ -5,19 +5,15 @@ mod flags;
 mod tests;
 mod text;
 
-use std::time::Duration;
-
 use flux_client::{
-    Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ParticipantState, ServiceDeploys,
-    Status,
+    Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ServiceDeploys, Status,
 };
 use serde_json::json;
-use tokio::time::{Instant, sleep};
 
 pub(crate) use self::flags::{
     DEPLOY_HELP, List, Promote, RESTART_HELP, ROLLBACK_HELP, Restart, RollBack, Start,
 };
-use crate::commands::balancers;
+use crate::commands::balancers::outwait_silence;
 use crate::console::printable;
 use crate::output::{line, table};
 use crate::{CliError, Session};
@@ -25,9 +21,6 @@ use crate::{CliError, Session};
 /// The exit codes of a deploy that was rolled back, and of one that waits for a promotion.
 const ROLLED_BACK: u8 = 7;
 const AWAITS_PROMOTION: u8 = 8;
-
-/// How long a refused request waits for an unreachable balancer. By default, that is connected or lost within 12 s.
-const SILENCE_WAIT: Duration = Duration::from_secs(20);
 
 pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(), CliError> {
     let Start { service, version, replace, .. } = what;
@@ -37,7 +30,8 @@ pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
     }
     let client = replace.reason.apply(&session.client);
     let result =
-        outwait_silence(session, async || client.deploy(service, version, options.clone()).await).await;
+        outwait_silence(session, is_refused, async || client.deploy(service, version, options.clone()).await)
+            .await;
     let change = accepted(result, format!("cannot deploy {version} to {service}"))?;
     if change.deploy.as_ref().is_none_or(|it| it.phase == DeployPhase::Done && it.stages.len() == 1) {
         Box::pin(warn_if_unknown(session, service)).await;
@@ -52,25 +46,8 @@ pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
     complete(session, deploy, replace.detach).await
 }
 
-/// Repeats a request that was refused for a balancer that has only just fallen silent, as it may after an election.
-async fn outwait_silence<T>(
-    session: &Session<'_>,
-    request: impl AsyncFn() -> Result<T, Error>,
-) -> Result<T, Error> {
-    let (mut end, mut is_last) = (None, false);
-    loop {
-        let result = Box::pin(request()).await;
-        if is_last || !result.as_ref().is_err_and(Error::is_for_lost_balancers) {
-            return result;
-        }
-        let silent =
-            balancers::list(session).await.into_iter().find(|it| it.state == ParticipantState::Unreachable);
-        is_last = silent.is_none() || Instant::now() >= *end.get_or_insert(Instant::now() + SILENCE_WAIT);
-        if let Some(balancer) = silent {
-            session.console.progress(&format!("waiting for {}, which is unreachable", balancer.name));
-            sleep(Duration::from_secs(1)).await;
-        }
-    }
+fn is_refused<T>(result: &Result<T, Error>) -> bool {
+    result.as_ref().is_err_and(Error::is_for_lost_balancers)
 }
 
 /// A version may be recorded before its service exists, so a misspelt name is no error.
@@ -97,7 +74,8 @@ pub(crate) async fn restart(session: &mut Session<'_>, what: &Restart) -> Result
         announce_queue(session, service).await;
     }
     let client = replace.reason.apply(&session.client);
-    let result = outwait_silence(session, async || client.restart(service, options.clone()).await).await;
+    let result =
+        outwait_silence(session, is_refused, async || client.restart(service, options.clone()).await).await;
     let change = accepted(result, format!("cannot restart {service}"))?;
     let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
     complete(session, deploy, replace.detach).await

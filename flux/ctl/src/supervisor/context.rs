@@ -4,7 +4,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::rc::{Rc, Weak};
 
-use flux_records::plan::{Failure, KeptFor};
+use flux_records::plan::Failure;
 use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 
@@ -27,7 +27,7 @@ pub(super) enum Event {
     Overdue(String),
     Ready,
     /// A drained copy waits for lost balancers.
-    Kept(KeptFor),
+    Kept(String),
     /// A sentence for the result of the deploy.
     Note(String),
     /// The work has failed, or the copy did not start or has exited without being asked to.

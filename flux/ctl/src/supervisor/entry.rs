@@ -38,8 +38,6 @@ pub(super) struct Entry<'a, 's> {
     /// What the flags describe. A change has no effect after [`Entry::register`].
     pub instance: Instance,
     pub record: Record,
-    /// The revision of its first registration, unless it came from a handover.
-    pub first_reg_rev: Option<u64>,
     session: &'a Session<'s>,
     launch: Rc<Launch>,
     slot: Rc<Slot>,
@@ -75,7 +73,6 @@ impl<'a, 's> Entry<'a, 's> {
         Entry {
             instance,
             record: Record::default(),
-            first_reg_rev: None,
             session,
             launch,
             slot,
@@ -139,7 +136,6 @@ impl<'a, 's> Entry<'a, 's> {
                 result.map_err(|error| CliError::Other(format!("the registration failed: {error}")))?;
             let failed = |error| CliError::call(format!("cannot register {:?}", self.instance.id), error);
             self.state = State::Registered(result.map_err(failed)?);
-            self.first_reg_rev = self.first_reg_rev.or(self.reg_rev());
             self.slot.offer(self.release, &self.instance);
             self.log("healthy and registered");
         }

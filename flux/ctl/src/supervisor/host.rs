@@ -61,6 +61,8 @@ struct Host<'a, 's> {
     /// The copies' lives and the work.
     tasks: FuturesUnordered<LocalBoxFuture<'a, ()>>,
     reload: Option<Reload>,
+    /// When it was asked to ignore lost balancers in the next reload.
+    ignore_lost_asked: Option<Instant>,
     handover: Option<Handover<'a>>,
     process: Process,
     readiness: Readiness,
@@ -125,6 +127,7 @@ pub(super) async fn run(
         slots: saved.take(COPIES_MAX as usize).map(|saved| Rc::new(Slot::new(saved))).collect(),
         tasks: FuturesUnordered::new(),
         reload: None,
+        ignore_lost_asked: None,
         handover: None,
         process,
         readiness,
@@ -179,7 +182,7 @@ impl Host<'_, '_> {
                     Kind::Reload => self.accept_reload(request),
                     Kind::Handover => self.accept_handover(request.reply),
                     Kind::IgnoreLost => {
-                        self.plan.ignore_lost_balancers();
+                        self.ignore_lost_asked = Some(Instant::now());
                         request.reply.send(Ok(String::new()));
                     }
                 },

@@ -105,9 +105,9 @@ impl Plan {
         release
     }
 
-    /// Makes the next reload go ahead although balancers are lost.
-    pub fn ignore_lost_balancers(&mut self) {
-        self.ignores_lost = true;
+    /// Sets whether the next reload goes ahead although balancers are lost.
+    pub fn ignore_lost_balancers(&mut self, ignores: bool) {
+        self.ignores_lost = ignores;
     }
 
     /// Returns why lost balancers keep `job` from replacing the copies that serve.

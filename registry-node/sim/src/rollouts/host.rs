@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use flux_records::plan::{Action, Failure, KeptFor, Plan, Settings, Start, Work};
+use flux_records::plan::{Action, Failure, Plan, Settings, Start, Work};
 use registry_catalog::{
     InstanceId,
     rollouts::{Assignment, CopyState, DeployOutcome, FollowerReport, HISTORY_MAX},
@@ -288,7 +288,7 @@ impl Supervisor {
                 // The plan ignores the event if it has just stopped the copy.
                 self.ready.extend((count(&self.plan) > before).then_some(id));
             }
-            Event::Kept { is_known } => self.plan.kept(id, KeptFor { balancers: EDGE.to_owned(), is_known }),
+            Event::Kept => self.plan.kept(id, EDGE.to_owned()),
             Event::Failed => self.plan.failed(id, Failure::new("exited with 1"), now),
             Event::Ended => {
                 self.copies.remove(&id);

@@ -30,7 +30,7 @@ pub enum Event {
     Finished,
     Healthy,
     Ready,
-    Kept { is_known: bool },
+    Kept,
     Failed,
     Ended,
 }
@@ -173,8 +173,8 @@ impl Replica {
 
     /// Keeps the copy and its lease until the edge balancer's outage has ended.
     async fn await_edge(&mut self) {
-        let Some((outage, is_known)) = self.site.lock().edge_outage(&self.instance) else { return };
-        self.send(Event::Kept { is_known });
+        let Some((outage, _)) = self.site.lock().edge_outage(&self.instance) else { return };
+        self.send(Event::Kept);
         self.actor.checker().count(|counts| counts.kept_copies += 1);
         while self.site.lock().edge_outage(&self.instance).is_some_and(|(current, _)| current == outage) {
             let beats = vec![(self.instance.clone(), self.reg_rev)];

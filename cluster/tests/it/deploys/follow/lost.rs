@@ -28,8 +28,8 @@ fn old_copy_runs_until_the_lost_balancer_has_confirmed() {
         for version in ["good2", "good3"] {
             let result = site.expect(0, &format!("deploy web {version} --steps 100 --hold 0s")).await;
             assert!(result.contains("keeps 1 old copy of good1 running for lb-2"), "{result}");
-            assert_eq!(site.versions().await, ["good1", version]);
         }
+        assert_eq!(site.versions().await, ["good1", "good2", "good3"]);
         assert!(runs(first));
         shows(cluster, 1, "doctor", &["keeps 1 old copy of good1 running for lb-2"]).await;
         let refusal = expect(cluster, 4, &["deploy", "web", "good4", "--stop-first"]).await;
@@ -65,7 +65,10 @@ fn nothing_is_replaced_without_a_balancer_unless_the_user_insists() {
         shows(cluster, 4, &format!("reload {supervisor}"), &["no balancer is connected"]).await;
         let result =
             expect(cluster, 0, &["reload", &supervisor.to_string(), "--ignore-lost-balancers"]).await;
-        assert!(result.contains("it keeps 1 old copy of good1 running for lb-1") && runs(first), "{result}");
+        assert!(
+            result.contains("it keeps 2 old copies of good1 running for lb-1") && runs(first),
+            "{result}"
+        );
 
         site.expect(0, "balancers remove lb-1").await;
         eventually("the kept copy stops", TIMEOUT, async || !runs(first)).await;

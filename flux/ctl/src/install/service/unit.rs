@@ -145,7 +145,9 @@ impl Service<'_> {
             true => Some("this change restarts the unit"),
             false => files.flags.has("stop-first").then_some("--stop-first stops them"),
         };
-        match balancers::silent(session).await.and_then(|lost| lost.objection(cannot_keep)) {
+        let objection =
+            async || balancers::silent(session).await.and_then(|lost| lost.objection(cannot_keep));
+        match balancers::outwait_silence(session, Option::<String>::is_some, objection).await {
             Some(why) => Err(CliError::TimedOut {
                 what: format!("cannot change {}: {why}", self.name),
                 hint: String::new(),

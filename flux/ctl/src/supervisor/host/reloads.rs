@@ -1,5 +1,7 @@
 //! Takes a request for a reload to the plan, and its outcome back to the caller.
 
+use std::time::Duration;
+
 use flux_records::follow::CopyState;
 use flux_runtime::systemd;
 
@@ -7,6 +9,9 @@ use super::Host;
 use super::actions::Loaded;
 use crate::supervisor::control::{Outcome, Reply, Request, next_launch};
 use crate::supervisor::launch::Launch;
+
+/// A request to ignore lost balancers applies to a reload that arrives within this time. Its sender may have failed since.
+const IGNORE_LOST_FOR: Duration = Duration::from_secs(60);
 
 /// The stages of a reload.
 pub(super) enum Reload {
@@ -27,6 +32,9 @@ impl Host<'_, '_> {
         if !self.plan.can_reload() {
             self.context.session.log("the reload waits for the end of the deploy");
         }
+        self.plan.ignore_lost_balancers(
+            self.ignore_lost_asked.take().is_some_and(|at| at.elapsed() < IGNORE_LOST_FOR),
+        );
         systemd::reloading();
         self.reload = Some(Reload::Waiting(request));
     }

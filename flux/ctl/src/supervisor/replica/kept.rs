@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use flux_client::{Client, Code, Error, Status};
 use flux_records::LostBalancers;
-use flux_records::plan::KeptFor;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -39,7 +38,7 @@ pub(super) async fn drain(
             Some(Ok(true)) => {}
             Some(Ok(false)) => return cut,
             None | Some(Err(_)) => {
-                if let Some(KeptFor { balancers, .. }) = wait.kept {
+                if let Some(balancers) = wait.kept {
                     entry.log(&format!("stopping without the confirmation of {balancers}"));
                 }
                 return cut;
@@ -53,14 +52,14 @@ struct Wait<'c, 'a, 's> {
     context: &'c Context<'a, 's>,
     /// A revision at which the instance was no longer up.
     drained_at: Option<u64>,
-    /// What the plan was last told.
-    kept: Option<KeptFor>,
+    /// The names of the balancers that the plan was last told.
+    kept: Option<String>,
 }
 
 /// Whether a balancer may still send new requests to the copy.
 enum Users {
     None,
-    Some(KeptFor),
+    Some(String),
     /// The instance is still up, so the drain must be repeated.
     All,
 }
@@ -68,16 +67,16 @@ enum Users {
 impl Wait<'_, '_, '_> {
     /// Waits while balancers may send new requests. Returns whether it has waited, so that the drain must be repeated.
     async fn run(&mut self, entry: &Entry<'_, '_>) -> bool {
-        let (unknown, mut has_waited) = (KeptFor { balancers: UNKNOWN.to_owned(), is_known: true }, false);
+        let mut has_waited = false;
         loop {
             let (kept, is_up) = match self.users(&self.context.session.client, entry).await {
                 Ok(Users::None) => return has_waited,
                 Err(error) if error.code() == Code::Unimplemented => return false,
                 Ok(Users::Some(kept)) => (kept, false),
-                Ok(Users::All) => (unknown.clone(), true),
-                Err(_) => (self.kept.clone().unwrap_or_else(|| unknown.clone()), false),
+                Ok(Users::All) => (UNKNOWN.to_owned(), true),
+                Err(_) => (self.kept.clone().unwrap_or_else(|| UNKNOWN.to_owned()), false),
             };
-            let (is_first, balancers) = (self.kept.is_none(), kept.balancers.clone());
+            let (is_first, balancers) = (self.kept.is_none(), kept.clone());
             if self.kept.replace(kept.clone()).as_ref() != Some(&kept) {
                 self.context.send(Event::Kept(kept));
             }
@@ -104,13 +103,9 @@ impl Wait<'_, '_, '_> {
             });
         }
         // A leader has the revision 0 for a balancer that has not reported to it.
-        let behind: Vec<_> = roster
-            .value
-            .iter()
-            .filter(|it| it.service.is_empty() && Some(it.revision) < self.drained_at)
-            .collect();
-        let is_known = behind.iter().any(|it| it.revision == 0 || Some(it.revision) >= entry.first_reg_rev);
-        let names = LostBalancers::among(behind.iter().map(|it| (it.name.as_str(), true)));
-        Ok(names.map_or(Users::None, |lost| Users::Some(KeptFor { balancers: lost.names, is_known })))
+        let behind =
+            roster.value.iter().filter(|it| it.service.is_empty() && Some(it.revision) < self.drained_at);
+        let names = LostBalancers::among(behind.map(|it| (it.name.as_str(), true)));
+        Ok(names.map_or(Users::None, |lost| Users::Some(lost.names)))
     }
 }

@@ -20,22 +20,20 @@ impl Host {
         assert_eq!(self.order(&new, None, copy as u64, keeping()), format!("stop {}", copy - 1));
     }
 
-    fn keep(&mut self, copy: usize, is_known: bool) -> String {
-        self.plan.kept(self.copies[copy - 1], KeptFor { balancers: "edge".to_owned(), is_known });
+    fn keep(&mut self, copy: usize) -> String {
+        self.plan.kept(self.copies[copy - 1], "edge".to_owned());
         self.act()
     }
 }
 
 #[test]
-fn later_deploys_keep_only_what_the_balancer_may_know() {
+fn later_deploy_keeps_its_copy_too() {
     let mut host = Host::serving(|_| {});
     host.promote(2);
-    // It may know the address from before a restart of the program.
-    assert_eq!(host.keep(1, false), "");
+    assert_eq!(host.keep(1), "");
     host.promote(3);
-    assert_eq!(host.keep(2, false), "release 2");
-    host.end(2);
-    assert_eq!(host.states(), "v1 Kept, v3 Ready");
+    assert_eq!(host.keep(2), "");
+    assert_eq!(host.states(), "v1 Kept, v2 Kept, v3 Ready");
     assert!(!host.plan.is_at_rest());
 }
 
@@ -44,10 +42,10 @@ fn oldest_copies_stay_at_the_limit() {
     let mut host = Host::serving(|_| {});
     for copy in 1..=KEPT_MAX {
         host.promote(copy + 1);
-        assert_eq!(host.keep(copy, true), "");
+        assert_eq!(host.keep(copy), "");
     }
     host.promote(KEPT_MAX + 2);
-    assert_eq!(host.keep(KEPT_MAX + 1, true), format!("release {}", KEPT_MAX + 1));
+    assert_eq!(host.keep(KEPT_MAX + 1), format!("release {}", KEPT_MAX + 1));
     assert!(host.plan.report().notes[0].starts_with("stopped a copy that edge may use"));
 }
 
@@ -55,12 +53,12 @@ fn oldest_copies_stay_at_the_limit() {
 fn rollback_resumes_a_kept_copy() {
     let mut host = Host::serving(|_| {});
     host.promote(2);
-    host.keep(1, true);
+    host.keep(1);
     let rollback = || Orders { is_rollback: true, ..keeping() };
     assert_eq!(host.order("v2", Some("v1"), 3, rollback()), "resume 1");
     host.ready(1);
     assert_eq!(host.order("v1", None, 3, rollback()), "stop 2");
-    assert_eq!(host.keep(2, true), "");
+    assert_eq!(host.keep(2), "");
     assert_eq!(host.states(), "v1 Ready, v2 Kept");
 }
 
@@ -68,16 +66,16 @@ fn rollback_resumes_a_kept_copy() {
 fn copy_is_released_if_it_was_on_trial_or_cannot_stay() {
     let mut host = Host::deploying();
     assert_eq!(host.order("v1", None, 7, keeping()), "stop 2");
-    assert_eq!(host.keep(2, true), "release 2");
+    assert_eq!(host.keep(2), "release 2");
 
     // An older leader would wait for the copy to stop.
     let mut host = Host::deploying();
     assert_eq!(host.assign("v2", None, 7), "stop 1");
-    assert_eq!(host.keep(1, true), "release 1");
+    assert_eq!(host.keep(1), "release 1");
 
     let mut host = Host::serving(|_| {});
     host.promote(2);
-    host.keep(1, true);
+    host.keep(1);
     assert_eq!(host.order("v2", None, 3, Orders { stops_old: true, ..keeping() }), "force 2, release 1");
 }
 
@@ -87,7 +85,7 @@ fn reload_ends_with_a_kept_copy() {
     host.order("v1", None, 0, lost(false));
     assert_eq!(host.reload(), "start 2 v1");
     assert_eq!(host.ready(2), "stop 1");
-    assert_eq!(host.keep(1, true), "reloaded");
+    assert_eq!(host.keep(1), "reloaded");
 }
 
 #[test]
@@ -96,7 +94,7 @@ fn reload_is_refused_once_unless_the_user_ignores_the_balancers() {
         let mut host = Host::serving(|it| it.profile.stop_first = stop_first);
         host.order("v1", None, 0, lost(are_all));
         assert_eq!(host.reload(), "not reloaded");
-        host.plan.ignore_lost_balancers();
+        host.plan.ignore_lost_balancers(true);
         assert_eq!(host.reload(), begins);
     }
 }

@@ -58,9 +58,7 @@ impl Machine {
                 plan.failed(id, Failure::new("exited with 3"), now);
             }
             None => plan.finished(id, rng.bool()),
-            Some((_, true)) if rng.bool() => {
-                plan.kept(id, KeptFor { balancers: "lb".to_owned(), is_known: rng.bool() })
-            }
+            Some((_, true)) if rng.bool() => plan.kept(id, "lb".to_owned()),
             Some((_, true)) => {
                 self.copies.remove(&id);
                 plan.ended(id);
