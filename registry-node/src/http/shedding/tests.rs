@@ -49,7 +49,9 @@ async fn closed_connection_takes_no_turn() {
     };
     let ((gone, closed), (_client, open)) = (connect().await, connect().await);
     drop(gone);
-    closed.readable().await.expect("the end of the stream");
+    while !closed.ready(Interest::READABLE).await.expect("a runtime").is_read_closed() {
+        sleep(Duration::from_millis(1)).await;
+    }
     shedder.give_turns(Some(1));
     assert!(!shedder.admit_handshake(&closed).await);
     assert!(shedder.admit_handshake(&open).await);

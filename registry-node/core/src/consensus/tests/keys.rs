@@ -62,7 +62,8 @@ async fn isolated_leader_stops_serving_and_its_successor_restarts_sessions() {
     let (leader, follower) = cluster.roles().await;
     let old = cluster.registry(leader);
     let id = session(old, true, TTL).await;
-    sleep(TTL / 2).await;
+    // The session is not yet overdue.
+    sleep(TTL / 4).await;
     cluster.trio.cut(leader.id, true);
     let cut = Instant::now();
     let watch = old.watch_keys(KeySelector::Key("a".into()), Default::default(), 0, TEST_TIMEOUT, None).await;
@@ -117,7 +118,7 @@ async fn elections_do_not_restart_a_session_or_a_lock_delay() {
     const LONG: Duration = Duration::from_secs(30);
     for (is_delay, term_s) in [(false, 12), (true, 12), (false, 4)] {
         let cluster = Cluster::start().await;
-        let (leader, follower) = cluster.roles().await;
+        let (leader, _) = cluster.roles().await;
         let (registry, began) = (cluster.registry(leader), Instant::now());
         let holder = session(registry, true, LONG).await;
         lock(registry, &holder, Duration::ZERO).await.unwrap().expect("it is free");
@@ -126,7 +127,7 @@ async fn elections_do_not_restart_a_session_or_a_lock_delay() {
         }
         let is_free = |keys: &Keys| keys.lock_count() == 0 && !keys.is_delayed("job");
         let mut election = began;
-        while !follower.watchable.read(|catalog| is_free(catalog.keys())) {
+        while !leader.watchable.read(|catalog| is_free(catalog.keys())) {
             assert!(began.elapsed() < 2 * LONG, "still unavailable, with terms of {term_s} s");
             if election.elapsed().as_secs() >= term_s {
                 election = Instant::now();
@@ -169,6 +170,8 @@ async fn holders_renew_while_the_disks_are_full() {
     let cluster = Cluster::start().await;
     let (leader, _) = cluster.roles().await;
     let (registry, ttl) = (cluster.registry(leader), Duration::from_secs(40));
+    // A leader treats the sessions that it finds at its first tick as inherited.
+    sleep(TTL).await;
     let ids = [session(registry, true, ttl).await, session(registry, false, ttl).await];
     let has_record = |id: &SessionId| {
         leader.watchable.read(|catalog| catalog.keys().remaining(&Timer::Session(id.clone())).is_some())
