@@ -71,7 +71,7 @@ impl Lease {
     pub(super) fn renew(&self, sent: Instant) {
         self.state.send_modify(|state| {
             if !state.remaining().is_zero() {
-                (state.deadline, state.failure) = (sent + self.length, None);
+                (state.deadline, state.failure) = (state.deadline.max(sent + self.length), None);
             }
         });
     }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
 use proto::registry::v1 as wire;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
@@ -81,25 +83,37 @@ impl Drop for Session {
     }
 }
 
-/// Renews the session until its lease is over.
+/// Renews the session until its lease is over. A renewal does not wait for the response to the last one, which would
+/// cost the lease a second round trip on a slow link.
 async fn renew(dispatcher: Arc<Dispatcher>, id: String, lease: Lease, ttl: Duration, created: Instant) {
     let mut request = wire::RenewSessionRequest::default();
     request.id = id;
     let interval = RENEWAL_INTERVAL_MAX.min(ttl / RENEWALS_PER_TTL);
-    sleep_until(created + interval).await;
+    let mut next = created + interval;
+    let mut renewals = FuturesUnordered::<BoxFuture<'_, (Instant, Result<(), Error>)>>::new();
     while lease.is_valid() {
-        let sent = Instant::now();
-        // The timeout leaves time for the other nodes if one is silent.
-        match dispatcher.call_with_timeout(request.clone(), dispatcher.limit.min(ttl / 3)).await {
-            Ok(_) => {
-                lease.renew(sent);
-                sleep_until(sent + interval).await;
-            }
-            Err(error) if error.code() == Code::NotFound => drop(lease.end()),
-            Err(error) => {
-                warn!(session = %request.id, %error, "failed to renew a session");
-                lease.record_failure(error);
-                sleep_until(sent + interval / 4).await;
+        tokio::select! {
+            biased;
+            Some((sent, result)) = renewals.next() => match result {
+                Ok(()) => lease.renew(sent),
+                Err(error) if error.code() == Code::NotFound => drop(lease.end()),
+                Err(error) => {
+                    warn!(session = %request.id, %error, "failed to renew a session");
+                    lease.record_failure(error);
+                    // A later renewal that is still open already serves as the retry.
+                    if renewals.is_empty() {
+                        next = next.min(sent + interval / 4);
+                    }
+                }
+            },
+            () = sleep_until(next) => {
+                let sent = Instant::now();
+                next = sent + interval;
+                if lease.is_valid() {
+                    // The timeout leaves time for the other nodes if one is silent.
+                    let call = dispatcher.call_with_timeout(request.clone(), dispatcher.limit.min(ttl / 3));
+                    renewals.push(Box::pin(async move { (sent, call.await.map(drop)) }));
+                }
             }
         }
     }
