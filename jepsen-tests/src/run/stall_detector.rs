@@ -10,6 +10,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
+use nix::time::{ClockId, clock_gettime};
+
 use super::recorder::Recorder;
 
 /// The timer interval.
@@ -21,6 +23,13 @@ const SYNC_EVERY: u64 = 25;
 /// An fsync this slow counts as a stall, because it triggers an election. It normally takes a few milliseconds, or 100
 /// on a busy disk.
 const SYNC_LATE: Duration = Duration::from_millis(500);
+
+/// The thread computes for [`WORK`] every this many ticks, once a second. A sleeping thread is woken in time even on a
+/// machine that gives the run almost no CPU time.
+const WORK_EVERY: u64 = 100;
+const WORK: Duration = Duration::from_millis(10);
+/// Work that takes this long counts as a stall, because a process then gets under a fifteenth of a core.
+const WORK_LATE: Duration = Duration::from_millis(150);
 
 /// Measures stalls on its own thread, which stops on drop.
 pub(super) struct StallDetector {
@@ -64,6 +73,20 @@ fn measure(file: &File, clock: &Recorder, stopped: &Receiver<()>) -> Vec<Range<u
             drop(file.write_all_at(&[0], 0).and_then(|()| file.sync_data()));
             note(began, SYNC_LATE);
         }
+        if beat.is_multiple_of(WORK_EVERY) {
+            let began = clock.now();
+            work();
+            note(began, WORK_LATE);
+        }
     }
     stalls
+}
+
+fn work() {
+    let used =
+        || Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).expect("Linux has this clock"));
+    let end = used() + WORK;
+    while used() < end {
+        std::hint::spin_loop();
+    }
 }
