@@ -108,7 +108,7 @@ impl World {
                     status: Status::Draining,
                     reg_rev: None,
                 });
-                return host.plan.kept(*id, plan::KeptFor { balancers: "edge".to_owned(), is_known: true });
+                return host.plan.kept(*id, "edge".to_owned());
             }
             Action::Stop { id, .. } | Action::Release(id) => (*id, format!("stop {}", host.versions[id])),
             Action::Resume(id) => (*id, format!("keep {}", host.versions[id])),
