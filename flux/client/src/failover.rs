@@ -613,7 +613,7 @@ pub fn final_error(error: Error, changes_nothing: bool, outcome_unknown: bool) -
 
 /// Returns the start of the error message for a call that ran out of time.
 pub(crate) fn exhausted_message(limit: Duration) -> String {
-    format!("no node could serve the request within {limit:?}")
+    format!("no node could serve the request within {:?}", rounded(limit))
 }
 
 /// Returns the leader named in a response header.
