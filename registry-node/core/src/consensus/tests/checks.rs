@@ -130,6 +130,7 @@ async fn ttl_check_passes_is_missed_heals_and_removes_its_instance() {
     let output = leader.watchable.read(|catalog| catalog.list(None)[0].spec.checks()[0].output.clone());
     assert_eq!(output, "é".repeat(128));
 
+    sleep(MARGIN).await; // the leader commits the id of its leadership
     let entries = leader.consensus.status().last_log_index;
     for _ in 0..10 {
         sleep(TTL - MARGIN).await;
@@ -262,6 +263,7 @@ async fn only_the_current_leader_probes() {
 async fn isolated_leader_acknowledges_no_report_and_its_miss_is_lost() {
     let cluster = Cluster::start().await;
     let (old, follower) = cluster.roles().await;
+    sleep(MARGIN).await; // the leader commits the id of its leadership
     cluster.register(old, with_ttl("a")).await;
     report(cluster.registry(old), "a", "ttl", Passing).await.expect("a quorum");
     let (revision, entries) = (old.watchable.revision(), old.consensus.status().last_log_index);
