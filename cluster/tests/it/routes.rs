@@ -176,7 +176,7 @@ fn run_prints_its_address_and_tags_are_listed_with_their_reasons() {
 fn rollback_of_the_registry_publishes_nothing_that_was_private() {
     let options = with_routes("routes_rolled_back");
     let config = format!(
-        "{CONFIG}  - {{ match: {{ host: all.test }} }}\npolicies: {{ office: {{ allow: [192.0.2.0/24] }} }}\n"
+        "{CONFIG}  - {{ match: {{ host: all.test }}, service: '*' }}\npolicies: {{ office: {{ allow: [192.0.2.0/24] }} }}\n"
     );
     fs::write(&options.balancer_args[1], config).expect("the directory is writable");
     with_cluster(options, async |cluster| {

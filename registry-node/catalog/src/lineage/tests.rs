@@ -131,5 +131,6 @@ fn encoding_is_unchanged() {
     let commands = [LineageCommand::Begin { random: 7 }, evidence(Some(1)), LineageCommand::ClearAlarm];
     let digests = commands.map(|command| command_digest(&Command::Lineage(command), None));
     let shown = format!("{digests:016x?} {:016x}", catalog.lineage().hash());
-    expect_test::expect!["[9830bd53e3698404, a60ebd92ad624d7b, f9b69c38911cd5d2] fff840cf4289d157"].assert_eq(&shown);
+    expect_test::expect!["[9830bd53e3698404, a60ebd92ad624d7b, f9b69c38911cd5d2] fff840cf4289d157"]
+        .assert_eq(&shown);
 }
