@@ -62,7 +62,7 @@ pub struct Saved {
     #[serde(default, skip_serializing_if = "KnownAddresses::is_empty")]
     pub addresses: KnownAddresses,
     /// The cluster and the history that this state and the stored routes are from.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_unknown")]
     pub following: Following,
     /// The registry's routes that are not served, because a rollback has removed their protection.
     #[serde(default, skip_serializing_if = "Withheld::is_empty")]
@@ -70,6 +70,10 @@ pub struct Saved {
     /// When the lease expired, for those of `records` that are kept under `keepExpired`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub expired: BTreeMap<String, SystemTime>,
+}
+
+fn is_unknown(following: &Following) -> bool {
+    *following == Following::default()
 }
 
 impl Saved {

@@ -127,7 +127,9 @@ mod tests {
             &[("rollback", &[open][..], "op"), ("reset", &[open], "op"), ("change", &[other], "ox")][..],
             &[("rollback", &[open], "op"), ("reset", &[open, other], "ox")],
             &[("reset", &[open], "o")],
-            &[("rollback", &[protected, other], "px")],
+            &[("rollback", &[protected], "p")],
+            // The new host would reach the protected path.
+            &[("rollback", &[protected, other], "op"), ("change", &[open], "opx")],
         ] {
             let (mut withheld, mut served) = Default::default();
             apply(&mut withheld, &mut served, &[open, protected], "reset");
