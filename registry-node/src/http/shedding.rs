@@ -32,11 +32,14 @@ use super::{
 const TICK: Duration = Duration::from_millis(50);
 const LATE: Duration = Duration::from_millis(40);
 
-/// The range of turns in one tick, for handshakes and for reads. Above it, nothing waits.
+/// The range of turns in one tick. Above it, nothing waits.
 const TURNS_MIN: usize = 4;
 const TURNS_MAX: usize = 1_024;
 /// The turns in the first tick of an overload.
 const TURNS_FIRST: usize = 64;
+
+/// A turn admits one handshake and this many reads, which cost about as much.
+const READS_PER_TURN: usize = 4;
 
 /// How long a connection and a read may wait. Both queues are bounded by the limits on connections and streams.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
@@ -93,9 +96,9 @@ impl Shedder {
 
     fn give_turns(&self, turns: Option<usize>) {
         if self.is_overloaded.swap(turns.is_some(), Ordering::Relaxed) || turns.is_some() {
-            for queue in [&self.handshakes, &self.reads] {
+            for (queue, per_turn) in [(&self.handshakes, 1), (&self.reads, READS_PER_TURN)] {
                 queue.forget_permits(usize::MAX);
-                queue.add_permits(turns.unwrap_or(Semaphore::MAX_PERMITS / 2));
+                queue.add_permits(turns.map_or(Semaphore::MAX_PERMITS / 2, |turns| turns * per_turn));
             }
         }
     }

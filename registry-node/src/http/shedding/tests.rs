@@ -31,6 +31,7 @@ async fn overloaded_node_refuses_excess_reads_and_serves_the_rest() {
         Vec::from_iter(responses.iter().map(Response::status))
     };
     shedder.give_turns(Some(1));
+    assert_eq!(statuses([Method::GET; READS_PER_TURN - 1]).await, [StatusCode::OK; 3]);
     let expected = [StatusCode::OK, StatusCode::TOO_MANY_REQUESTS, StatusCode::OK];
     assert_eq!(statuses([Method::GET, Method::GET, Method::POST]).await, expected);
     let recovery = async {
