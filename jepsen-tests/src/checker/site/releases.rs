@@ -22,6 +22,7 @@ pub(super) fn check(log: &SiteLog, verdicts: &mut Verdicts) {
             let claim = Claim { log, service, command, deploy };
             if claim.holds_until() > command.during.end {
                 claim.check_hosts(verdicts);
+                claim.check_leftovers(verdicts);
                 claim.check_responses(verdicts);
                 claim.check_promotion(verdicts);
             }
@@ -83,8 +84,6 @@ impl Claim<'_> {
         if self.is_repetition() || winner == loser && !self.is_completed_restart() {
             return;
         }
-        let keeps_old =
-            self.deploy.has_standby || self.command.named.iter().any(|it| matches!(it, Role::Balancer(_)));
         for host in self.unnamed_hosts() {
             let is_new = |copy: &&Process| {
                 let has_run = copy.started <= end && copy.ended.is_none_or(|ended| ended > self.deploy.began);
@@ -115,11 +114,26 @@ impl Claim<'_> {
                     format!("{copy} had crashed at {}", At(copy.ended.unwrap_or(end))),
                 );
             }
-            let is_left =
-                |copy: &&Process| copy.version == loser && copy.runs_at(end) && copy.runs_at(end + NOTICE);
-            if let Some(copy) = self.copies(host).find(is_left).filter(|_| winner != loser && !keeps_old) {
-                self.report(verdicts, None, format!("{copy} was still running"));
-            }
+        }
+    }
+
+    /// Before the first fault, a result has no reason to name a host, so every host must have stopped the loser.
+    fn check_leftovers(&self, verdicts: &mut Verdicts) {
+        let ((winner, loser), end) = (self.deploy.winner_and_loser(), self.command.during.end);
+        let names_balancer = self.command.named.iter().any(|role| matches!(role, Role::Balancer(_)));
+        if winner == loser || self.deploy.has_standby || names_balancer || self.is_repetition() {
+            return;
+        }
+        let follows_fault = self.log.faults.iter().any(|fault| fault.during.start < end);
+        let is_exempt = |host: Host| follows_fault && self.command.named.contains(&Role::Services(host));
+        let is_left = |copy: &&Process| {
+            let is_loser = copy.service == self.service && copy.version == loser;
+            is_loser && !is_exempt(copy.host) && copy.runs_at(end) && copy.runs_at(end + NOTICE)
+        };
+        if let Some(copy) = self.log.copies.iter().find(is_left) {
+            let what =
+                format!("at {}, {} exited with 0, but {copy} was still running", At(end), self.command);
+            verdicts.report("True", None, Some(self.command.during.clone()), what);
         }
     }
 

@@ -315,7 +315,11 @@ fn only_the_promoted_version_runs_and_responds() {
     deployed.clone().served(35, WEB_1).served(41, 3).gives("");
     deployed.clone().served(41, WEB_1).gives("True");
     deployed.clone().amend(|it| it.named = vec![Role::Services(1)]).served(41, WEB_1).gives("");
-    deployed.clone().stop(WEB_2, 42).gives("True");
+    let unfinished = deployed.clone().stop(WEB_2, 42);
+    unfinished.gives("True");
+    let named = unfinished.amend(|it| it.named = vec![Role::Services(2)]);
+    named.gives("True");
+    named.cut(20..60, Role::Services(2), Role::Node(1)).gives("");
     deployed.clone().stop(WEB_2, 36).gives("P3");
     deployed.clone().crash(WEB_2, 36).gives("");
     deployed.clone().crash(3, 35).gives("True");
