@@ -348,7 +348,8 @@ impl Control {
         self.apply_change(change, now);
         if is_reset {
             self.resets.notify_one();
-            let ids = self.state.expired().take(notes::NOTES_MAX).map(|(record, _)| record.id.clone());
+            let ids =
+                self.state.expired().take(notes::NOTES_MAX).map(|(it, _)| (it.id.clone(), it.incarnation));
             self.withdrawn.abort_all();
             self.withdrawn.spawn(Box::pin(discovery::withdrawn(self.client.clone(), ids.collect())));
         }

@@ -11,7 +11,7 @@ use failpoints::Bug;
 use tracing::warn;
 
 use super::State;
-use crate::control::endpoint_state::EndpointState;
+use crate::control::endpoint_state::{EndpointState, Verdict};
 use crate::control::record::Record;
 use crate::route::Selector;
 
@@ -38,6 +38,16 @@ struct Dropped {
     record: Option<Record>,
 }
 
+/// The endpoints of one service that can take requests.
+#[derive(Default)]
+struct Census {
+    /// The ids of those that have expired.
+    kept: Vec<String>,
+    /// The numbers of registered ones that have passed their last check, and that have not had one.
+    up: usize,
+    unproven: usize,
+}
+
 /// The expired instances.
 #[derive(Default)]
 pub(super) struct Expired {
@@ -46,6 +56,9 @@ pub(super) struct Expired {
     /// The services with an expiry in the change that is being applied, each with the endpoints that it may keep.
     pending: BTreeMap<Arc<str>, Vec<(String, Evidence)>>,
     dropped: BTreeMap<String, Dropped>,
+    /// The services whose endpoints are kept only until enough registered ones have passed their first check. After a
+    /// rollback of the registry, those may be the records of stopped copies.
+    provisional: BTreeSet<Arc<str>>,
     /// By service, the versions that have or recently had a share, and when that was last seen. A deploy's candidate does
     /// not count.
     favoured: BTreeMap<String, (Vec<String>, Instant)>,
@@ -127,21 +140,18 @@ impl State {
             pending
                 .retain(|(id, _)| self.endpoints.by_id().get(id).is_some_and(|it| it.expired_at.is_some()));
             let is_recent = |it: &Dropped| it.service == service && now < it.at + TOGETHER;
-            let whole = Selector::of(service.clone());
-            let (kept, registered): (Vec<_>, Vec<_>) =
-                self.endpoints.matching(&whole).partition(|member| member.expired_at.is_some());
-            let serving = registered
-                .iter()
-                .filter(|it| it.is_probed() && it.passes_checks() && it.expires_at.is_none());
-            if kept.len() + self.expired.dropped.values().filter(|it| is_recent(it)).count()
-                <= serving.count()
-            {
+            let Census { kept, up, unproven } = self.census(&service);
+            let expired = kept.len() + self.expired.dropped.values().filter(|it| is_recent(it)).count();
+            if expired <= up {
                 for (id, evidence) in pending {
                     let Some(member) = self.endpoints.by_id().get(&id) else { continue };
                     self.expired.remember(member, evidence == Evidence::Event, now);
                     self.remove(&id, now);
                 }
                 continue;
+            }
+            if expired <= up + unproven {
+                self.expired.provisional.insert(service.clone());
             }
             let returning = self.expired.dropped.extract_if(.., |_, it| is_recent(it) && it.record.is_some());
             let returning: Vec<Record> = returning.filter_map(|(_, it)| it.record).collect();
@@ -174,6 +184,7 @@ impl State {
     /// Removes the kept endpoints that may no longer stay, apart from those that fail a check.
     pub(super) fn review_expired(&mut self, now: Instant) {
         self.note_shares(now);
+        self.review_provisional(now);
         let Expired { kept, dropped, has_changed, .. } = &mut self.expired;
         dropped.retain(|_, it| now < it.at + TOGETHER);
         let (members, count) = (self.endpoints.by_id(), kept.len());
@@ -198,6 +209,32 @@ impl State {
             self.drop_expired(&id, why, now);
             self.expired.kept.remove(&id);
             self.expired.has_changed = true;
+        }
+    }
+
+    fn census(&self, service: &Arc<str>) -> Census {
+        let (whole, mut census) = (Selector::of(service.clone()), Census::default());
+        for member in self.endpoints.matching(&whole) {
+            if member.expired_at.is_some() {
+                census.kept.push(member.record.id.clone());
+            } else if member.is_probed() && member.passes_checks() && member.expires_at.is_none() {
+                census.up += usize::from(member.verdict == Verdict::Up);
+                census.unproven += usize::from(member.verdict != Verdict::Up);
+            }
+        }
+        census
+    }
+
+    fn review_provisional(&mut self, now: Instant) {
+        for service in std::mem::take(&mut self.expired.provisional) {
+            let Census { kept, up, unproven } = self.census(&service);
+            if kept.len() <= up {
+                for id in kept {
+                    self.drop_expired(&id, "the registered instances can take its requests", now);
+                }
+            } else if kept.len() <= up + unproven {
+                self.expired.provisional.insert(service);
+            }
         }
     }
 
@@ -261,10 +298,7 @@ impl State {
         let whole = Selector::of(member.endpoint.service.clone());
         if let Some((favoured, _)) = self.expired.favoured.get(service)
             && !favoured.contains(version)
-            && self
-                .endpoints
-                .matching(&whole)
-                .any(|it| favoured.contains(&it.record.version) && it.is_probed() && it.passes_checks())
+            && self.endpoints.matching(&whole).any(|it| favoured.contains(&it.record.version) && it.is_up())
         {
             return true;
         }

@@ -176,3 +176,16 @@ fn later_registration_at_the_address_ends_the_keeping_unless_it_expires_too() {
         assert_eq!(script.pool_after(&format!("10 expire a, {lines}")).contains("a*"), is_kept, "{lines}");
     }
 }
+
+/// A rollback of the registry replaces the running `a` with the record `b` of an earlier copy.
+#[test]
+fn record_that_has_not_been_checked_does_not_replace_a_healthy_instance() {
+    for (lines, expected) in [
+        ("10 reset b", "a* b"),
+        ("10 reset b, 20 refused b, 70000 tick", "a* b"),
+        ("10 reset b, 20 refused b, 30 put a", "a b"),
+        ("10 reset b, 20 ok b", "b"),
+    ] {
+        assert_eq!(serving("a").pool_after(lines), expected, "{lines}");
+    }
+}
