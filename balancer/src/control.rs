@@ -378,6 +378,7 @@ impl Control {
             self.internal.note_rollback(self.settings.cluster_id());
         }
         self.internal.note_settings(self.settings.cluster_id(), &settings);
+        self.report_kept_internal();
         self.merge_routes(Instant::now());
         let (revision, deploys) = (settings.revision, discovery::deploys(&settings));
         if deploys != *self.state.deploys() {

@@ -3,7 +3,7 @@
 //! A service stops being internal only by later settings of the history in which it was. Neither a node that lags nor a
 //! registry that has lost its data or was rolled back makes it public.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flux_client::{EventKind, Instance, Settings, Update};
 use flux_records::internal::{MARK_KEY, Mark};
@@ -21,6 +21,8 @@ pub struct InternalServices {
     /// The position of the last settings.
     settings: Option<Mark>,
     has_changed: bool,
+    /// The services that `take_kept_changes` has last returned as kept.
+    kept: BTreeSet<String>,
 }
 
 impl InternalServices {
@@ -35,6 +37,16 @@ impl InternalServices {
     /// Returns whether the services or their clusters have changed since the last call.
     pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
+    }
+
+    /// Returns the services that have begun (`true`) or ceased to be internal by a setting that the registry has lost.
+    pub fn take_kept_changes(&mut self) -> Vec<(String, bool)> {
+        let Some(settings) = &self.settings else { return Vec::new() };
+        let lost = self.marks.iter().filter(|(_, mark)| mark.cluster_id != settings.cluster_id);
+        let kept: BTreeSet<String> = lost.map(|(service, _)| service.clone()).collect();
+        let before = std::mem::replace(&mut self.kept, kept);
+        let changed = before.symmetric_difference(&self.kept);
+        changed.map(|service| (service.clone(), self.kept.contains(service))).collect()
     }
 
     pub fn restore(&mut self, marks: Marks) {
@@ -106,6 +118,19 @@ impl InternalServices {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lost_setting_is_reported_until_it_is_stored_again() {
+        let (mut services, mut on) = (InternalServices::default(), Settings::default());
+        on.services.entry("pay".to_owned()).or_default().internal = true;
+        services.note_settings("a", &on);
+        assert!(services.take_kept_changes().is_empty());
+        services.note_rollback("a");
+        services.note_settings("a", &Settings::default());
+        assert_eq!(services.take_kept_changes(), [("pay".to_owned(), true)]);
+        services.note_settings("a", &on);
+        assert_eq!(services.take_kept_changes(), [("pay".to_owned(), false)]);
+    }
 
     /// A step is settings in which the service is `on` or `off`, an `instance` with a mark, or a `rollback`.
     #[test]

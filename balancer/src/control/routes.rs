@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_client::internal::Feed;
+use flux_client::internal::{Feed, KEPT_INTERNAL_NOTICE_PREFIX};
 use flux_client::tables::{Problem, ProblemKind, Table, TableUpdate};
 use flux_records::history::KEPT_ROUTES_NOTICE_PREFIX;
 use tracing::{info, warn};
@@ -227,6 +227,19 @@ impl Control {
         }
     }
 
+    /// Reports the services that the registry's settings cannot make public.
+    pub(super) fn report_kept_internal(&mut self) {
+        for (service, is_kept) in self.internal.take_kept_changes() {
+            let reason = "the registry has lost the setting".to_owned();
+            let notice = is_kept.then_some(Problem { kind: ProblemKind::Notice, reason });
+            self.tables.set_problem(
+                Table::HISTORY_NOTES,
+                &format!("{KEPT_INTERNAL_NOTICE_PREFIX}{service}"),
+                notice,
+            );
+        }
+    }
+
     /// Ends the waits that are over.
     pub(super) fn check_route_timers(&mut self, now: Instant) {
         let sources = &mut self.sources;
@@ -246,6 +259,7 @@ impl Control {
     pub(super) fn merge_routes(&mut self, now: Instant) {
         if self.internal.take_changed() {
             self.sources.merged.set_internal(self.internal.marks());
+            self.report_kept_internal();
             self.save_before_acknowledging(now);
         }
         let RouteSources { stored, tagged, last_tagged, merged, .. } = &mut self.sources;

@@ -210,6 +210,9 @@ fn rollback_of_the_registry_publishes_nothing_that_was_private() {
             until("doctor names both balancers", is_reported).await.contains("rolled back to older data")
         );
         set("--max-requests 9").await;
+        for flags in ["--internal=false", "--route shop.test"] {
+            expect(cluster, &format!("service set hello {flags} --wait"), 6, "these balancers keep").await;
+        }
         assert_eq!(both().await, [403, 403, 503, 503]);
 
         set("--route shop.test --route other.test").await;

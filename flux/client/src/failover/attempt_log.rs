@@ -63,10 +63,13 @@ impl AttemptLog {
         first * (1 << self.timeouts.iter().filter(|other| *other == node).count().min(8))
     }
 
-    /// Returns the first certificate error, unless a node has responded and so may still serve the call.
+    /// Returns the first certificate error, unless a node has responded, or most nodes have failed for other reasons. Those
+    /// may still serve the call, and the odd one may belong to another cluster.
     pub(super) fn certificate_error(&self) -> Option<&Error> {
-        let mut errors = self.errors.iter().map(|(_, error)| error);
-        errors.find(|error| error.kind() == ErrorKind::Certificate).filter(|_| !self.reached)
+        let errors = self.errors.iter().map(|(_, error)| error);
+        let mut refusals = errors.filter(|error| error.kind() == ErrorKind::Certificate);
+        let is_common = 2 * refusals.clone().count() >= self.errors.len();
+        refusals.next().filter(|_| is_common && !self.reached)
     }
 
     /// Returns `error` as the call's result, allowing for earlier attempts that may have taken effect.
@@ -86,5 +89,24 @@ impl AttemptLog {
         let last = self.errors.iter().rfind(|(_, error)| !error.is_access_error());
         let code = last.map_or(Code::Unavailable, |(_, error)| error.code());
         self.finish(Error::new(code, message).no_effect(Some(true)).retryable(Some(true)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificate_error_of_a_minority_does_not_end_a_call() {
+        let mut attempts = AttemptLog::new(true);
+        for (address, error, is_final) in [
+            ("a", Error::certificate("no TLS"), true),
+            ("b", connect_timed_out(), true),
+            ("c", connect_timed_out(), false),
+        ] {
+            attempts.record(Node::parse(address).unwrap(), error);
+            assert_eq!(attempts.certificate_error().is_some(), is_final, "{address}");
+        }
+        assert!(attempts.give_up(Duration::from_secs(1)).is_retryable());
     }
 }

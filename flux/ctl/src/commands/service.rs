@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use clap::builder::{BoolishValueParser, NonEmptyStringValueParser};
 use clap::{ArgGroup, Args, Subcommand};
+use flux_client::internal::KEPT_INTERNAL_NOTICE_PREFIX;
+use flux_client::tables::Table;
 use flux_client::{BarrierReport, Code, Error, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
+use flux_records::history::KEPT_ROUTES_NOTICE_PREFIX;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -195,13 +198,47 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
     if let Some(report) = &report {
         let failure = format!("the settings of {service} are stored, but not applied everywhere");
         barriers::require_confirmed(session, &failure, *deadline, report)?;
+        if what.internal == Some(false) {
+            let hint = format!(
+                "run `registryctl service set {service} --internal --wait`, and then repeat this command"
+            );
+            require_none_keeps(&client, KEPT_INTERNAL_NOTICE_PREFIX, service, "the setting `internal`", hint)
+                .await?;
+        }
         session.log(&format!("the settings are applied: {report}"));
     }
     if let Some((new, outcome)) = &served {
         new.require_served(session, *deadline, outcome)?;
+        let hint =
+            "the balancers serve the registry's routes after their next change, so add the policy again"
+                .to_owned();
+        require_none_keeps(&client, KEPT_ROUTES_NOTICE_PREFIX, service, "the protected routes", hint).await?;
         Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await?;
     }
     Ok(())
+}
+
+/// Fails if a balancer reports under `prefix` that it keeps `what` for the service. Succeeds if the reports cannot be read.
+async fn require_none_keeps(
+    client: &flux_client::Client,
+    prefix: &str,
+    service: &str,
+    what: &str,
+    hint: String,
+) -> Result<(), CliError> {
+    let key = format!("{prefix}{service}");
+    let mut reports = Box::pin(client.reports(Some(Table::HISTORY_NOTES), &key)).await.unwrap_or_default();
+    reports.retain(|report| report.problems.iter().any(|notice| notice.key == key));
+    let names: Vec<String> =
+        reports.into_iter().filter_map(|report| Some(report.participant?.name)).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let what = format!(
+        "the registry has lost {what} of {service}, which these balancers keep: {}",
+        names.join(", ")
+    );
+    Err(CliError::Refused { what, hint })
 }
 
 /// Names the routes by which the public still reaches an internal service.
