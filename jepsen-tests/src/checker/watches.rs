@@ -8,7 +8,8 @@
 //!   because the transcript continues.
 //! - W6: a progress message never skips undelivered events or moves the position back.
 //! - W7: an instance history query returns the correct previous record for each change.
-//! - W9, W10: a snapshot is complete, at or beyond the position, and equal to the replay up to it.
+//! - W9, W10: a snapshot is complete, at or beyond the position, and equal to the replay up to it. A watcher that resumes
+//!   from a future revision may get an earlier snapshot, which must include all that any watcher had received by then.
 //! - W11: no watcher is left behind permanently.
 //! - W12: changes arrive within 200 ms, a message arrives every second, and every change arrives by the end. This is
 //!   checked only outside faults, with wide margins for a busy machine.
@@ -33,7 +34,7 @@ const LEFT_BEHIND: u64 = 15_000_000_000;
 
 /// Checks every transcript against `log`. Returns the counts of resumes and history results.
 pub fn check(transcripts: &[Transcript], log: &Log, findings: &mut Findings) -> CheckedCounts {
-    transcripts.iter().for_each(|transcript| Walk::new(transcript, log, findings).all());
+    transcripts.iter().for_each(|transcript| Walk::new(transcript, log, findings).all(transcripts));
     snapshots(transcripts, log, findings);
     let (resumes, resets) = resumed(transcripts);
     CheckedCounts { resumes, resets, pasts: pasts(transcripts, log, findings), ..CheckedCounts::default() }
@@ -49,6 +50,12 @@ fn resumed(transcripts: &[Transcript]) -> (u64, u64) {
     (answers.len() as u64, resets as u64)
 }
 
+/// Returns the highest revision that any watcher had received before `time`.
+fn received_before(transcripts: &[Transcript], time: u64) -> u64 {
+    let messages = transcripts.iter().flat_map(|transcript| &transcript.messages);
+    messages.filter(|it| it.time < time).filter_map(|it| it.body.delivered_position()).max().unwrap_or(0)
+}
+
 struct Walk<'a> {
     transcript: &'a Transcript,
     log: &'a Log,
@@ -62,15 +69,28 @@ impl<'a> Walk<'a> {
         Self { transcript, log, findings, position: None }
     }
 
-    fn all(mut self) {
+    fn all(mut self, transcripts: &[Transcript]) {
+        // The time of an explicit resume that has had no response yet.
+        let mut resumed_at = None;
         for Message { time, body } in &self.transcript.messages {
             match body {
                 Body::Open { .. } | Body::Past { .. } => {}
-                Body::Resume { revision } => self.position = Some(*revision),
-                Body::Reset { revision, .. } => self.reset(*time, *revision),
+                Body::Resume { revision } => {
+                    self.position = Some(*revision);
+                    resumed_at = Some(*time);
+                }
+                Body::Reset { revision, .. } => {
+                    if let Some(resumed_at) = resumed_at.filter(|_| self.position > Some(*revision)) {
+                        self.position = self.position.min(Some(received_before(transcripts, resumed_at)));
+                    }
+                    self.reset(*time, *revision);
+                }
                 Body::Events { revision, events } => self.events(*time, *revision, events),
                 Body::Progress { revision } => self.advance(*time, *revision, &[], "W6"),
                 Body::Bug { error } => self.add("R4", *time, error.clone()),
+            }
+            if body.delivered_position().is_some() {
+                resumed_at = None;
             }
         }
     }

@@ -220,6 +220,19 @@ fn w9_a_snapshot_does_not_go_back() {
 }
 
 #[test]
+fn w9_a_watch_from_a_future_revision_gets_a_current_snapshot() {
+    check(
+        "
+        watch b @5 resume 9
+        watch b @6 reset 2 web-1:10@1/1 cas-1:11@2/2
+        watch c @5 resume 9
+        watch c @6 reset 1 web-1:10@1/1
+        ",
+        expect!["W9: watch c at 6000000 ns: a snapshot goes back from 2 to 1"],
+    );
+}
+
+#[test]
 fn w10_a_snapshot_is_the_replay() {
     for shown in ["web-1:10@1/1", "web-1:10@1/1 cas-1:11@2/2 cas-1:11@2/2"] {
         check(
