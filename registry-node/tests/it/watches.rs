@@ -269,9 +269,8 @@ async fn poll_from_revision_0_waits_for_the_first_change() {
     assert_eq!(call("PUT", &format!("{base}/v1/instances/w-2"), body).await.status, 201);
     let update = poll("since=1&wait=4s").await;
     assert_eq!(update["events"]["events"][0]["instance"]["id"], "w-2", "{update}");
-    let ahead = call("GET", &format!("{base}/v1/watch?service=w&since=1000"), "").await;
-    assert_eq!(ahead.status, 503);
-    assert!(ahead.json()["detail"].as_str().is_some_and(|why| why.contains("send its cluster_id")));
+    let ahead = poll("since=1000").await;
+    assert_eq!(ahead["reset"]["instances"].as_array().map(Vec::len), Some(2), "{ahead}");
 }
 
 /// Every protocol sends a large catalog in parts. A client that does not read costs the memory of one part, and cannot
