@@ -43,6 +43,7 @@ pub async fn run(actor: Actor, site: Site) {
         if !user.site.has_faults() {
             break;
         }
+        user.await_lost_edge().await;
         let request = user.choose(&rows.versions, number);
         user.change(request).await;
         sleep(user.actor.up_to_ms(100)).await;
@@ -129,6 +130,14 @@ impl User {
                 .violated(format!("P10: deploy {id} stops the old version first, but a balancer is lost"));
         }
         true
+    }
+
+    /// Waits before half of the requests, which would otherwise almost never meet a lost balancer.
+    async fn await_lost_edge(&mut self) {
+        let waits = self.site.lock().edge.is_some() && self.actor.rng.bool();
+        while waits && self.site.has_faults() && !self.is_edge_lost().await {
+            sleep(Duration::from_millis(200)).await;
+        }
     }
 
     async fn is_edge_lost(&mut self) -> bool {
