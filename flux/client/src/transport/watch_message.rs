@@ -25,7 +25,7 @@ impl From<wire::WatchResponse> for WatchMessage {
     }
 }
 
-/// Who opens a watch, and where in the history.
+/// The kind of client that opens a watch, and its history position.
 #[derive(Clone, Debug)]
 pub(crate) struct Watcher {
     /// Tells the node how to send the instances of internal services.
