@@ -36,7 +36,7 @@ use std::time::{Duration, Instant, SystemTime};
 use arc_swap::ArcSwap;
 use flux_client::internal::Feed;
 use futures_util::FutureExt;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -70,7 +70,10 @@ const SAVE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The pause after a save, as a multiple of its duration. It keeps a large, busy catalog from saturating the disk.
 const SAVE_PAUSE_FACTOR: u32 = 100;
 
-/// How long the acknowledgement of a pause or an internal service waits for its save. A hung disk must not stall deploys.
+/// The maximum of that pause. A balancer that crashes while the registry is down loses the changes made in it.
+const SAVE_PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// How long an upgrade, or the acknowledgement of a pause or an internal service, waits for its save. The disk may hang.
 const URGENT_SAVE_WAIT: Duration = Duration::from_secs(2);
 
 /// The pause after building a table, as a multiple of the build time. Changes made meanwhile go into the next table.
@@ -121,6 +124,9 @@ pub struct Control {
     is_save_urgent: bool,
     /// Until when acknowledgements wait for such a change to reach the disk.
     awaits_save_until: Option<Instant>,
+    save_requests: (SaveRequests, mpsc::Receiver<oneshot::Sender<()>>),
+    /// Notified if the next save succeeds.
+    save_waiter: Option<oneshot::Sender<()>>,
     /// The earliest time for the next save.
     next_save: Instant,
     /// The earliest time for the next table.
@@ -133,6 +139,18 @@ pub struct Control {
     metrics: Arc<Metrics>,
     rng: fastrand::Rng,
     pending_queue: Arc<PendingQueue>,
+}
+
+/// Lets another task have the catalog saved without the usual pause.
+#[derive(Clone)]
+pub struct SaveRequests(mpsc::Sender<oneshot::Sender<()>>);
+
+impl SaveRequests {
+    /// Returns whether the catalog on disk is current within [`URGENT_SAVE_WAIT`], or there is none to save.
+    pub async fn save(&self) -> bool {
+        let (waiter, saved) = oneshot::channel();
+        self.0.try_send(waiter).is_ok() && tokio::time::timeout(URGENT_SAVE_WAIT, saved).await == Ok(Ok(()))
+    }
 }
 
 /// The dependencies of [`Control`].
@@ -177,6 +195,7 @@ enum Input {
     Resolved(AddressChange),
     Idle(Arc<str>),
     Withdrawn(Vec<String>),
+    SaveRequest(oneshot::Sender<()>),
     Saved(Option<Duration>),
     Time,
 }
@@ -198,6 +217,7 @@ impl Control {
             other_clusters: parts.participant.other_clusters(),
         };
         let (idle_sender, idle) = mpsc::channel(IDLE_SIGNALS_MAX);
+        let (save_sender, save_receiver) = mpsc::channel(1);
         let mut control = Control {
             sources: RouteSources::new(parts.store.clone(), parts.policy.hold),
             state: State::new(parts.policy)
@@ -227,6 +247,8 @@ impl Control {
             unsaved: false,
             is_save_urgent: false,
             awaits_save_until: None,
+            save_requests: (SaveRequests(save_sender), save_receiver),
+            save_waiter: None,
             next_save: now,
             next_table: now,
             next_tls_check: now,
@@ -246,6 +268,11 @@ impl Control {
     /// Returns a view of the discovery state.
     pub fn discovery_status(&self) -> DiscoveryStatus {
         self.discovery.clone()
+    }
+
+    /// Returns the handle with which an upgrade saves the catalog.
+    pub fn save_requests(&self) -> SaveRequests {
+        self.save_requests.0.clone()
     }
 
     /// Returns this balancer's handle on the roster, with which it leaves.
@@ -300,6 +327,7 @@ impl Control {
             change = self.resolver.next() => Input::Resolved(change),
             Some(id) = self.idle.recv() => Input::Idle(id),
             Some(ids) = self.withdrawn.join_next() => Input::Withdrawn(ids.unwrap_or_default()),
+            Some(waiter) = self.save_requests.1.recv() => Input::SaveRequest(waiter),
             Some(took) = self.saving.join_next() => Input::Saved(took.ok().flatten()),
             () = sleep_until(until) => Input::Time,
         }
@@ -328,6 +356,10 @@ impl Control {
             Input::Withdrawn(ids) => {
                 ids.iter().for_each(|id| self.state.drop_expired(id, "it was drained or deregistered", now));
             }
+            Input::SaveRequest(waiter) if self.can_save() => {
+                (self.unsaved, self.is_save_urgent, self.save_waiter) = (true, true, Some(waiter));
+            }
+            Input::SaveRequest(waiter) => _ = waiter.send(()),
             Input::Saved(took) => self.saved(took, now),
             Input::Time => {}
         }
@@ -527,14 +559,18 @@ impl Control {
     fn save_before_acknowledging(&mut self, now: Instant) {
         self.unsaved = true;
         self.is_save_urgent = true;
-        if self.store.is_some() && self.discovery.received.initialized() {
+        if self.can_save() {
             self.awaits_save_until.get_or_insert(now + URGENT_SAVE_WAIT);
         }
     }
 
+    /// Only the registry's catalog is saved. Saving a restored one again would hide its age.
+    fn can_save(&self) -> bool {
+        self.store.is_some() && self.discovery.received.initialized()
+    }
+
     fn save(&mut self) {
-        // Only the registry's catalog is saved. Saving a restored one again would hide its age.
-        let may = self.discovery.received.initialized()
+        let may = self.can_save()
             && self.unsaved
             && self.saving.is_empty()
             && (self.is_save_urgent || self.next_save <= Instant::now());
@@ -553,13 +589,14 @@ impl Control {
         saved.withheld_routes = self.sources.withheld.clone();
         let wall_time = |at: Instant| SystemTime::now() - at.elapsed();
         saved.expired = self.state.expired().map(|(record, at)| (record.id.clone(), wall_time(at))).collect();
-        let store = store.clone();
+        let (store, waiter) = (store.clone(), self.save_waiter.take());
         self.saving.spawn_blocking(move || {
             let begun = Instant::now();
             if let Err(error) = store.save(&saved) {
                 warn!(%error, "cannot save the endpoints; they will be missing after a restart without a registry");
                 return None;
             }
+            let _ = waiter.map(|waiter| waiter.send(()));
             Some(begun.elapsed())
         });
     }
@@ -568,7 +605,8 @@ impl Control {
     fn saved(&mut self, took: Option<Duration>, now: Instant) {
         self.unsaved |= took.is_none();
         self.awaits_save_until.take_if(|_| !self.is_save_urgent);
-        self.next_save = now + took.map_or(SAVE_RETRY_DELAY, |took| took * SAVE_PAUSE_FACTOR);
+        self.next_save =
+            now + took.map_or(SAVE_RETRY_DELAY, |took| (took * SAVE_PAUSE_FACTOR).min(SAVE_PAUSE_MAX));
     }
 
     fn restore(&mut self) {

@@ -138,6 +138,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let workers = Workers::new(threads);
     let participant = control.participant();
     report_listeners(&participant, &listeners.urls());
+    let saves = control.save_requests();
     let control = tasks.spawn(control.run(stop_control.clone()));
     tasks.spawn(serve_admin(admin.clone(), admin_listener, is_upgrade, tasks.clone()));
     tasks.spawn(admin::metrics_port::run(admin.clone(), shared.exposition.clone(), tasks.clone()));
@@ -158,6 +159,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         admin_socket,
         admin: admin.clone(),
         reloads,
+        saves,
         pid_file,
         timeout: config.upgrade_timeout,
         predecessor,

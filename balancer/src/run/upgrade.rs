@@ -23,6 +23,7 @@ use super::inherited;
 use super::listeners::ReloadGate;
 use super::pid_file::PidFile;
 use crate::admin::Admin;
+use crate::control::SaveRequests;
 use crate::net::listeners::{ListenerSockets, Listeners};
 
 mod predecessor;
@@ -45,6 +46,7 @@ pub struct Parts {
     pub admin_socket: ListenerSockets<OwnedFd>,
     pub admin: Arc<Admin>,
     pub reloads: Arc<ReloadGate>,
+    pub saves: SaveRequests,
     pub pid_file: Option<PidFile>,
     /// How long the new process may take to become ready.
     pub timeout: Duration,
@@ -113,15 +115,20 @@ impl Upgrader {
     }
 
     async fn hand_over(&mut self) -> anyhow::Result<()> {
-        let Parts { requests, listeners, admin_socket, admin, pid_file, timeout, .. } = &mut self.parts;
+        let Parts { requests, listeners, admin_socket, admin, saves, pid_file, timeout, .. } =
+            &mut self.parts;
         anyhow::ensure!(
             std::process::id() != 1,
             "the balancer is process 1, so its exit would stop the container; replace the container instead"
         );
-        let has_registry = admin.discovery.status().connected;
+        let is_connected = admin.discovery.status().connected;
+        let needs_registry = is_connected || !ignoring(requests, saves.save()).await;
+        if needs_registry && !is_connected {
+            warn!("cannot save the catalog for the new process, which must therefore reach the registry");
+        }
         let tickets = listeners.automatic().tickets.export();
         let started =
-            Successor::start(&self.program, &listeners.export(), admin_socket, has_registry, &tickets);
+            Successor::start(&self.program, &listeners.export(), admin_socket, needs_registry, &tickets);
         let successor = self
             .successor
             .insert(started.with_context(|| format!("cannot start {}", self.program.display()))?);

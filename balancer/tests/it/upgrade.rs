@@ -320,6 +320,39 @@ async fn upgrade_adds_and_removes_listeners_while_the_registry_is_down() {
     assert!(TcpStream::connect(removed).await.is_err());
 }
 
+/// Replaces `b0` with a new backend, while the balancer cannot save its catalog. It then waits 10 s before the next save.
+async fn outdate_the_saved_catalog(setup: &Setup) -> Backend {
+    let lock = setup.dir.join("state/endpoints-balancer.lock");
+    eventually("the catalog is saved", async || lock.with_extension("json").exists()).await;
+    eventually("saves fail", async || std::fs::remove_file(&lock).and(std::fs::create_dir(&lock)).is_ok())
+        .await;
+    let (registry, backend) = (setup.registry.as_ref().unwrap(), Backend::start("b1"));
+    registry.register("b1", &backend.url());
+    registry.deregister("b0");
+    setup.lb.wait_for_rotation(&["b1"]).await;
+    setup.wait_for_log("cannot save the endpoints").await;
+    backend
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_without_a_registry_hands_over_the_newest_catalog() {
+    let mut setup = Setup::start(&format!("{ONE_LISTENER}upgradeTimeout: 6s\n")).await;
+    let _backend = outdate_the_saved_catalog(&setup).await;
+    let _stopped = setup.registry.take().unwrap().stop().await;
+    eventually("the balancer misses the registry", async || setup.lb.pool_age_seconds().await > 1.0).await;
+
+    // A catalog that cannot be saved would be lost.
+    kill(setup.pid(), Signal::SIGUSR2).unwrap();
+    setup.wait_for_log("this process keeps serving: the new process was not ready").await;
+
+    std::fs::remove_dir(setup.dir.join("state/endpoints-balancer.lock")).unwrap();
+    let began = Instant::now();
+    setup.upgrade().await;
+    assert!(began.elapsed() >= Duration::from_secs(2), "the new process must first wait for the registry");
+    assert!(setup.lb.exited().await.success());
+    setup.lb.wait_for_rotation(&["b1"]).await;
+}
+
 /// Starts an upgrade whose new process waits for a file named `proceed`, for at most 30 s.
 async fn stalled_upgrade() -> Setup {
     let setup = Setup::start(ONE_LISTENER).await;

@@ -20,6 +20,10 @@ use crate::run::inherited;
 const PROBES_TIMEOUT: Duration = Duration::from_secs(3);
 const PROBES_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// How long to wait for the registry before using the saved catalog. The old process may not have noticed that the registry
+/// is back, and up to 0.1.3 it does not save its catalog for an upgrade.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(2);
+
 const CANCELLED: &str = "the previous process has cancelled the upgrade or exited";
 
 /// The sockets of the old process.
@@ -33,7 +37,7 @@ pub struct Sockets {
 /// The process that this one replaces.
 pub struct Predecessor {
     channel: UnixStream,
-    has_registry: bool,
+    needs_registry: bool,
     /// See [`Ready::adopted`].
     pub adopted: Vec<usize>,
 }
@@ -57,14 +61,14 @@ pub fn inherit() -> anyhow::Result<Option<(Predecessor, Sockets)>> {
         admin: take(&offer.admin)?,
     };
     let channel = UnixStream::from_std(inherited::take(offer.channel).with_context(invalid)?.into())?;
-    Ok(Some((Predecessor { channel, has_registry: offer.has_registry, adopted: Vec::new() }, sockets)))
+    Ok(Some((Predecessor { channel, needs_registry: offer.needs_registry, adopted: Vec::new() }, sockets)))
 }
 
 impl Predecessor {
     /// Waits until this process can serve requests. The old process limits the wait.
     pub async fn wait_until_ready(&mut self, admin: &Admin) -> anyhow::Result<()> {
         tokio::select! {
-            () = can_serve(admin, self.has_registry) => Ok(()),
+            () = can_serve(admin, self.needs_registry) => Ok(()),
             _ = self.channel.read_u8() => bail!(CANCELLED),
         }
     }
@@ -83,9 +87,10 @@ impl Predecessor {
 /// Waits for a catalog and its health checks. A saved catalog is enough only if the old process has no registry either.
 /// Otherwise a wrong registry URL would replace current endpoints with ones that never change.
 async fn can_serve(admin: &Admin, needs_registry: bool) {
-    match needs_registry {
-        true => admin.discovery.received().await,
-        false => admin.discovery.known().await,
+    if needs_registry {
+        admin.discovery.received().await;
+    } else if timeout(REGISTRY_TIMEOUT, admin.discovery.received()).await.is_err() {
+        admin.discovery.known().await;
     }
     admin.discovery.pauses().await;
     let is_probed = || !admin.table.load().entries().any(Entry::awaits_check);

@@ -23,8 +23,9 @@ pub struct Offer {
     pub channel: RawFd,
     pub listeners: Vec<ListenerSockets<RawFd>>,
     pub admin: ListenerSockets<RawFd>,
-    /// Whether the old process is connected to the registry.
-    pub has_registry: bool,
+    /// Whether the saved catalog is not enough: the old process is connected to the registry, or could not save it.
+    #[serde(rename = "has_registry")]
+    pub needs_registry: bool,
     /// A pipe that holds the secrets of the session tickets, which must not appear in the environment.
     #[serde(default)]
     pub tickets: Option<RawFd>,

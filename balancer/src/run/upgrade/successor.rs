@@ -38,7 +38,7 @@ impl Successor {
         program: &Path,
         listeners: &[ListenerSockets<Arc<OwnedFd>>],
         admin: &ListenerSockets<OwnedFd>,
-        has_registry: bool,
+        needs_registry: bool,
         ticket_secrets: &[u8],
     ) -> io::Result<Successor> {
         let (channel, other_end) = UnixStream::pair()?;
@@ -60,7 +60,7 @@ impl Successor {
                 .iter()
                 .map(|l| l.try_map(|fd| pass(fd.as_fd())))
                 .collect::<io::Result<_>>()?,
-            has_registry,
+            needs_registry,
             tickets: Some(pass(tickets.as_fd())?),
         };
         let (mut command, mut args) = (Command::new(program), std::env::args_os());
