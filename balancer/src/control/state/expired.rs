@@ -157,7 +157,8 @@ impl State {
             let returning: Vec<Record> = returning.filter_map(|(_, it)| it.record).collect();
             let ids = pending.into_iter().map(|(id, _)| id).chain(returning.iter().map(|it| it.id.clone()));
             let ids: Vec<String> = ids.collect();
-            returning.into_iter().for_each(|record| self.put(record, None, now));
+            // These are not new at their addresses, where their processes may have other services.
+            returning.into_iter().for_each(|record| self.upsert(record, None, false, now));
             for id in ids {
                 warn!(%service, instance = id, "serving an expired instance while it passes its health checks");
                 self.keep_expired(&id, now);

@@ -104,6 +104,17 @@ impl State {
 
     /// Adds or updates a record. `written_at` is `None` if it comes from a snapshot, and may therefore be of any age.
     pub(super) fn put(&mut self, record: Record, written_at: Option<Instant>, now: Instant) {
+        self.upsert(record, written_at, true, now);
+    }
+
+    /// Like [`State::put`]. With `displaces`, a record that is new at its address ends the expired ones there.
+    pub(super) fn upsert(
+        &mut self,
+        record: Record,
+        written_at: Option<Instant>,
+        displaces: bool,
+        now: Instant,
+    ) {
         let (id, protocol, epoch) = (record.id.clone(), self.protocol(&record), self.epoch);
         let before = self.endpoints.by_id().get(&id);
         if record.tags.read().or(before.and_then(|member| member.record.tags.read())).is_some() {
@@ -137,7 +148,7 @@ impl State {
             }
         });
         self.touch(&id);
-        if is_new_here {
+        if is_new_here && displaces {
             self.displace_expired(&id, now);
         }
         let member = &self.endpoints.by_id()[&id];

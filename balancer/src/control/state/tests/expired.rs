@@ -177,6 +177,19 @@ fn later_registration_at_the_address_ends_the_keeping_unless_it_expires_too() {
     }
 }
 
+#[test]
+fn returning_instance_leaves_the_other_services_of_its_process() {
+    let mut script = serving("a b c");
+    let both = Routes::over(vec![Selector::of("web"), Selector::of("other")]).with_keep_expired(KEEP);
+    script.state.set_routes(Arc::new(both), script.start);
+    for (id, url) in [("x", "http://a:80"), ("y", "http://b:80"), ("z", "http://c:80")] {
+        script.put_record(Record { service: "other".into(), ..record(id, Some(url)) });
+        script.line(&format!("2 ok {id}"));
+    }
+    let pool = script.pool_after("10 expire a x, 20 expire b y, 30 expire c z");
+    assert_eq!(pool.matches('*').count(), 6, "{pool}");
+}
+
 /// A rollback of the registry replaces the running `a` with the record `b` of an earlier copy.
 #[test]
 fn record_that_has_not_been_checked_does_not_replace_a_healthy_instance() {
