@@ -10,6 +10,8 @@
 //! node, so it ends the call after each node has been tried once and none has responded.
 
 mod attempt_log;
+mod downloads;
+mod instances;
 mod strangers;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,8 +35,8 @@ use crate::metrics::Metrics;
 use crate::positions::Positions;
 use crate::transport::call::{Call, Reply, Request};
 use crate::transport::grpc::PING_INTERVAL;
-use crate::transport::{ByteStream, Connections, Failure};
-use crate::{Answer, Error, ErrorKind, Instance, Status, Transport, WriteOptions};
+use crate::transport::{Connections, Failure};
+use crate::{Answer, Error, ErrorKind, Transport};
 
 #[cfg(test)]
 mod tests;
@@ -207,41 +209,6 @@ impl Dispatcher {
         seen.revision = seen.revision.max(revision);
     }
 
-    /// Builds a register request. `why` applies if `options` has no reason.
-    pub(crate) fn register(
-        &self,
-        instance: &Instance,
-        options: WriteOptions,
-        why: &str,
-    ) -> wire::RegisterRequest {
-        wire::RegisterRequest {
-            instance: Some(instance.into()),
-            expected_revision: options.expected_revision,
-            by: if options.by.is_empty() { self.name.clone() } else { options.by },
-            why: if options.why.is_empty() { why.to_owned() } else { options.why },
-            ..Default::default()
-        }
-    }
-
-    /// Builds a deregister request. A `reg_rev` of 0 matches any registration.
-    pub(crate) fn deregister(&self, id: &str, reg_rev: u64, why: &str) -> wire::DeregisterRequest {
-        let (id, by, why) = (id.to_owned(), self.name.clone(), why.to_owned());
-        wire::DeregisterRequest { id, reg_rev, by, why, ..Default::default() }
-    }
-
-    /// Builds a status change request. A `reg_rev` of 0 matches any registration.
-    pub(crate) fn set_status(
-        &self,
-        id: &str,
-        status: Status,
-        reg_rev: u64,
-        why: &str,
-    ) -> wire::SetStatusRequest {
-        let status = wire::instance::Status::from(status).into();
-        let (id, by, why) = (id.to_owned(), self.name.clone(), why.to_owned());
-        wire::SetStatusRequest { id, status, reg_rev, by, why, ..Default::default() }
-    }
-
     /// Returns a new idempotency key, to be used for one write and its retries. Sequence numbers start at 1.
     pub(crate) fn next_idempotency_key(&self) -> (String, u64) {
         (self.identity.clone(), 1 + self.sequence.fetch_add(1, Ordering::Relaxed))
@@ -385,74 +352,6 @@ impl Dispatcher {
                 return Err(attempts.give_up(limit()));
             }
         }
-    }
-
-    /// Renews one lease within `limit`. Returns `false` for a lost lease, which REST reports as an error and gRPC as a
-    /// result.
-    pub(crate) async fn heartbeat(
-        &self,
-        id: &str,
-        reg_rev: u64,
-        limit: Duration,
-    ) -> Result<Answer<bool>, Error> {
-        let request = wire::HeartbeatRequest { beats: vec![wire::Beat { id: id.to_owned(), reg_rev }] };
-        match self.call_with_timeout(request, limit).await {
-            Ok(answer) => Ok(answer.map(|reply| reply.results().next() == Some(wire::BeatResult::Renewed))),
-            Err(error) if error.code() == Code::LeaseLost => Ok(Answer::new(Default::default(), false)),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Opens a backup stream on the first node that responds within the client's timeout.
-    pub(crate) async fn backup(&self) -> Result<ByteStream, Error> {
-        // A call finds a node that responds, and waits for the connection to a slow one.
-        let began = Instant::now();
-        if let Err(error) = self.call(wire::MembersRequest {}).await
-            && error.is_retryable()
-        {
-            return Err(error);
-        }
-        let (order, limit) = (self.nodes().order(Instant::now()), self.lengthen(self.limit));
-        // Each node is tried once, and a single node gets the whole timeout. A third of the timeout is enough to detect
-        // that only REST works.
-        let (deadline, part) = (began + limit, limit / order.len().min(3) as u32);
-        let mut attempts = AttemptLog::new(true);
-        for node in order {
-            let attempt_timeout = part.min(deadline.saturating_duration_since(Instant::now()));
-            if attempt_timeout.is_zero() {
-                break;
-            }
-            let open = async {
-                let transport = self.transport_for(&node).await?;
-                let bearer = self.visiting(&node, &self.credentials().bearer());
-                match self.connections.backup(&node, transport, &bearer).await {
-                    Err(failure) if failure.error.is_denial() => {
-                        self.credentials().check_token_file().await;
-                        let replacement = self.credentials().after_denial(&bearer, failure.error);
-                        let bearer = self.visiting(&node, &replacement.map_err(Failure::response)?);
-                        Box::pin(self.connections.backup(&node, transport, &bearer)).await
-                    }
-                    result => result,
-                }
-            };
-            match timeout(attempt_timeout, open).await {
-                Ok(Ok(chunks)) => return Ok(chunks),
-                Ok(Err(failure)) if failure.error.is_denial() => return Err(failure.error),
-                Ok(Err(failure)) => attempts.record_failure(node, failure),
-                Err(_) => attempts.record(
-                    node,
-                    Error::new(Code::Timeout, format!("no response within {attempt_timeout:?}")),
-                ),
-            }
-        }
-        Err(attempts.give_up(limit))
-    }
-
-    /// Returns the body of a GET of `path` from the first configured node, within the client's timeout.
-    pub(crate) async fn fetch(&self, path: &str, bearer: &Bearer) -> Result<bytes::Bytes, Error> {
-        let node = self.nodes().order_configured(Instant::now()).remove(0);
-        let body = self.within(self.limit, self.connections.rest().get(&node, bearer, path)).await;
-        body.ok_or_else(|| Failure::timed_out(self.lengthen(self.limit)).error)?
     }
 
     /// Returns the transport that reaches `node`, and records any member list received while detecting it. Fails
