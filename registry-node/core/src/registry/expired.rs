@@ -17,8 +17,8 @@ use crate::{
 const TTL: Duration = Duration::from_secs(60);
 
 impl Registry {
-    /// If balancers serve the expired instance `id`, registers it with `status` and changes `reg_rev` to the new record's.
-    /// The caller needs one of `roles` for its service.
+    /// If balancers serve the expired instance `id`, registers it with `status` and changes a given `reg_rev` to the new
+    /// record's. The caller needs one of `roles` for its service.
     pub(super) async fn recall_expired(
         &self,
         (operation, roles): (&'static str, &'static [Role]),
@@ -61,7 +61,8 @@ impl Registry {
         let command = Command::Register { spec: Arc::new(spec), expected: Some(0) };
         // A refusal means that the instance has registered again.
         if let Outcome::Registered(record) = Box::pin(self.propose(core, command, caller)).await?.outcome {
-            *reg_rev = Some(record.reg_rev);
+            // A retry finds no expired instance, and must still build the same command.
+            *reg_rev = reg_rev.and(Some(record.reg_rev));
         }
         Ok(())
     }

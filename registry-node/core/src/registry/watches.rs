@@ -146,6 +146,8 @@ impl Watcher {
         self.consensus.caught_up()?;
         self.caller.check_unchanged("watch")?;
         self.caller.count_if_anonymous();
+        // Later resets have other causes.
+        self.history_lost &= matches!(update, Update::Reset { .. });
         Ok(update)
     }
 
