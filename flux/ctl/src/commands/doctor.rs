@@ -23,9 +23,9 @@ use proto::registry::v1 as wire;
 use serde_json::json;
 
 use self::checks::{Finding, NodeFacts, Observations, Severity};
-use crate::commands::availability;
 use crate::commands::certs::overview::Overview;
 use crate::commands::peer_view::PeerViews;
+use crate::commands::{availability, expired};
 use crate::console::printable;
 use crate::output::{line, unix_ms};
 use crate::{CliError, Session};
@@ -69,19 +69,20 @@ pub(crate) async fn run(
         Ok(members) => {
             // This may wait after an election, which would outdate the other observations.
             let services = Box::pin(availability::read(session)).await;
-            let (cluster, counted, notes, certificates) = tokio::join!(
+            let (cluster, counted, notes, certificates, expired) = tokio::join!(
                 Box::pin(observe(session, members.cluster_id, members.value)),
                 Box::pin(session.client.traffic(TrafficQuery::default())),
                 Box::pin(crate::commands::traffic::notes(session, "")),
                 // Reading them needs the grant `certificates` and a current registry.
                 Box::pin(Overview::read(&session.client)),
+                Box::pin(expired::read(&session.client, None)),
             );
             let mut findings = checks::judge(&cluster);
             findings.extend(history::judge(&cluster));
             findings.extend(backups::judge(&cluster));
             findings.extend(key_store::judge(&cluster));
-            findings.extend(copies::judge(&services));
-            findings.extend(Box::pin(instances::examine(&session.client)).await);
+            findings.extend(copies::judge(&services, &expired));
+            findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
             // If the leader cannot be asked, the check of the balancers says so.
             findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
             findings.extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));

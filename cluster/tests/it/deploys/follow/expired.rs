@@ -42,8 +42,9 @@ fn expired_instances_serve_until_an_operator_ends_that() {
         let site = Site::start(cluster, 2, FLAGS).await;
         let (ids, traffic) = (ids(&site).await, Traffic::at_rate(cluster, 20));
         (0..2).for_each(|nth| site.signal(nth, Signal::SIGSTOP));
-        shows(cluster, 1, "doctor", &["web has 2 instances expired and still serving", &ids[0], &ids[1]])
-            .await;
+        let expected = ["web has 2 instances expired and still serving", &ids[0], &ids[1]];
+        let findings = shows(cluster, 1, "doctor", &expected).await;
+        assert!(!findings.contains("its route at"), "{findings}");
         shows(cluster, 0, "instances web", &["expired, serving", &ids[0], "lb-1"]).await;
         let Kind::Balancer { admin, .. } = cluster.spec("lb-1").expect("it exists").kind else {
             unreachable!()

@@ -5,8 +5,9 @@ use proto::registry::v1::UnservedRoutes;
 
 use super::checks::{Finding, Severity, count};
 use crate::commands::availability::Services;
+use crate::commands::expired::Served;
 
-pub(super) fn judge(services: &Result<Services, Error>) -> Vec<Finding> {
+pub(super) fn judge(services: &Result<Services, Error>, expired: &[Served]) -> Vec<Finding> {
     let services = match services {
         Ok(services) => services,
         Err(error) => {
@@ -23,7 +24,10 @@ pub(super) fn judge(services: &Result<Services, Error>) -> Vec<Finding> {
         findings.push(Finding { check: "copies", severity: Severity::Ok, message, remedy: String::new() });
     }
     findings.extend(services.values().flat_map(|service| &service.placements).filter_map(kept));
-    findings.extend(services.values().filter_map(|service| service.unserved.as_ref()).map(route));
+    // Expired instances that serve have a finding of their own.
+    let unserved = services.values().filter_map(|service| service.unserved.as_ref());
+    let is_served = |service: &str| expired.iter().any(|it| it.instance.service == service);
+    findings.extend(unserved.filter(|routes| !is_served(&routes.service)).map(route));
     findings
 }
 

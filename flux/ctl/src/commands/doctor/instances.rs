@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use flux_client::{Client, Status};
 
 use super::checks::{Finding, Severity, count};
-use crate::commands::expired;
+use crate::commands::expired::Served;
 use crate::instance_flags::TURN_SERVICE;
 
 /// The number of instances that a finding names.
 const NAMED_MAX: usize = 5;
 
 /// Returns no finding if the registry cannot be read, which other checks report.
-pub(super) async fn examine(client: &Client) -> Vec<Finding> {
-    let (expired, listed) = tokio::join!(expired::read(client, None), Box::pin(client.list(None)));
-    let listed = listed.map(|answer| answer.value).unwrap_or_default();
+pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding> {
+    let listed = Box::pin(client.list(None)).await.map(|answer| answer.value).unwrap_or_default();
     let mut findings = Vec::new();
     for (service, ids) in by_service(expired.iter().map(|it| (&it.instance.service, &it.instance.id))) {
         findings.push(Finding {
