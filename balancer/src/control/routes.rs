@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_client::internal::{Feed, KEPT_INTERNAL_NOTICE_PREFIX};
+use flux_client::internal::Feed;
 use flux_client::tables::{Problem, ProblemKind, Table, TableUpdate};
-use flux_records::history::KEPT_ROUTES_NOTICE_PREFIX;
+use flux_records::history::{KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX};
 use tracing::{info, warn};
 
 use super::Control;

@@ -204,7 +204,8 @@ fn rollback_of_the_registry_publishes_nothing_that_was_private() {
         }
         let is_reported = async || {
             let found = String::from_utf8(registryctl(cluster, "doctor").output().await.ok()?.stdout).ok()?;
-            (found.matches("keeps its own routes of hello").count() == 2).then_some(found)
+            let kept = ["keeps its own routes of hello", "keeps hello internal"];
+            kept.iter().all(|text| found.matches(text).count() == 2).then_some(found)
         };
         assert!(
             until("doctor names both balancers", is_reported).await.contains("rolled back to older data")

@@ -65,7 +65,3 @@ pub async fn fetch(client: &Client, path: &str) -> Result<Bytes, Error> {
 pub async fn fetch_anonymously(client: &Client, path: &str) -> Result<Bytes, Error> {
     client.dispatcher.fetch(path, &Bearer::default()).await
 }
-
-/// Precedes the name of a service in a balancer's notice that it keeps the service internal, because the registry has lost the
-/// setting. The notice is in [`Table::HISTORY_NOTES`](crate::tables::Table::HISTORY_NOTES).
-pub const KEPT_INTERNAL_NOTICE_PREFIX: &str = "kept-internal/";

@@ -13,7 +13,7 @@ mod faults;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use commands::{Invocation, POLICY, Step, opening, protect, rollback};
+pub(crate) use commands::{Invocation, POLICY, Step, make_internal, opening, protect, rollback};
 pub(crate) use faults::Planned;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

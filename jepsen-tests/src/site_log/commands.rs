@@ -111,11 +111,10 @@ pub(crate) enum State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Access {
-    /// The route does not exist.
-    Nobody,
+    NoRoute,
     /// The route has the policy.
-    Allowed,
-    Everybody,
+    Protected,
+    Public,
 }
 
 /// A deploy, restart or rollback that has ended.

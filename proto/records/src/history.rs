@@ -23,5 +23,9 @@ pub const OTHER_CLUSTER_NOTICE_PREFIX: &str = "other-cluster/";
 /// follows.
 pub const KEPT_ROUTES_NOTICE_PREFIX: &str = "kept-routes/";
 
+/// Starts the key of a balancer's notice that it keeps a service internal, because the registry has lost the setting. The
+/// service follows.
+pub const KEPT_INTERNAL_NOTICE_PREFIX: &str = "kept-internal/";
+
 /// The most earlier positions in one report.
 pub const EARLIER_HISTORIES_MAX: usize = 8;

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use clap::builder::{BoolishValueParser, NonEmptyStringValueParser};
 use clap::{ArgGroup, Args, Subcommand};
-use flux_client::internal::KEPT_INTERNAL_NOTICE_PREFIX;
 use flux_client::tables::Table;
 use flux_client::{BarrierReport, Code, Error, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
-use flux_records::history::KEPT_ROUTES_NOTICE_PREFIX;
+use flux_records::history::{KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -218,7 +217,7 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Fails if a balancer reports under `prefix` that it keeps `what` for the service. Succeeds if the reports cannot be read.
+/// Fails if a balancer reports under `prefix` that it keeps `what` for the service.
 async fn require_none_keeps(
     client: &flux_client::Client,
     prefix: &str,
@@ -227,7 +226,17 @@ async fn require_none_keeps(
     hint: String,
 ) -> Result<(), CliError> {
     let key = format!("{prefix}{service}");
-    let mut reports = Box::pin(client.reports(Some(Table::HISTORY_NOTES), &key)).await.unwrap_or_default();
+    let mut reports = match Box::pin(client.reports(Some(Table::HISTORY_NOTES), &key)).await {
+        Ok(reports) => reports,
+        Err(error) if error.is_retryable() => {
+            return Err(CliError::call(
+                "the change is stored, but the balancers' reports cannot be read",
+                error,
+            ));
+        }
+        // A registry of an earlier release may have no reports.
+        Err(_) => return Ok(()),
+    };
     reports.retain(|report| report.problems.iter().any(|notice| notice.key == key));
     let names: Vec<String> =
         reports.into_iter().filter_map(|report| Some(report.participant?.name)).collect();

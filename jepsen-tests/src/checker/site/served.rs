@@ -117,7 +117,7 @@ impl Failure<'_> {
             State::Stopped => status == Some(503),
         };
         let lacks_route = |setting| match (self.request.page, setting) {
-            (Page::Guarded(Service::Pay), Setting::Access(access)) => Some(access == Access::Nobody),
+            (Page::Guarded(Service::Pay), Setting::Access(access)) => Some(access == Access::NoRoute),
             (Page::Internal, Setting::Internal(is_internal)) => Some(!is_internal),
             _ => None,
         };

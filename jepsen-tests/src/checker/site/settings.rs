@@ -72,8 +72,8 @@ fn exposure<'a>(view: &View<'a>, request: &Request) -> Option<Contradiction<'a>>
     match (request.client, request.page, view.service) {
         (Client::Allowed | Client::Local, ..) | (_, Page::Front | Page::Any, Service::Web) => None,
         (_, Page::Guarded(service), _) if service == view.service => {
-            let possible = view.possible_after(reverts, Access::Nobody, access);
-            unless(possible, |it| *it == Access::Everybody, "Private", what)
+            let possible = view.possible_after(reverts, Access::NoRoute, access);
+            unless(possible, |it| *it == Access::Public, "Private", what)
         }
         (_, Page::Any, _) => {
             unless(view.possible_after(|_| false, false, internal), |it| !it, "Private", what)
@@ -91,7 +91,7 @@ fn contradiction<'a>(view: &View<'a>, request: &Request, copy: &Process) -> Opti
     };
     let route = || match request.page {
         Page::Guarded(_) => {
-            unless(view.possible(Access::Nobody, access), |it| *it != Access::Nobody, "True", what)
+            unless(view.possible(Access::NoRoute, access), |it| *it != Access::NoRoute, "True", what)
         }
         Page::Internal => unless(view.possible(false, internal), |it| *it, "True", what),
         Page::Front | Page::Any => None,
@@ -120,5 +120,5 @@ fn refusal<'a>(view: &View<'a>, request: &Request) -> Option<Contradiction<'a>> 
         return None;
     }
     let what = || format!("applied the policy to {}", request.page);
-    unless(view.possible(Access::Nobody, access), |it| *it == Access::Allowed, "True", what)
+    unless(view.possible(Access::NoRoute, access), |it| *it == Access::Protected, "True", what)
 }

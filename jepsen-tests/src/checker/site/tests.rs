@@ -35,7 +35,7 @@ impl Site {
         };
         let site = Self(SiteLog { layout, turmoil: time(5..200), ..SiteLog::default() });
         let site = site.copy(Web, 1, "v1", 0).copy(Web, 2, "v1", 0).copy(Pay, 1, "v1", 0);
-        site.set(1, Web, Setting::Access(Access::Allowed)).set(1, Pay, Setting::Internal(true))
+        site.set(1, Web, Setting::Access(Access::Protected)).set(1, Pay, Setting::Internal(true))
     }
 
     fn copy(mut self, service: Service, host: Host, version: &str, started: u64) -> Self {
@@ -358,11 +358,11 @@ fn outsider_gets_in_only_where_a_command_has_opened_the_way() {
         Site::new().intruded(20, page, copy).gives("Private");
     }
     Site::new().set(10, Pay, Setting::Internal(false)).intruded(20, Page::Any, PAY).gives("");
-    let opened = Site::new().set(10, Web, Setting::Access(Access::Everybody));
+    let opened = Site::new().set(10, Web, Setting::Access(Access::Public));
     opened.clone().intruded(20, ADMIN, WEB_1).gives("");
     opened.clone().amend(|it| it.exit = Some(6)).intruded(20, ADMIN, WEB_1).gives("Private");
 
-    let closed = opened.set(30, Web, Setting::Access(Access::Allowed)).intruded(50, ADMIN, WEB_1);
+    let closed = opened.set(30, Web, Setting::Access(Access::Protected)).intruded(50, ADMIN, WEB_1);
     closed.gives("Private");
     let restore = Action::Restore { saved: 20 * SECOND };
     closed.clone().command(40..41, restore, "restore --replace").gives("Private");

@@ -62,8 +62,13 @@ impl Invocation {
 
 /// The command that puts the policy on the guarded route of `service`.
 pub(crate) fn protect(service: Service) -> Invocation {
-    let command = Invocation::set(service, Setting::Access(Access::Allowed), "service set").with("--add");
+    let command = Invocation::set(service, Setting::Access(Access::Protected), "service set").with("--add");
     command.with(guarded_route(service)).with(format!("--policy={POLICY}"))
+}
+
+/// The command that makes `pay` internal.
+pub(crate) fn make_internal() -> Invocation {
+    Invocation::set(Service::Pay, Setting::Internal(true), "service set").with("--internal")
 }
 
 /// The deploy that precedes the faults, so that every run checks one that no fault can excuse.
@@ -315,10 +320,10 @@ impl Draw {
         let set = |access| Invocation::set(service, Setting::Access(access), "service set");
         let mut command = match (service, self.rng.u8(..4)) {
             (_, 0 | 1) => return self.change(protect(service)),
-            (_, 2) => set(Access::Everybody).with("--add").with(guarded_route(service)),
+            (_, 2) => set(Access::Public).with("--add").with(guarded_route(service)),
             // Without its own route, the path belongs to the public one.
-            (Service::Web, _) => set(Access::Everybody).with(format!("--route={}", Page::Front.address().0)),
-            (Service::Pay, _) => set(Access::Nobody).with("--route=none"),
+            (Service::Web, _) => set(Access::Public).with(format!("--route={}", Page::Front.address().0)),
+            (Service::Pay, _) => set(Access::NoRoute).with("--route=none"),
         };
         if self.rng.bool() {
             command = command.with("--allow-public");

@@ -12,8 +12,8 @@ use super::context::{HTTP_PORT, Site};
 use super::processes::Running;
 use super::{ctl, operator, survey};
 use crate::checker::site::differences;
-use crate::plan::site::{Invocation, POLICY, protect};
-use crate::site_log::{Action, FIRST_VERSION, Host, Page, Placement, Role, Service, Setting};
+use crate::plan::site::{Invocation, POLICY, make_internal, protect};
+use crate::site_log::{Action, FIRST_VERSION, Host, Page, Placement, Role, Service};
 
 /// Longer than the defaults, so that a busy machine causes few elections and idle nodes take little CPU time.
 const NODE_FLAGS: [&str; 4] =
@@ -43,8 +43,8 @@ pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
         (1..=placement.hosts).try_for_each(|host| start_supervisor(site, host, placement))?;
     }
     let web = Invocation::new(Action::Other, "service set", &["web"]).with("--add");
-    let internal = Invocation::set(Service::Pay, Setting::Internal(true), "service set").with("--internal");
-    let routes = [web.with(format!("--route={}", Page::Front.address().0)), protect(Service::Web), internal];
+    let routes =
+        [web.with(format!("--route={}", Page::Front.address().0)), protect(Service::Web), make_internal()];
     let versions =
         Service::ALL.map(|it| Invocation::new(Action::Other, "deploy", &[it.name(), FIRST_VERSION]));
     until_settled(site).await?;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::context::{ADMIN_PORT, Site};
 use super::{ctl, load, operator};
 use crate::checker::site::{differences, may_be_paused, unfounded_problems};
-use crate::plan::site::{Invocation, protect, rollback};
+use crate::plan::site::{Invocation, make_internal, protect, rollback};
 use crate::site_log::{
     Action, BalancerView, Diagnosis, Effect, FIRST_VERSION, Flaw, Host, Process, Role, Service, ServiceView,
     Setting, SiteLog, State, Survey,
@@ -148,8 +148,8 @@ fn may_have_bad_variables(log: &SiteLog, service: Service) -> bool {
     })
 }
 
-/// Does what the manual says after `doctor` has reported a rollback of the registry: protects the routes again, and
-/// clears the alarm. An alarm without that cause stays.
+/// Does what the manual says after `doctor` has reported a rollback of the registry: protects the routes and the internal
+/// service again, and clears the alarm. An alarm without that cause stays.
 async fn acknowledge_rollback(site: &Site<'_>, diagnosis: &Diagnosis) -> anyhow::Result<()> {
     let is_cause = |effect: &Effect| matches!(effect, Effect::Rewind { roles, .. } if roles.iter().any(|it| it.is_node()));
     let has_cause = site.log.with(|log| log.faults.iter().any(|fault| is_cause(&fault.effect)));
@@ -157,6 +157,7 @@ async fn acknowledge_rollback(site: &Site<'_>, diagnosis: &Diagnosis) -> anyhow:
         for command in Service::ALL.map(protect) {
             ctl::invoke(site, &command).await?;
         }
+        ctl::invoke(site, &make_internal()).await?;
         ctl::invoke(site, &Invocation::new(Action::Other, "cluster clear-alarm", &[])).await?;
     }
     Ok(())

@@ -8,6 +8,7 @@ mod saved_keys;
 
 use std::time::Duration;
 
+use flux_records::history::{KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX};
 use registry_catalog::{
     Catalog, Command, Effect, LEVEL_4, LEVEL_5, Outcome, Refusal, Role, ServiceName,
     barriers::{ParticipantReport, TableBarrier, TableVerdict},
@@ -115,8 +116,13 @@ impl Registry {
     fn may_see_problem(&self, table: Table, key: &str) -> bool {
         let identity = self.identity();
         let is_own_host = || !key.contains('.') || identity.grants().allows_route(Some(key));
+        let may_read =
+            |service| ServiceName::new(service).is_ok_and(|name| identity.allows(Role::Read, &name));
+        let kept =
+            || key.strip_prefix(KEPT_ROUTES_NOTICE_PREFIX).or(key.strip_prefix(KEPT_INTERNAL_NOTICE_PREFIX));
         identity.allows_all(Role::Read)
             || self.may_read_row(table, key)
+            || (table == Table::HISTORY_NOTES && kept().is_some_and(may_read))
             || (table == Table::Certificates && is_own_host())
     }
 

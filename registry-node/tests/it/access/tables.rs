@@ -1,5 +1,6 @@
 //! Who may read and write the rows of tables.
 
+use flux::tables::{Problem, ProblemKind, Table};
 use serde_json::json;
 
 use super::{ROOT, Secured, assert_denied};
@@ -68,4 +69,30 @@ async fn placements_need_read_and_the_output_of_a_deploy_needs_deploy() {
     let log = || std::fs::read_to_string(secured.file("audit.log")).expect("readable");
     super::eventually("the placement is in the audit log", async || log().contains("set_placement")).await;
     assert!(!log().contains("KeyError"), "{}", log());
+}
+
+/// `service set --wait` reads these notices, and would otherwise report a setting as applied.
+#[tokio::test]
+async fn reader_of_a_service_sees_what_a_balancer_keeps_for_it() {
+    let secured = Secured::start(1, &[]).await;
+    let client =
+        |token: &str| flux::Client::builder([&secured.leader.base]).token(token).build().expect("a client");
+    let (balancer, web) =
+        (client(ROOT).participate("edge", None), client(&secured.token("web", &["read:web"]).await));
+    balancer.report(|report| {
+        report.support("internal");
+        for key in ["kept-internal/web", "kept-routes/pay", "kept-routes/web"] {
+            let notice = Problem { kind: ProblemKind::Notice, reason: "lost".to_owned() };
+            report.set_problem(Table::HISTORY_NOTES, key, Some(notice));
+        }
+    });
+    super::eventually("the reader sees the notices of its service", async || {
+        let reports = web.reports(Some(Table::HISTORY_NOTES), "").await.expect("a list");
+        reports
+            .iter()
+            .flat_map(|it| &it.problems)
+            .map(|it| &*it.key)
+            .eq(["kept-internal/web", "kept-routes/web"])
+    })
+    .await;
 }

@@ -2,7 +2,9 @@
 
 use flux_client::Client;
 use flux_client::tables::Table;
-use flux_records::history::{KEPT_ROUTES_NOTICE_PREFIX, OTHER_CLUSTER_NOTICE_PREFIX};
+use flux_records::history::{
+    KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX, OTHER_CLUSTER_NOTICE_PREFIX,
+};
 
 use super::checks::{Finding, Observations, Severity};
 
@@ -56,8 +58,26 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
                          of {service}, the balancer serves the registry's"
                     ),
                 });
+            } else if let Some(service) = notice.key.strip_prefix(KEPT_INTERNAL_NOTICE_PREFIX)
+                && lacks_internal(client, service).await
+            {
+                findings.push(Finding {
+                    check: "rollback",
+                    severity: Severity::Problem,
+                    message: format!("the balancer {name} keeps {service} internal, but the registry lacks that setting"),
+                    remedy: format!(
+                        "run `registryctl service set {service} --internal --wait`, and then `--internal=false` if the \
+                         service should be public"
+                    ),
+                });
             }
         }
     }
     findings
+}
+
+/// A balancer may also keep a service internal for an instance's old mark, although the setting is stored again.
+async fn lacks_internal(client: &Client, service: &str) -> bool {
+    let settings = Box::pin(client.settings()).await;
+    settings.is_ok_and(|settings| !settings.value.services.get(service).is_some_and(|of| of.internal))
 }
