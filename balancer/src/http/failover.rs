@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use super::context::RequestContext;
+use super::deploy;
 use super::select::UpstreamSelector;
 use crate::clock;
 use crate::net::deadline::Deadline;
@@ -46,7 +47,7 @@ impl Failover {
     }
 }
 
-/// Whether the route has a healthy endpoint with a free slot, other than the current one and those in `tried`.
+/// Whether a retry could use a healthy endpoint with a free slot, other than the current one and those in `tried`.
 fn has_healthy_endpoint(context: &RequestContext, tried: &[u64]) -> bool {
     let (route, latest) = (context.route(), context.worker.table.latest());
     let current = context.metrics.endpoint().map(|endpoint| endpoint.key);
@@ -57,6 +58,9 @@ fn has_healthy_endpoint(context: &RequestContext, tried: &[u64]) -> bool {
             && endpoint.has_room(route.load_balancing.requests_max)
     };
     route.targets(context.target_draw).any(|target| {
-        context.local.table.pool(target.selector, &latest.table).entries().iter().any(is_available)
+        let pool = context.local.table.pool(target.selector, &latest.table);
+        pool.entries()
+            .iter()
+            .any(|entry| is_available(entry) && !deploy::is_off_limits(pool, &entry.endpoint))
     })
 }

@@ -1,10 +1,13 @@
 //! The balancer's part in a deploy: the trial, repetition on the old version, pinning, and the counts that it reports.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use http::Method;
 use serde_json::{Value, json};
 
+use crate::backend::Backend;
 use crate::balancer::{Balancer, eventually};
 use crate::client::{self, TestResponse};
 use crate::registry::Registry;
@@ -404,4 +407,28 @@ async fn a_tcp_listener_with_a_tag_follows_the_shares() {
         system.enter(phase, share, false).await;
         assert_eq!(system.at_new(Method::GET, "/", &[], "").await, expected, "{phase}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_does_not_leave_a_failing_instance_for_one_on_standby() {
+    let registry = pauses::registry().await;
+    let settings = json!({"service": "web", "traffic": {"v1": 0, "v2": 100}, "standbyVersion": "v1"});
+    let revision = registry.deploys().set_deploy(settings);
+    let (old, new) = (Backend::start("v1"), Backend::start("v2"));
+    for (version, backend) in [("v1", &old), ("v2", &new)] {
+        registry.register_as(version, &backend.url(), &json!({"version": version}));
+    }
+    let lb = Balancer::spawn(&[], &config(&registry, "healthCheckInterval: 100ms\n")).await;
+    eventually("standby", async || registry.deploys().roster().settings_revision == revision).await;
+    lb.wait_for_rotation(&["v2"]).await;
+    lb.wait_for_check("v1").await;
+    let running = tokio::spawn(client::get(lb.http, "/held"));
+    eventually("the request arrives", async || new.requests() == 1).await;
+    new.seen.sick.store(true, Ordering::SeqCst);
+    eventually("the check fails", async || lb.endpoint("v2", "state").await != "up").await;
+    // The request would move after a second.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    new.release();
+    let response = running.await.unwrap().unwrap();
+    assert_eq!((response.status, response.text()), (200, "v2".to_owned()));
 }
