@@ -209,7 +209,12 @@ impl Failure<'_> {
         let known =
             caught_up(self.log, &[self.balancer(), Role::Services(copy.host)], restartable, REPLACEMENT);
         let is_replacement = |(response, it): (&Request, &Process)| {
-            it.host == copy.host && it.started > crashed && response.during.end < self.request.during.start
+            // On the same port, the crashed copy's record may reach it before it has registered.
+            let is_known = it.port != copy.port || response.during.start > it.started + SLACK;
+            it.host == copy.host
+                && it.started > crashed
+                && is_known
+                && response.during.end < self.request.during.start
         };
         overlap(&(crashed..known), &self.request.during)
             && !self.responses().any(is_replacement)
