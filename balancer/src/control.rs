@@ -436,7 +436,8 @@ impl Control {
         match update.position.table {
             Routes => self.apply_routes(update, now),
             Pauses => {
-                if self.pauses.apply(update, &mut self.state, &mut self.tables) {
+                let history_lost = self.participant.has_lost_history(Feed::Table(Pauses));
+                if self.pauses.apply(update, history_lost, &mut self.state, &mut self.tables) {
                     self.save_before_acknowledging(now);
                 }
             }
@@ -495,6 +496,7 @@ impl Control {
         self.check_route_timers(now);
         self.announce_catalog(now);
         self.state.tick(now);
+        self.pauses.review_lost(&mut self.state, now);
         // The tick may have removed instances with tags.
         self.merge_routes(now);
         let orders = self.state.due(now, PROBES_MAX.saturating_sub(self.probes.len()));

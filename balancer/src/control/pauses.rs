@@ -18,6 +18,9 @@ use crate::pause::Mode;
 /// How often the requests of a service are counted until none is left.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(25);
 
+/// The longest that a pause outlasts a rollback of the registry, while its service has no healthy instance.
+const LOST_PAUSE_MAX: Duration = Duration::from_secs(60);
+
 /// The rows of the table as JSON text, by service.
 pub type Rows = BTreeMap<String, String>;
 
@@ -27,6 +30,8 @@ pub struct PauseTracker {
     rows: Rows,
     /// The services that may still have requests from before their last change.
     busy: BTreeSet<String>,
+    /// The pauses that the registry has lost, each with its latest end. Their services may be between two copies.
+    lost: BTreeMap<String, Instant>,
     /// Whether the registry has sent the table.
     pub has_arrived: bool,
 }
@@ -45,8 +50,15 @@ impl PauseTracker {
         self.rows = rows;
     }
 
-    /// Applies an update from the registry. Returns whether a row has changed.
-    pub fn apply(&mut self, update: TableUpdate, state: &mut State, tables: &mut Tables) -> bool {
+    /// Applies an update from the registry. Returns whether a row has changed. With `history_lost`, the registry
+    /// lacks the history of the present rows.
+    pub fn apply(
+        &mut self,
+        update: TableUpdate,
+        history_lost: bool,
+        state: &mut State,
+        tables: &mut Tables,
+    ) -> bool {
         self.has_arrived = true;
         let mut changes = update.rows;
         if update.reset {
@@ -61,9 +73,19 @@ impl PauseTracker {
                 continue;
             }
             has_changed = true;
-            let mode = row.as_deref().map(|row| mode(&service, row));
-            info!(service, "{}", mode.as_ref().map_or("resumed".to_owned(), Mode::to_string));
-            state.set_pause(&service, mode);
+            let was_paused = || matches!(mode(&service, &self.rows[&service]), Mode::Paused { .. });
+            if update.reset && history_lost && row.is_none() && was_paused() {
+                warn!(
+                    service,
+                    "the registry has lost the pause; it ends once the service has a healthy instance"
+                );
+                self.lost.insert(service.clone(), Instant::now() + LOST_PAUSE_MAX);
+            } else {
+                let mode = row.as_deref().map(|row| mode(&service, row));
+                info!(service, "{}", mode.as_ref().map_or("resumed".to_owned(), Mode::to_string));
+                state.set_pause(&service, mode);
+                self.lost.remove(&service);
+            }
             if let Some(row) = row {
                 self.busy.insert(service.clone());
                 self.rows.insert(service, row);
@@ -74,6 +96,18 @@ impl PauseTracker {
             }
         }
         has_changed
+    }
+
+    /// Ends the lost pauses that are no longer needed, or have lasted long enough.
+    pub fn review_lost(&mut self, state: &mut State, now: Instant) {
+        self.lost.retain(|service, end| {
+            let lasts = now < *end && !state.has_healthy_endpoint(service);
+            if !lasts {
+                info!(service, "resumed");
+                state.set_pause(service, None);
+            }
+            lasts
+        });
     }
 
     /// Reports the requests that are still in flight. The workers must have the table of `state`.

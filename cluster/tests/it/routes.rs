@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, File},
+    path::PathBuf,
     process::Stdio,
 };
 
@@ -171,6 +172,47 @@ fn run_prints_its_address_and_tags_are_listed_with_their_reasons() {
     });
 }
 
+fn node_data(cluster: &Cluster) -> PathBuf {
+    cluster.spec("node-1").expect("a node").dir.join("data")
+}
+
+async fn copy_node_data(cluster: &Cluster) {
+    cluster.pause("node-1").await.expect("the node runs");
+    testkit::copy_tree(&node_data(cluster), &cluster.dir().join("old"), &|bytes| bytes);
+    cluster.resume("node-1").await.expect("the node runs");
+}
+
+/// Restarts the node from the last copy of its data.
+async fn roll_node_back(cluster: &Cluster) {
+    cluster.kill("node-1").await.expect("the node runs");
+    let (dir, old) = (node_data(cluster), cluster.dir().join("old"));
+    fs::remove_dir_all(&dir).and_then(|()| fs::rename(&old, &dir)).expect("the directory is writable");
+    start(cluster, "node-1").await;
+}
+
+async fn start(cluster: &Cluster, name: &str) {
+    cluster.start(name).await.expect("the process starts");
+    cluster.wait_ready_of(&[name]).await.expect("the process is ready");
+}
+
+/// The old copy of a `--stop-first` deploy has stopped, and the registry then loses the deploy.
+#[test]
+fn lost_pause_lasts_until_the_service_has_a_healthy_instance() {
+    with_cluster(Options { balancers: 1, ..with_routes("routes_lost_pause") }, async |cluster| {
+        copy_node_data(cluster).await;
+        expect(cluster, "service pause hello --max-hold 1m --wait", 0, "").await;
+        cluster.stop("backend-1").await.expect("the backend stops");
+        let repair = async {
+            roll_node_back(cluster).await;
+            // This confirms that the balancer follows the restored pauses.
+            expect(cluster, "service set other --route other.test", 0, "").await;
+            expect(cluster, "service pause other --wait", 0, "").await;
+            start(cluster, "backend-1").await;
+        };
+        assert_eq!(tokio::join!(statuses(cluster, "hello.example/"), repair).0, [200]);
+    });
+}
+
 /// One balancer runs through the rollback, and the other restarts from its cache.
 #[test]
 fn rollback_of_the_registry_publishes_nothing_that_was_private() {
@@ -186,22 +228,14 @@ fn rollback_of_the_registry_publishes_nothing_that_was_private() {
             async || [statuses(cluster, "shop.test/").await, statuses(cluster, "all.test/").await].concat();
         set("--route shop.test").await;
         assert_eq!(both().await, [200; 4]);
-        let (dir, old) =
-            (cluster.spec("node-1").expect("a node").dir.join("data"), cluster.dir().join("old"));
-        cluster.pause("node-1").await.expect("the node runs");
-        testkit::copy_tree(&dir, &old, &|bytes| bytes);
-        cluster.resume("node-1").await.expect("the node runs");
+        copy_node_data(cluster).await;
         set("--route shop.test --policy office").await;
         set("--internal").await;
         assert_eq!(both().await, [403, 403, 503, 503]);
 
         cluster.stop("lb-2").await.expect("the balancer stops");
-        cluster.kill("node-1").await.expect("the node runs");
-        fs::remove_dir_all(&dir).and_then(|()| fs::rename(&old, &dir)).expect("the directory is writable");
-        for name in ["node-1", "lb-2"] {
-            cluster.start(name).await.expect("the process starts");
-            cluster.wait_ready_of(&[name]).await.expect("the process is ready");
-        }
+        roll_node_back(cluster).await;
+        start(cluster, "lb-2").await;
         let is_reported = async || {
             let found = String::from_utf8(registryctl(cluster, "doctor").output().await.ok()?.stdout).ok()?;
             let kept = ["keeps its own routes of hello", "keeps hello internal"];

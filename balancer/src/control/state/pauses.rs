@@ -23,6 +23,11 @@ impl State {
         self.pools.pauses().contains_key(service)
     }
 
+    /// Whether an endpoint of `service` has passed its last check, and is in service.
+    pub fn has_healthy_endpoint(&self, service: &str) -> bool {
+        self.endpoints.matching(&Selector::of(service)).any(|member| member.is_up())
+    }
+
     /// Marks the endpoints of a paused `service`, and counts its requests, also at instances that have left the catalog.
     /// Call it after [`State::take_obstacles`], which closes those.
     pub fn enforce_pause(&self, service: &str) -> u32 {
