@@ -82,14 +82,14 @@ impl Failure<'_> {
     }
 
     fn expected(&self) -> Option<Expected> {
-        // The queue that `init` configures refuses a request after a second.
+        // The queue that `init` configures refuses a request after a second, or at once if it is full.
         let recently = self.request.during.start.saturating_sub(SLACK)..self.request.during.end;
         let view = View { during: recently.clone(), ..self.view() };
         let was_held = view.states().values.iter().any(|state| matches!(state, State::Paused { .. }))
             || self.is_held_by_deploy(&recently);
         let has_limit = view.limits().values.iter().any(|limit| *limit > 0);
-        let has_queued = self.request.status == Some(503) && self.waited() >= SECOND;
-        (was_held && has_limit && has_queued).then_some(Expected::HeldRequestsOverflow)
+        let is_at_limit = self.request.status == Some(503) && self.request.error.contains("request limit");
+        (was_held && has_limit && is_at_limit).then_some(Expected::HeldRequestsOverflow)
     }
 
     fn balancer(&self) -> Role {

@@ -281,8 +281,10 @@ fn pause_excuses_only_requests_that_waited_for_its_limit() {
     paused(Site::new()).failed(29).lasting(2).gives("Served");
     paused(Site::new()).failed(35).lasting(3).gives("Served");
     let limited = Site::new().set(10, Web, Setting::Limit(1));
-    paused(limited.clone()).failed(29).lasting(2).gives_known("HeldRequestsOverflow", "Served");
-    limited.failed(29).lasting(2).gives("Served");
+    let busy = |it: &mut Request| it.error = "All backends are at their request limit".to_owned();
+    paused(limited.clone()).failed(29).such_that(busy).gives_known("HeldRequestsOverflow", "Served");
+    paused(limited.clone()).failed(29).lasting(2).gives("Served");
+    limited.failed(29).such_that(busy).gives("Served");
 }
 
 #[test]
