@@ -29,7 +29,7 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::VersionOnlyInDeploy => 500,
         Bug::KeptCopyStopped | Bug::LostBalancerIgnored => 500,
         Bug::ElectionWithoutPreVote | Bug::LongLeaderLease | Bug::NoEarlyElection => 100,
-        Bug::DrainSkipsSilent => 200,
+        Bug::DrainSkipsSilent => 500,
         Bug::KeyWatchSkipsDeletes | Bug::FenceRestarts => 50,
         Bug::StaleKeyRead | Bug::KeysNotLoaded => 200,
         Bug::LostPositionResumes | Bug::LostAckCounts | Bug::RollbackKeepsFences => 50,
