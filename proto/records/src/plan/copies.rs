@@ -18,6 +18,9 @@ pub(super) struct Goal {
 
 impl Plan {
     pub(super) fn reconcile(&mut self, now: Instant) {
+        if self.awaits_changeover() {
+            return;
+        }
         self.choose_candidate();
         let new = self.replacement_goal().or_else(|| self.candidate_goal());
         let stops_old = self.orders.stops_old || new.as_ref().is_some_and(|goal| goal.stops_first);
@@ -85,8 +88,8 @@ impl Plan {
 
     /// Stops the copies that neither belong to the releases in `kept` nor stand in for them.
     fn stop_others(&mut self, kept: [Option<u64>; 2], stops_old: bool) {
-        let is_loaded = |id| matches!(self.releases[&id].load, Load::Done { .. });
-        let makes_room = stops_old || self.profile().stop_first && self.wanted.is_some_and(is_loaded);
+        let makes_room =
+            stops_old || self.profile().stop_first && self.wanted.is_some_and(|id| self.is_loaded(id));
         let is_serving = self.serving().is_some();
         for at in 0..self.copies.len() {
             let copy = &self.copies[at];
@@ -156,6 +159,10 @@ impl Plan {
         let (version, work) = (found.version.clone(), Work::Load(found.cause));
         self.actions.push(Action::Work { release, version, work });
         false
+    }
+
+    pub(super) fn is_loaded(&self, release: u64) -> bool {
+        matches!(self.releases[&release].load, Load::Done { .. })
     }
 
     /// Takes the release that an earlier step of this deploy has loaded, or adds a new one.

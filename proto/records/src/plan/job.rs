@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use super::copies::Goal;
-use super::{Action, Cause, Comparison, Failure, Load, Plan, Role, Settings, Work};
+use super::{Action, Cause, Comparison, Failure, Load, Plan, Replica, Role, Settings, Work};
 use crate::follow::{Checks, Task, TaskKind, TaskReport, TaskState};
 
 /// How long the old copies wait for the balancers to hold the requests. They then stop anyway, after a drain.
 const PAUSE_WAIT: Duration = Duration::from_secs(20);
 
-/// How long the requests stay held while the old release starts again.
+/// How long the requests stay held while the wanted release starts again.
 const RESTORE_WAIT: Duration = Duration::from_secs(60);
 
 pub(super) struct Job {
@@ -36,6 +36,8 @@ enum Origin {
     Reload,
     FirstStart,
     Deploy,
+    /// The wanted release has changed outside a deploy, and cannot run beside the copies that serve.
+    Changeover,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,7 +55,7 @@ enum Step {
     Try,
     /// Make it the wanted one.
     Commit,
-    /// Wait for the old copies that were stopped in vain.
+    /// Wait until the wanted release serves again.
     Restore,
     /// Wait until the copies that have lost have ended, or are kept.
     Settle,
@@ -170,6 +172,35 @@ impl Plan {
         self.begin(origin, release, steps, self.settings.clone(), self.comparison());
     }
 
+    /// Has the requests held before copies make room for the wanted release, if no deploy or job does that. This happens
+    /// after a rollback of the registry, and on a host that has missed a deploy. Returns whether the copies must wait.
+    pub(super) fn awaits_changeover(&mut self) -> bool {
+        if let Some(job) = &self.job {
+            return job.origin == Origin::Changeover && job.is_at(Step::Pause);
+        }
+        let Some(release) = self.wanted.filter(|_| self.serving().is_none()) else { return false };
+        let deploy_id = self.assignment.deploy_id;
+        let makes_room = match self.orders.stops_old {
+            true => deploy_id == 0,
+            false => self.profile().stop_first && self.is_loaded(release),
+        };
+        // The running deploy has its own pause for its candidate.
+        let is_candidate =
+            |copy: &Replica| copy.is_on_trial && self.releases[&copy.release].needed_in == Some(deploy_id);
+        let is_due = makes_room
+            && self.copies.iter().any(|it| it.release != release && it.is_healthy() && !is_candidate(it));
+        if is_due {
+            self.begin(
+                Origin::Changeover,
+                release,
+                vec![Step::Pause, Step::Restore],
+                self.settings.clone(),
+                None,
+            );
+        }
+        is_due
+    }
+
     fn begin(
         &mut self,
         origin: Origin,
@@ -187,7 +218,8 @@ impl Plan {
             comparison,
             steps: steps.into(),
             is_working: false,
-            ignores_lost: origin == Origin::Reload && std::mem::take(&mut self.ignores_lost),
+            ignores_lost: origin == Origin::Changeover
+                || origin == Origin::Reload && std::mem::take(&mut self.ignores_lost),
             outcome: (TaskState::Done, String::new()),
         });
     }
@@ -211,8 +243,8 @@ impl Plan {
                     self.actions.push(Action::Reloaded(Err(why)))
                 }
                 (Origin::Reload, ..) => self.actions.push(Action::Reloaded(Ok(()))),
+                (Origin::Changeover, ..) | (_, _, None) => {}
                 (_, outcome, Some(task)) => (task.state, task.detail) = outcome,
-                (_, _, None) => {}
             }
             return true;
         };
@@ -309,7 +341,7 @@ impl Plan {
         job.fail(&failure.detail);
         let origin = job.origin;
         match origin {
-            Origin::Reload => {}
+            Origin::Reload | Origin::Changeover => {}
             // Another host has run the command meanwhile.
             Origin::FirstStart if !self.is_delayed() => {}
             Origin::Deploy => self.output = failure.output,

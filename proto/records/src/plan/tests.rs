@@ -330,3 +330,22 @@ fn older_registry_cannot_deploy_past_the_command() {
     host.plan.assign(&Assignment { candidate: Some("v2".into()), deploy_id: 7, ..Assignment::default() });
     assert_eq!([host.act(), host.states()], ["", "v1 Ready, v2 Failed"]);
 }
+
+#[test]
+fn requests_are_held_before_copies_make_room_outside_a_deploy() {
+    let granted = |stops_old| Orders { may_stop: true, stops_old, ..Orders::default() };
+    // Without the flag, the registry orders the stop.
+    for has_flag in [true, false] {
+        let mut host = Host::serving(|it| it.profile.stop_first = has_flag);
+        assert_eq!(host.order("v0", None, 0, Orders { stops_old: !has_flag, ..Orders::default() }), "");
+        assert!(host.plan.report().wants_pause);
+        assert_eq!(host.order("v0", None, 0, granted(!has_flag)), "force 1");
+        assert_eq!(host.end(1) + &host.order("v0", None, 0, granted(false)), "first 2 v0");
+        assert!(host.plan.report().wants_pause);
+        host.ready(2);
+        assert!(!host.plan.report().wants_pause && host.task().is_none());
+    }
+    let mut host = Host::serving(|it| it.profile.stop_first = true);
+    assert_eq!(host.assign("v0", None, 0), "");
+    assert_eq!(host.wait(Duration::from_secs(20)), "force 1");
+}
