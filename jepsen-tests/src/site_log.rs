@@ -215,6 +215,7 @@ pub(crate) struct Instance {
     pub host: Host,
     pub port: u16,
     pub is_up: bool,
+    pub is_in_maintenance: bool,
 }
 
 /// A balancer's own list of instances.

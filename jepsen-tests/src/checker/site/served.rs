@@ -208,17 +208,18 @@ impl Failure<'_> {
         }
         let known =
             caught_up(self.log, &[self.balancer(), Role::Services(copy.host)], restartable, REPLACEMENT);
+        // On the same port, the crashed copy's record can reach the replacement before its registration and its first check.
+        let is_known = |it: &Process, at: u64| it.port != copy.port || at > it.started + SLACK;
         let is_replacement = |(response, it): (&Request, &Process)| {
-            // On the same port, the crashed copy's record may reach it before it has registered.
-            let is_known = it.port != copy.port || response.during.start > it.started + SLACK;
+            let Range { start, end } = response.during;
             it.host == copy.host
                 && it.started > crashed
-                && is_known
-                && response.during.end < self.request.during.start
+                && is_known(it, start)
+                && end < self.request.during.start
         };
         overlap(&(crashed..known), &self.request.during)
             && !self.responses().any(is_replacement)
-            && !self.has_in_rotation(|_| true)
+            && !self.has_in_rotation(|it| is_known(it, self.request.during.start))
     }
 }
 

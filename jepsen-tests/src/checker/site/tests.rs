@@ -173,6 +173,7 @@ impl Site {
             host: it.host,
             port: it.port,
             is_up: true,
+            is_in_maintenance: false,
         };
         let instances: Vec<Instance> = self.0.copies[..=PAY].iter().map(instance).collect();
         let known: Vec<(String, bool)> = instances.iter().map(|it| (it.id.clone(), true)).collect();

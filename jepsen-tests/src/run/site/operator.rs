@@ -122,6 +122,7 @@ pub(super) async fn instances(site: &Site<'_>) -> anyhow::Result<Vec<Instance>> 
             host: (1..=site.layout.hosts).find(is_at)?,
             port: record["port"].as_u64()?.try_into().ok()?,
             is_up: record["status"] == "up",
+            is_in_maintenance: record["status"] == "maintenance",
         })
     };
     Ok(records.iter().filter_map(instance).collect())
@@ -151,7 +152,7 @@ async fn drain(site: &Site<'_>, service: Service, host: Host, command: &Invocati
 }
 
 /// Sets the newest instances on `host` to up, because a copy inherits the status of the one that it replaces. Older
-/// instances may be draining for a deploy. Returns whether there was anything to do.
+/// instances may be draining for a deploy, so only their maintenance ends. Returns whether there was anything to do.
 pub(super) async fn up(
     site: &Site<'_>,
     service: Service,
@@ -160,8 +161,9 @@ pub(super) async fn up(
 ) -> anyhow::Result<bool> {
     let was_drained = site.log.with(|log| may_be_drained(log, service, host, site.log.now()));
     let newest = instances.iter().rev().filter(|it| (it.service, it.host) == (service, host));
-    let drained: Vec<&Instance> =
-        newest.take(site.layout.placement(service).copies).filter(|it| was_drained && !it.is_up).collect();
+    let copies = site.layout.placement(service).copies;
+    let own = newest.enumerate().filter(|(age, it)| *age < copies || it.is_in_maintenance);
+    let drained: Vec<&Instance> = own.map(|(_, it)| it).filter(|it| was_drained && !it.is_up).collect();
     for instance in &drained {
         ctl::invoke(site, &set_status(instance, true, &Invocation::new(Action::Other, "up", &[]))).await?;
     }
