@@ -172,6 +172,22 @@ fn run_prints_its_address_and_tags_are_listed_with_their_reasons() {
     });
 }
 
+#[test]
+fn protection_is_not_confirmed_while_a_balancer_is_lost() {
+    let mut options = with_routes("routes_lost_balancer");
+    options.node_args.extend(["--participant-lost-ms".to_owned(), "3000".to_owned()]);
+    let config = format!("{CONFIG}policies: {{ office: {{ allow: [192.0.2.0/24] }} }}\n");
+    fs::write(&options.balancer_args[1], config).expect("the directory is writable");
+    with_cluster(options, async |cluster| {
+        cluster.pause("lb-2").await.expect("the balancer runs");
+        expect(cluster, "service set hello --route shop.test --wait", 0, "did not wait for lb-2").await;
+        for flags in ["--route shop.test --policy office", "--internal"] {
+            expect(cluster, &format!("service set hello {flags} --wait"), 4, "let everyone in: lb-2").await;
+        }
+        cluster.resume("lb-2").await.expect("the balancer is paused");
+    });
+}
+
 fn node_data(cluster: &Cluster) -> PathBuf {
     cluster.spec("node-1").expect("a node").dir.join("data")
 }

@@ -197,6 +197,9 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
     if let Some(report) = &report {
         let failure = format!("the settings of {service} are stored, but not applied everywhere");
         barriers::require_confirmed(session, &failure, *deadline, report)?;
+        if what.internal == Some(true) {
+            require_none_lost(report, &format!("{service} is recorded as internal"))?;
+        }
         if what.internal == Some(false) {
             let hint = format!(
                 "run `registryctl service set {service} --internal --wait`, and then repeat this command"
@@ -207,6 +210,9 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         session.log(&format!("the settings are applied: {report}"));
     }
     if let Some((new, outcome)) = &served {
+        if new.has_policy && outcome.failed.is_empty() {
+            require_none_lost(&outcome.report, &format!("the routes of {service} are stored"))?;
+        }
         new.require_served(session, *deadline, outcome)?;
         let hint =
             "the balancers serve the registry's routes after their next change, so add the policy again"
@@ -215,6 +221,19 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await?;
     }
     Ok(())
+}
+
+/// Fails if a barrier has not waited for a balancer, which may therefore serve what the `stored` change protects.
+fn require_none_lost(report: &BarrierReport, stored: &str) -> Result<(), CliError> {
+    let names = Vec::from_iter(report.lost.iter().map(|it| it.name.as_str()));
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::TimedOut {
+        what: format!("{stored}, but these balancers are lost, and may still let everyone in: {}", names.join(", ")),
+        hint: "a balancer applies the change once it reaches the registry; if it is gone, run `registryctl balancers remove NAME`"
+            .to_owned(),
+    })
 }
 
 /// Fails if a balancer reports under `prefix` that it keeps `what` for the service.

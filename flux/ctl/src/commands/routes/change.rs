@@ -58,6 +58,8 @@ pub(crate) struct Change<'a> {
     /// Whether the user may have expected the other routes to stay.
     suggests_add: bool,
     allow_public: bool,
+    /// Whether one of them has a policy.
+    pub(crate) has_policy: bool,
     /// The hosts that they name.
     pub(crate) hosts: BTreeSet<String>,
 }
@@ -111,9 +113,14 @@ impl ChangeFlags {
             only_adds: others.is_none(),
             suggests_add,
             allow_public: self.allow_public,
+            has_policy: routes.iter().any(has_policy),
             hosts,
         }))
     }
+}
+
+fn has_policy(route: &StoredRoute) -> bool {
+    serde_json::from_str::<serde_json::Value>(route.json()).is_ok_and(|route| !route["policy"].is_null())
 }
 
 /// Returns the service's other routes if `given` changes a stored one, which only a replacement of all routes can do.
