@@ -204,6 +204,10 @@ fn backup_rebuilds_the_host_and_the_registry() {
             command.arg("--restore").arg(fixture("789f6c7").join("backup-1.tar.age"));
             Outcome::of(command.arg("--backup-key").arg(old.path("etc/flux/registry/backup.key"))).await.ok()
         };
+        let mut inspect = new.command("snapshot inspect");
+        Outcome::of(inspect.arg(fixture("789f6c7").join("backup-1.tar.age")))
+            .await
+            .fails(6, "encrypted backup of a host");
         // With `--root`, the second call fills the registry.
         restore(&new).await;
         new.start_node();

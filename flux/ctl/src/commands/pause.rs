@@ -10,7 +10,7 @@ use proto::registry::v1 as wire;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::commands::barriers;
+use crate::commands::{barriers, expired};
 use crate::console::printable;
 use crate::instance_flags::Reason;
 use crate::output::line;
@@ -180,7 +180,10 @@ async fn await_deploy(
 async fn require_known(session: &Session<'_>, service: &str) -> Result<(), CliError> {
     let failed = |error| CliError::call(format!("cannot read {service:?}"), error);
     let has_instances = !session.client.list(Some(service)).await.map_err(failed)?.value.is_empty();
-    if has_instances || read(session, service).await.map_err(failed)?.is_some() {
+    if has_instances
+        || read(session, service).await.map_err(failed)?.is_some()
+        || !expired::read(&session.client, Some(service)).await.is_empty()
+    {
         return Ok(());
     }
     let routes = session.client.read_table(Table::Routes, &format!("{service}\t")).await;

@@ -52,6 +52,9 @@ fn expired_instances_serve_until_an_operator_ends_that() {
         let endpoints = get_json(&format!("{admin}/v1/endpoints")).await.expect("the balancer runs");
         assert_eq!(endpoints["endpoints"][0]["expired"], true);
         assert_eq!(metric(&admin, "balancer_expired_endpoints").await, 2.0);
+        for command in ["pause", "resume"] {
+            site.expect(0, &format!("service {command} web --wait")).await;
+        }
         traffic.finish_without_failures(&["good1"]).await;
 
         cluster.stop("lb-1").await.expect("it is running");

@@ -54,8 +54,8 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
                          policy and may have been rolled back"
                     ),
                     remedy: format!(
-                        "add the protected routes again with `registryctl routes add`; after any change of the routes \
-                         of {service}, the balancer serves the registry's"
+                        "add the protected routes again with `registryctl service set {service} --add --route ROUTE --policy NAME`; \
+                         after any change of the routes of {service}, the balancer serves the registry's"
                     ),
                 });
             } else if let Some(service) = notice.key.strip_prefix(KEPT_INTERNAL_NOTICE_PREFIX)

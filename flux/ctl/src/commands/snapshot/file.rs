@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Seek, Write};
 use std::iter;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use flux_client::tables::Table;
@@ -32,6 +33,12 @@ impl BackupFile {
     pub async fn open(path: &Path) -> Result<BackupFile, CliError> {
         let (path, name) = (path.to_owned(), path.display().to_string());
         blocking(move || match flux_input::file::open(&path) {
+            Ok(input) if is_host_backup(&input) => Err(CliError::Refused {
+                what: format!("{name} is the encrypted backup of a host, not a snapshot"),
+                hint: "unpack its registry.snapshot with `age -d -i backup.key FILE | tar -x registry.snapshot`; Debian's \
+                       package `age` has that program"
+                    .to_owned(),
+            }),
             Ok(input) => BackupFile::verify(&name, input),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(CliError::NotFound {
                 what: format!("{name}: {error}"),
@@ -131,6 +138,13 @@ impl Read for Tee {
         self.copy.write_all(&buffer[..count]).map_err(spool_error)?;
         Ok(count)
     }
+}
+
+/// Returns false for a pipe, which cannot be read at an offset.
+fn is_host_backup(file: &std::fs::File) -> bool {
+    const SIGNATURE: &[u8] = b"age-encryption.org/";
+    let mut start = [0; SIGNATURE.len()];
+    file.read_exact_at(&mut start, 0).is_ok() && start == SIGNATURE
 }
 
 fn unusable(name: &str, error: backup::Error) -> CliError {
