@@ -55,7 +55,10 @@ impl Plan {
             return;
         }
         let is_wanted = self.version() == version;
-        let remaining = self.remaining(&version).filter(|_| self.orders.is_rollback || is_wanted);
+        // A registry that was rolled back may repeat the deploy that has started these copies.
+        let is_repeated = |id: &u64| self.releases[id].needed_in == Some(self.assignment.deploy_id);
+        let remaining =
+            self.remaining(&version).filter(|id| self.orders.is_rollback || is_wanted || is_repeated(id));
         let release = remaining.unwrap_or_else(|| self.release_for_deploy(&version));
         if is_wanted {
             self.want(release);

@@ -349,3 +349,12 @@ fn requests_are_held_before_copies_make_room_outside_a_deploy() {
     assert_eq!(host.assign("v0", None, 0), "");
     assert_eq!(host.wait(Duration::from_secs(20)), "force 1");
 }
+
+#[test]
+fn deploy_that_the_registry_repeats_keeps_its_copies() {
+    let mut host = Host::deploying();
+    assert_eq!(host.assign("v2", None, 7) + &host.end(1) + &host.assign("v2", None, 0), "stop 1");
+    assert_eq!(host.order("v1", Some("v2"), 7, Orders { stops_old: true, ..Orders::default() }), "");
+    assert_eq!(host.assign("v2", None, 7), "");
+    assert_eq!(host.plan.serving(), Some("v2"));
+}
