@@ -162,9 +162,11 @@ impl Failure<'_> {
         with_copy.filter(|(_, copy)| copy.service == self.service)
     }
 
-    /// Returns whether the balancer used one of these copies both shortly before and shortly after the request.
+    /// Returns whether the balancer used one of these copies both shortly before and shortly after the request, and no
+    /// operator has drained it in between.
     fn has_in_rotation(&self, is_such: impl Fn(&Process) -> bool) -> bool {
         let Range { start, end } = self.request.during;
+        let is_such = |copy: &Process| is_such(copy) && !self.view().may_be_drained(copy.host);
         let used = |period: Range<u64>| -> Vec<Option<usize>> {
             let within =
                 self.responses().filter(|(it, copy)| period.contains(&it.during.start) && is_such(copy));

@@ -160,14 +160,23 @@ pub(super) async fn up(
     instances: &[Instance],
 ) -> anyhow::Result<bool> {
     let was_drained = site.log.with(|log| may_be_drained(log, service, host, site.log.now()));
-    let newest = instances.iter().rev().filter(|it| (it.service, it.host) == (service, host));
     let copies = site.layout.placement(service).copies;
-    let own = newest.enumerate().filter(|(age, it)| *age < copies || it.is_in_maintenance);
-    let drained: Vec<&Instance> = own.map(|(_, it)| it).filter(|it| was_drained && !it.is_up).collect();
-    for instance in &drained {
-        ctl::invoke(site, &set_status(instance, true, &Invocation::new(Action::Other, "up", &[]))).await?;
+    let drained = |instances: &[Instance]| -> Vec<Invocation> {
+        let newest = instances.iter().rev().filter(|it| (it.service, it.host) == (service, host));
+        let own = newest.enumerate().filter(|(age, it)| (*age < copies || it.is_in_maintenance) && !it.is_up);
+        own.map(|(_, it)| set_status(it, true, &Invocation::new(Action::Other, "up", &[]))).collect()
+    };
+    let commands = if was_drained { drained(instances) } else { Vec::new() };
+    for command in &commands {
+        ctl::invoke(site, command).await?;
     }
-    Ok(!drained.is_empty())
+    if !commands.is_empty() {
+        // A replacement may have inherited the status since the instances were listed.
+        for command in drained(&self::instances(site).await.unwrap_or_default()) {
+            ctl::invoke(site, &command).await?;
+        }
+    }
+    Ok(!commands.is_empty())
 }
 
 /// Writes a key again and again until `stop`.
