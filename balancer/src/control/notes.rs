@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flux_client::internal::OVERLOAD_NOTICE_SUFFIX;
 use flux_client::tables::{Problem, ProblemKind};
 use flux_records::{ExpiredInstance, KEY_SEPARATOR};
 use tracing::{info, warn};
@@ -19,6 +20,10 @@ pub const NOTES_MAX: usize = 1_000;
 /// An episode ends after this long without a sign of it. Its start is logged once.
 const QUIET: Duration = Duration::from_secs(30);
 
+/// An overload is reported as lasting after refusals in this many seconds, and until [`LASTING_QUIET`] after the last.
+const LASTING_SECONDS: u32 = 10;
+const LASTING_QUIET: Duration = Duration::from_secs(10);
+
 /// What one second has shown.
 #[derive(Default)]
 pub struct Findings {
@@ -30,6 +35,8 @@ pub struct Findings {
 
 struct Overload {
     refused: u64,
+    /// The number of seconds with a refusal.
+    seconds: u32,
     began: Instant,
     seen: Instant,
 }
@@ -59,9 +66,10 @@ impl Notes {
         for (service, refused) in findings.refused {
             let overload = self.overloads.entry(service.clone()).or_insert_with(|| {
                 warn!(%service, "refusing requests: its instances are at --max-requests or maxRequestsPerEndpoint");
-                Overload { refused: 0, began: now, seen: now }
+                Overload { refused: 0, seconds: 0, began: now, seen: now }
             });
             (overload.refused, overload.seen) = (overload.refused + refused, now);
+            overload.seconds += 1;
         }
         self.overloads.retain(|service, overload| {
             let continues = now < overload.seen + QUIET;
@@ -70,8 +78,17 @@ impl Notes {
             }
             continues
         });
-        for (service, Overload { refused, began, .. }) in &self.overloads {
-            let seconds = now.duration_since(*began).as_secs() + 1;
+        for (service, overload) in &self.overloads {
+            let (refused, seconds) = (overload.refused, now.duration_since(overload.began).as_secs() + 1);
+            if overload.seconds >= LASTING_SECONDS
+                && now < overload.seen + LASTING_QUIET
+                && notes.len() < NOTES_MAX
+            {
+                notes.insert(
+                    format!("{service}{OVERLOAD_NOTICE_SUFFIX}"),
+                    format!("{refused} in the last {seconds} s"),
+                );
+            }
             let note =
                 format!("at its request limit: the service had {refused} refused in the last {seconds} s");
             let entries = table.services.get(service).into_iter().flat_map(|pool| pool.rotation());
@@ -90,5 +107,27 @@ impl Notes {
         };
         let all = self.notes.clone().into_iter().chain(expired.take(NOTES_MAX).map(notice));
         all.map(|(key, reason)| (key, Problem { kind: ProblemKind::Notice, reason })).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::route::Routes;
+
+    #[test]
+    fn only_an_overload_that_lasts_has_a_notice_of_its_own() {
+        let (mut notes, start) = (Notes::default(), Instant::now());
+        let table = Table::empty(Arc::new(Routes::over(Vec::new())));
+        for second in 0..25 {
+            let refused = (second < 12).then(|| ("web".into(), 3)).into_iter().collect();
+            notes.update(
+                Findings { refused, ..Findings::default() },
+                &table,
+                start + Duration::from_secs(second),
+            );
+            let is_reported = notes.notices(std::iter::empty()).iter().any(|it| it.0 == "web\t\toverloaded");
+            assert_eq!(is_reported, (9..21).contains(&second), "after {second} s");
+        }
     }
 }

@@ -85,6 +85,7 @@ pub(crate) async fn run(
             findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
             // If the leader cannot be asked, the check of the balancers says so.
             findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
+            findings.extend(Box::pin(traffic::examine_overloads(&session.client)).await);
             findings.extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
             findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
             findings.extend(Box::pin(routes::examine(&session.client)).await);

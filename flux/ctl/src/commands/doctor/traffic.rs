@@ -1,6 +1,9 @@
-//! Finds the services and instances that fail their requests. Does no I/O.
+//! Finds the services and instances that fail their requests.
 
-use flux_client::{ServiceTraffic, Traffic, TrafficSummary};
+use flux_client::internal::OVERLOAD_NOTICE_SUFFIX;
+use flux_client::tables::Table;
+use flux_client::{Client, ServiceTraffic, Traffic, TrafficSummary};
+use proto::registry::v1::participant::State;
 
 use super::checks::{Finding, Severity, count};
 use crate::commands::traffic::{Notes, percent};
@@ -23,6 +26,29 @@ pub(super) fn judge(traffic: &Traffic, notes: &Notes) -> Vec<Finding> {
         busy => format!("{} with requests in the last minute, none failing", count(busy, "service")),
     };
     vec![Finding { check: "traffic", severity: Severity::Ok, message, remedy: String::new() }]
+}
+
+/// Returns a problem for each service whose requests a balancer keeps refusing, and none if the reports cannot be read.
+pub(super) async fn examine_overloads(client: &Client) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for report in client.reports(Some(Table::INSTANCE_NOTES), "").await.unwrap_or_default() {
+        let Some(balancer) = report.participant.filter(|it| it.state() == State::Connected) else { continue };
+        for notice in report.problems {
+            let Some(service) = notice.key.strip_suffix(OVERLOAD_NOTICE_SUFFIX) else { continue };
+            findings.push(Finding {
+                check: "traffic",
+                severity: Severity::Problem,
+                message: format!(
+                    "the balancer {} keeps refusing requests for {service} at their limit: {}",
+                    balancer.name, notice.reason
+                ),
+                remedy: format!(
+                    "see `registryctl instances {service}`; repair or add instances, or raise --max-requests"
+                ),
+            });
+        }
+    }
+    findings
 }
 
 fn degraded(service: &str, notes: &Notes) -> Option<Finding> {
