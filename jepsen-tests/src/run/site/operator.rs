@@ -115,12 +115,14 @@ pub(super) async fn instances(site: &Site<'_>) -> anyhow::Result<Vec<Instance>> 
         ctl::read(site, &["instances"]).await?["instances"].as_array().cloned().unwrap_or_default();
     records.sort_by_key(|record| record["reg_rev"].as_u64());
     let instance = |record: &serde_json::Value| {
-        let is_at = |host: &Host| record["host"] == site.address(Role::Services(*host)).to_string();
+        // The record of an expired instance that was drained has only a URL.
+        let (address, port) = record["url"].as_str()?.strip_prefix("http://")?.split_once(':')?;
+        let is_at = |host: &Host| address == site.address(Role::Services(*host)).to_string();
         Some(Instance {
             id: ctl::text(&record["id"]),
             service: Service::named(record["service"].as_str()?)?,
             host: (1..=site.layout.hosts).find(is_at)?,
-            port: record["port"].as_u64()?.try_into().ok()?,
+            port: port.parse().ok()?,
             is_up: record["status"] == "up",
             is_in_maintenance: record["status"] == "maintenance",
         })

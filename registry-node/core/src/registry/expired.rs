@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The lease of the new record, which nothing renews. It outlasts a drain with the default deadline.
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_secs(35);
 
 impl Registry {
     /// If balancers serve the expired instance `id`, registers it with `status` and changes a given `reg_rev` to the new
