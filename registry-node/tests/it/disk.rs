@@ -293,6 +293,8 @@ async fn follower_with_a_full_disk_waits_and_catches_up() {
     const HUGE_THRESHOLD: &str = "--disk-free-min-mib=1048576";
     let mut cluster = Cluster::start(3, &[]).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    // A follower that lacks an entry could not become ready.
+    cluster.nodes[follower].until_idle().await;
     cluster.nodes[follower].restart_with(&[HUGE_THRESHOLD]).await;
     let mut acknowledged = BTreeSet::new();
     for id in 0..20 {

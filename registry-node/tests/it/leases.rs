@@ -255,8 +255,7 @@ async fn heartbeats_are_not_written_to_the_log() {
         let status = call("GET", &format!("{node}/v1/status"), "").await.json();
         (status["lastLogIndex"].clone(), status["header"]["revision"].clone())
     };
-    // A new leader commits the id of its leadership within 200 ms.
-    sleep(Duration::from_secs(2)).await;
+    cluster.nodes[0].until_idle().await;
     let before = position().await;
     assert!(before.0.is_string() && before.1 == "1", "{before:?}");
     for _ in 0..100 {

@@ -333,6 +333,13 @@ impl Node {
         until(text, async || self.log().contains(text)).await;
     }
 
+    /// Waits until the node has applied the id of a leadership, which is the last entry that a new cluster writes by itself.
+    pub async fn until_idle(&self) {
+        let url = format!("{}/v1/watch?service=none&history=none", self.rest);
+        let has_position = async || wire::call("GET", &url, "").await.json()["history"].as_str() > Some("");
+        until("the node has a history position", has_position).await;
+    }
+
     /// Returns the resident set size in bytes.
     pub fn resident_bytes(&self) -> usize {
         let pid = self.process.as_ref().expect("the node should be running").id();
