@@ -146,7 +146,7 @@ pub struct Control {
 pub struct SaveRequests(mpsc::Sender<oneshot::Sender<()>>);
 
 impl SaveRequests {
-    /// Returns whether the catalog on disk is current within [`URGENT_SAVE_WAIT`], or there is none to save.
+    /// Returns whether the catalog on disk is current, or there is none to save. The wait is limited.
     pub async fn save(&self) -> bool {
         let (waiter, saved) = oneshot::channel();
         self.0.try_send(waiter).is_ok() && tokio::time::timeout(URGENT_SAVE_WAIT, saved).await == Ok(Ok(()))
