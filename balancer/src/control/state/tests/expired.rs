@@ -184,6 +184,7 @@ fn returning_instance_leaves_the_other_services_of_its_process() {
     script.state.set_routes(Arc::new(both), script.start);
     for (id, url) in [("x", "http://a:80"), ("y", "http://b:80"), ("z", "http://c:80")] {
         script.put_record(Record { service: "other".into(), ..record(id, Some(url)) });
+        script.line("2 tick");
         script.line(&format!("2 ok {id}"));
     }
     let pool = script.pool_after("10 expire a x, 20 expire b y, 30 expire c z");
