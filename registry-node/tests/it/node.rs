@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use nix::sys::signal::Signal;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
+use registry_catalog::lineage::Position;
 use serde_json::Value;
 use tempfile::TempDir;
 use testkit::middlebox::Middlebox;
@@ -333,11 +334,15 @@ impl Node {
         until(text, async || self.log().contains(text)).await;
     }
 
-    /// Waits until the node has applied the id of a leadership, which is the last entry that a new cluster writes by itself.
+    /// Waits until the node has applied the random id of a leadership, which is the last entry that a new cluster writes by
+    /// itself. The entry that raises the feature level begins leadership 1, so that one has the number 2.
     pub async fn until_idle(&self) {
         let url = format!("{}/v1/watch?service=none&history=none", self.rest);
-        let has_position = async || wire::call("GET", &url, "").await.json()["history"].as_str() > Some("");
-        until("the node has a history position", has_position).await;
+        let leadership = async || {
+            let response = wire::call("GET", &url, "").await.json();
+            Some(Position::parse(response["history"].as_str()?.rsplit_once('.')?.1)?.leadership)
+        };
+        until("the node has the leadership's random id", async || leadership().await >= Some(2)).await;
     }
 
     /// Returns the resident set size in bytes.
