@@ -32,7 +32,7 @@ suites_of_path() {
         flux/ctl/src/supervisor/container*) echo system faults "${scripts[@]}" systemd containers ;;
         flux/ctl/src/install* | flux/ctl/src/supervisor*) echo system faults "${scripts[@]}" systemd ;;
         flux/examples/languages/*) echo languages ui ;;
-        jepsen-tests/key-checker/*) echo system simulation faults ;;
+        registry-node/key-checker/*) echo system simulation faults ;;
         jepsen-tests/*) echo system faults ;;
         registry-node/sim/*) echo simulation ;;
         registry-node/ui/*) echo ui ;;

@@ -8,7 +8,7 @@
 //! | `prepare` | What root does for each release of an installed service |
 //! | `calls` | `--internal` and `--uses` |
 //! | `exec`, `lock` | One command in the place of a copy, or under a lock |
-//! | `startup`, `host` | The first version, and the loop that carries out the [plan](flux_records::plan) |
+//! | `startup`, `host` | The first version, and the loop that carries out the [plan](flux_plan) |
 //! | `replica`, `work`, `context` | The life of one copy, the work before it, and what they share with the loop |
 //! | `entry`, `slot`, `memory` | A copy's record in the registry, what its successor inherits, and what outlasts `run` |
 //! | `checks`, `readiness` | How a new copy compares with an old one, and what systemd is told |

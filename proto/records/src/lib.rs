@@ -1,5 +1,5 @@
-//! The registry's replicated tables, the rows that several programs share, and what a host does with the recorded
-//! version. The catalog depends on this package, so it does no I/O and uses no wire type.
+//! The registry's replicated tables, and the rows and messages that several programs share. The catalog depends on this
+//! package, so it does no I/O and uses no wire type.
 
 pub mod certificates;
 mod deploys;
@@ -12,7 +12,6 @@ mod lost;
 pub mod observations;
 mod pause;
 mod placement;
-pub mod plan;
 mod table;
 #[cfg(test)]
 mod tests;

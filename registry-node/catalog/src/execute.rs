@@ -303,7 +303,7 @@ impl Catalog {
     }
 
     /// Returns the record of `id` if it is incarnation `reg_rev`. `None` matches any incarnation.
-    pub(crate) fn incarnation(&self, id: &InstanceId, reg_rev: Option<u64>) -> Result<Arc<Record>, Refusal> {
+    pub fn incarnation(&self, id: &InstanceId, reg_rev: Option<u64>) -> Result<Arc<Record>, Refusal> {
         let record = self.get(id).ok_or(Refusal::NotFound)?;
         if reg_rev.is_some_and(|reg_rev| reg_rev != record.reg_rev) {
             return Err(Refusal::Superseded { current: record.reg_rev });

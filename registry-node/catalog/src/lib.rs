@@ -13,13 +13,14 @@
 //! is the map that makes a catalog cheap to clone. [`keys`] is the store of keys, sessions and locks. [`lineage`] tells
 //! this catalog's history from one that a rollback has lost.
 //!
-//! [`history`] (recent events), [`lessor`] (lease deadlines), [`barriers`] (acknowledgements) and [`traffic`] are pure too, but are
-//! not replicated.
+//! [`deploys`] has the recorded versions of the services.
+//!
+//! [`history`] (recent events) and [`lessor`] (lease deadlines) are pure too, but are not replicated.
 
-pub mod barriers;
 mod codec;
 mod conflict;
 mod cow_map;
+pub mod deploys;
 mod execute;
 mod grants;
 mod guard;
@@ -31,9 +32,9 @@ pub mod lineage;
 mod lookup;
 mod maintenance;
 mod metadata;
+mod placements;
 mod retired;
 mod revisions;
-pub mod rollouts;
 mod roster;
 pub mod routes;
 mod sessions;
@@ -41,7 +42,6 @@ mod settings;
 mod snapshot;
 pub mod tables;
 mod tokens;
-pub mod traffic;
 mod types;
 
 #[cfg(test)]
@@ -317,7 +317,8 @@ impl Catalog {
         hash::mix(parts.into_iter().fold(0, u64::wrapping_add))
     }
 
-    fn members(&self, service: &ServiceName) -> impl Iterator<Item = &Arc<Record>> {
+    /// Iterates over the instances of `service`.
+    pub fn members(&self, service: &ServiceName) -> impl Iterator<Item = &Arc<Record>> {
         let ids = self.services.get(service).into_iter().flat_map(|members| members.ids.keys());
         ids.map(|id| self.get(id).expect("every id in `services` is in `records`"))
     }

@@ -59,8 +59,8 @@ impl Catalog {
         Ok(Written { revision: rows.revision(), mod_revs })
     }
 
-    /// Fails if [`Catalog::write_rows`] would.
-    pub(crate) fn check_rows(&self, table: Table, writes: &[RowWrite]) -> Result<(), Refusal> {
+    /// Fails if applying `writes` would.
+    pub fn check_rows(&self, table: Table, writes: &[RowWrite]) -> Result<(), Refusal> {
         let rows = self.table(table);
         let (limits, mut count, mut bytes) = (table.limits(), rows.len(), rows.bytes());
         let mut is_too_long = false;

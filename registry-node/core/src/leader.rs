@@ -24,13 +24,13 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use registry_catalog::{
-    Catalog, Command, Proposal,
+use registry_catalog::{Catalog, Command, Proposal};
+use registry_deploys::{
     barriers::{
         Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, Extension, Failure, Goal, State,
         Tracker,
     },
-    rollouts::Driver,
+    engine::Driver,
     traffic::TrafficLog,
 };
 use registry_envelope as envelope;

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use registry_catalog::{
     InstanceId, ServiceName, SettingsChange, Spec,
-    barriers::Acknowledgement,
     keys::{Action, Op},
     tables::{RowWrite, Table},
 };
 use registry_core::registry::{
     Caller, Consistency, Error, Histories, KeySelector, Registry, RowsPage, RowsRequest, Source,
 };
+use registry_deploys::barriers::Acknowledgement;
 use tokio::time::{Instant, sleep};
 
 use crate::world::{RECOVERY, World};

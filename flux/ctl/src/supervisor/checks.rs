@@ -8,9 +8,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flux_client::Client;
+use flux_plan::Comparison;
 use flux_probe::Failure;
 use flux_records::follow::Checks;
-use flux_records::plan::Comparison;
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderValue, header};
 use tokio::time::{Instant, sleep, timeout};

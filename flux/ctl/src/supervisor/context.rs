@@ -4,7 +4,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::rc::{Rc, Weak};
 
-use flux_records::plan::Failure;
+use flux_plan::Failure;
 use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::rc::Rc;
 
-use flux_records::plan::Cause;
+use flux_plan::Cause;
 
 use super::child::{exit_code, is_private};
 use super::container::{Container, Job};

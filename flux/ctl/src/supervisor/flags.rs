@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use flux_client::{DRAIN_MIN, check_version};
+use flux_plan::Settings;
 use flux_records::follow::Profile;
-use flux_records::plan::Settings;
 use nix::sys::signal::Signal;
 
 use crate::CliError;

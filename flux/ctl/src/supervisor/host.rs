@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use flux_client::internal::lengthen;
 use flux_client::{Assignment, Follower};
+use flux_plan::Plan;
 use flux_records::follow::Report;
-use flux_records::plan::Plan;
 use flux_runtime::systemd;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};

@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::rc::Rc;
 
-use flux_records::plan::Cause;
+use flux_plan::Cause;
 use nix::unistd::geteuid;
 
 use super::container::{self, Image};

@@ -8,7 +8,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::rc::Rc;
 
-use flux_records::plan::{Failure, Start};
+use flux_plan::{Failure, Start};
 use futures_util::future::{LocalBoxFuture, OptionFuture};
 use nix::sys::signal::Signal;
 use prost::Message;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use flux_records::plan::{Cause, Comparison, Failure};
+use flux_plan::{Cause, Comparison, Failure};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

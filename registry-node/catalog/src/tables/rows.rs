@@ -84,12 +84,12 @@ impl Rows {
     }
 
     /// Iterates in key order over the rows after `key`.
-    pub(crate) fn after<'a>(&'a self, key: &str) -> impl Iterator<Item = (&'a Arc<str>, &'a Row)> + use<'a> {
+    pub fn after<'a>(&'a self, key: &str) -> impl Iterator<Item = (&'a Arc<str>, &'a Row)> + use<'a> {
         self.rows.iter_after(Some(&Arc::from(key)))
     }
 
     /// Iterates in revision order over the `mod_rev` and key of each row that was written after `revision`.
-    pub(crate) fn written_after(&self, revision: u64) -> impl Iterator<Item = &(u64, Arc<str>)> {
+    pub fn written_after(&self, revision: u64) -> impl Iterator<Item = &(u64, Arc<str>)> {
         self.written.iter_after(Some(&sortable(revision))).map(|(_, change)| change)
     }
 

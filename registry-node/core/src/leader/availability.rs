@@ -1,7 +1,7 @@
 //! What the leader knows about missing copies and routes without an instance.
 
 use flux_records::Placement;
-use registry_catalog::barriers::UnservedRoutes;
+use registry_deploys::barriers::UnservedRoutes;
 
 use super::{Coordinator, Inner};
 use crate::consensus::Error;

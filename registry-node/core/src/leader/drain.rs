@@ -1,9 +1,7 @@
 //! The first step of a drain on the leader: waits for the budget and proposes the change of status.
 
-use registry_catalog::{
-    Command, InstanceId, Outcome, Proposal, Record,
-    barriers::{Barrier, DrainPlan, Failure},
-};
+use registry_catalog::{Command, InstanceId, Outcome, Proposal, Record};
+use registry_deploys::barriers::{Barrier, DrainPlan, Failure};
 use tokio::time::Instant;
 
 use super::{Inner, Response, Term};

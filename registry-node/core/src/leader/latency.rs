@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use registry_catalog::barriers::{BarrierKind, Goal};
+use registry_deploys::barriers::{BarrierKind, Goal};
 use tokio::time::Instant;
 
 /// A barrier that holds at the first look counts if its commit is at most this old.

@@ -4,15 +4,14 @@
 use std::time::Duration;
 
 use flux_records::{ExpiredInstance, observations::Observations};
-use registry_catalog::{
-    InstanceId, ServiceName,
+use registry_catalog::{InstanceId, ServiceName, tables::Table};
+use registry_deploys::{
     barriers::{
         Acknowledgement, Barrier, BarrierFilter, BarrierList, Budget, Extension, Failure, ParticipantReport,
         ParticipantStatus, Receipt, Rotation, RotationList, TableBarrier, TableVerdict, UnservedRoutes,
         Verdict,
     },
-    rollouts::{Assignment, Deploy, FollowerReport, Placement, Progress, Request},
-    tables::Table,
+    engine::{Assignment, Deploy, FollowerReport, Placement, Progress, Request},
     traffic::{TrafficFilter, TrafficList},
 };
 use serde::{Deserialize, Serialize};

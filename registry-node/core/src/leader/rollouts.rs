@@ -1,4 +1,4 @@
-//! The leader's side of deploys: proposes the transitions that its [`Driver`](registry_catalog::rollouts::Driver)
+//! The leader's side of deploys: proposes the transitions that its [`Driver`](registry_deploys::engine::Driver)
 //! chooses, applies users' requests, and holds the followers' calls.
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
@@ -6,9 +6,9 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use registry_catalog::{
     Command, Outcome, Proposal, Provenance, Refusal, ServiceName,
-    rollouts::{Deploy, FollowerReport, Progress, Request, Transition},
     tables::{KEY_SEPARATOR, RowChange, RowWrite, Table},
 };
+use registry_deploys::engine::{Deploy, FollowerReport, Progress, Request, Transition};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};

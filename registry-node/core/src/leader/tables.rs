@@ -1,6 +1,6 @@
 //! Holds the calls that wait for a revision of a table.
 
-use registry_catalog::barriers::{Failure, TableBarrier, TableVerdict};
+use registry_deploys::barriers::{Failure, TableBarrier, TableVerdict};
 use tokio::time::Instant;
 
 use super::{Inner, Response};

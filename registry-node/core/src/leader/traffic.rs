@@ -1,6 +1,6 @@
-//! Passes the counts in participants' reports to the leader's [`TrafficLog`](registry_catalog::traffic::TrafficLog).
+//! Passes the counts in participants' reports to the leader's [`TrafficLog`](registry_deploys::traffic::TrafficLog).
 
-use registry_catalog::traffic::{Batch, TrafficFilter, TrafficList};
+use registry_deploys::traffic::{Batch, TrafficFilter, TrafficList};
 use tokio::time::Instant;
 
 use super::{Coordinator, Inner};

@@ -2,7 +2,7 @@
 
 use flux_records::Placement;
 use prometheus::{IntGaugeVec, Opts, Registry as Exposition, proto::MetricFamily};
-use registry_catalog::barriers::UnservedRoutes;
+use registry_deploys::barriers::UnservedRoutes;
 
 /// The result of [`gather`].
 pub type Gauges = Vec<MetricFamily>;

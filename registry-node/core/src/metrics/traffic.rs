@@ -1,7 +1,7 @@
 //! The metrics of services' traffic. They are built for each scrape, so a series ends with its version's history.
 
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry as Exposition, proto::MetricFamily};
-use registry_catalog::traffic::TrafficList;
+use registry_deploys::traffic::TrafficList;
 
 /// Returns the metrics of the services in `list`.
 pub fn gather(list: &TrafficList) -> Vec<MetricFamily> {

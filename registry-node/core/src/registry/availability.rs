@@ -1,6 +1,7 @@
 //! Routes without an instance, and the metrics of those and of placements, for the services that the caller may read.
 
-use registry_catalog::{Role, barriers::UnservedRoutes, tables::Table};
+use registry_catalog::{Role, tables::Table};
+use registry_deploys::barriers::UnservedRoutes;
 use tokio::time::Instant;
 
 use super::{Answer, Error, Registry, barriers::unexpected};

@@ -12,8 +12,10 @@ use futures_util::{
 use registry_catalog::{
     Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, LEVEL_6, Outcome, Record, Refusal, Role,
     SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange, Status,
+};
+use registry_deploys::{
     barriers::{Barrier, Budget, Failure, Unconfirmed, Verdict},
-    rollouts::Versions,
+    engine::Versions,
 };
 use serde_json::json;
 use tokio::{

@@ -8,10 +8,10 @@ use std::time::Duration;
 use failpoints::Bug;
 use registry_catalog::{
     Catalog, Command, Invalid, LEVEL_8, Outcome,
-    barriers::{Acknowledgement, Extension},
     lineage::{LineageCommand, Position, REVISION_GAP, Relation},
     tables::Table,
 };
+use registry_deploys::barriers::{Acknowledgement, Extension};
 use tokio::time::Instant;
 
 use super::{Answer, Caller, Consistency, Core, Error, Registry};

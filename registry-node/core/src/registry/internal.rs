@@ -5,9 +5,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use flux_records::internal::{FEATURE, MARK_HISTORY_KEY, MARK_KEY, Mark};
 use registry_catalog::{
     Catalog, Event, EventKind, Record, ServiceName,
-    barriers::State,
     lineage::{Lineage, Relation},
 };
+use registry_deploys::barriers::State;
 use tokio::time::{Instant, sleep};
 
 use super::{Core, Error, histories::parse_history};

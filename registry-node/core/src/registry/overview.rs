@@ -2,10 +2,8 @@
 //!
 //! The leader does not know the caller, so this node removes the services that the caller may not read.
 
-use registry_catalog::{
-    InstanceId, Role, ServiceName,
-    barriers::{BarrierFilter, BarrierList, Rotation, RotationList},
-};
+use registry_catalog::{InstanceId, Role, ServiceName};
+use registry_deploys::barriers::{BarrierFilter, BarrierList, Rotation, RotationList};
 use serde_json::json;
 use tokio::time::Instant;
 use tracing::info;

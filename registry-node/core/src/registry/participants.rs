@@ -3,10 +3,9 @@
 //! A participant belongs to the identity that joined it, because an acknowledgement lets a deploy stop an instance.
 
 use registry_catalog::{
-    ANONYMOUS, Catalog, Command, Effect, LEVEL_4, LEVEL_5, Outcome, PARTICIPANTS_MAX, ROOT, Role,
-    ServiceName,
-    barriers::{Acknowledgement, Extension, ParticipantStatus, Receipt},
+    ANONYMOUS, Catalog, Command, Effect, LEVEL_4, LEVEL_5, Outcome, PARTICIPANTS_MAX, ROOT, Role, ServiceName,
 };
+use registry_deploys::barriers::{Acknowledgement, Extension, ParticipantStatus, Receipt};
 use tokio::time::Instant;
 
 use super::{Answer, Caller, Consistency, Core, Error, Histories, Registry, barriers::unexpected};

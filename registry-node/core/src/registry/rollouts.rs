@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use registry_catalog::{
-    Catalog, LEVEL_5, Role, ServiceName,
-    rollouts::{
-        Assignment, Deploy, DeployOutcome, FollowerReport, HISTORY_MAX, Progress, Request, ServiceDeploys,
-    },
+use registry_catalog::{Catalog, LEVEL_5, Role, ServiceName};
+use registry_deploys::engine::{
+    Assignment, Deploy, DeployOutcome, FollowerReport, HISTORY_MAX, Progress, Request, ServiceDeploys,
 };
 use serde_json::json;
 use tokio::time::Instant;

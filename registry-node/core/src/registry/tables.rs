@@ -11,9 +11,9 @@ use std::time::Duration;
 use flux_records::history::{KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX};
 use registry_catalog::{
     Catalog, Command, Effect, LEVEL_4, LEVEL_5, Outcome, Refusal, Role, ServiceName,
-    barriers::{ParticipantReport, TableBarrier, TableVerdict},
     tables::{self, RowWrite, Table, Written},
 };
+use registry_deploys::barriers::{ParticipantReport, TableBarrier, TableVerdict};
 use tokio::time::Instant;
 
 pub use self::{

@@ -2,10 +2,8 @@
 //!
 //! The leader does not know the caller, so this node removes the services that the caller may not read.
 
-use registry_catalog::{
-    Role,
-    traffic::{TrafficFilter, TrafficList},
-};
+use registry_catalog::Role;
+use registry_deploys::traffic::{TrafficFilter, TrafficList};
 use tokio::time::Instant;
 
 use super::{Answer, Error, Registry, barriers::unexpected};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use registry_catalog::{InstanceId, Origin, Spec, barriers::Barrier};
+use registry_catalog::{InstanceId, Origin, Spec};
 use registry_core::registry::{Caller, Drained, Registry};
+use registry_deploys::barriers::Barrier;
 use tokio::time::{Instant, sleep};
 
 use crate::{

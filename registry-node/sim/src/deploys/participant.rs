@@ -7,11 +7,9 @@ use std::{
     time::Duration,
 };
 
-use registry_catalog::{
-    EventKind, InstanceId, Record, Status,
-    barriers::{Acknowledgement, Obstacle, ObstacleKind, Receipt},
-};
+use registry_catalog::{EventKind, InstanceId, Record, Status};
 use registry_core::registry::{Caller, Registry, Source, Update};
+use registry_deploys::barriers::{Acknowledgement, Obstacle, ObstacleKind, Receipt};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, sleep_until, timeout},

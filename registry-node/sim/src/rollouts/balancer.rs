@@ -4,14 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use flux_records::observations::Observations;
-use registry_catalog::{
-    Catalog, Record, Status,
+use registry_catalog::{Catalog, Record, Status, tables::Table};
+use registry_core::registry::{Caller, Registry};
+use registry_deploys::{
     barriers::{Acknowledgement, Extension, Obstacle, ObstacleKind, Receipt},
-    rollouts::{FEATURE, Phase, Routing},
-    tables::Table,
+    engine::{FEATURE, Phase, Routing},
     traffic::{Batch, Counts, Sample, Tally},
 };
-use registry_core::registry::{Caller, Registry};
 use tokio::time::{Instant, sleep};
 
 use super::site::{FAILS, Site, service};

@@ -6,12 +6,10 @@ use std::{
     time::Duration,
 };
 
-use flux_records::plan::{Action, Failure, Plan, Settings, Start, Work};
-use registry_catalog::{
-    InstanceId,
-    rollouts::{Assignment, CopyState, DeployOutcome, FollowerReport, HISTORY_MAX},
-};
+use flux_plan::{Action, Failure, Plan, Settings, Start, Work};
+use registry_catalog::InstanceId;
 use registry_core::registry::Registry;
+use registry_deploys::engine::{Assignment, CopyState, DeployOutcome, FollowerReport, HISTORY_MAX};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use flux_records::plan::{Role, Start};
-use registry_catalog::{InstanceId, Origin, Spec, barriers::Barrier, rollouts::FOLLOWER_KEY};
+use flux_plan::{Role, Start};
+use registry_catalog::{InstanceId, Origin, Spec};
 use registry_core::registry::{Caller, Drained, Registry};
+use registry_deploys::{barriers::Barrier, engine::FOLLOWER_KEY};
 use tokio::{
     sync::mpsc::{UnboundedReceiver, UnboundedSender},
     time::{sleep, timeout},

@@ -6,12 +6,11 @@ use std::{
     time::Duration,
 };
 
-use flux_records::{follow::Profile, plan::Start};
-use registry_catalog::{
-    InstanceId, ServiceName,
-    rollouts::{Progress, ServiceDeploys},
-};
+use flux_plan::Start;
+use flux_records::follow::Profile;
+use registry_catalog::{InstanceId, ServiceName};
 use registry_core::registry::Registry;
+use registry_deploys::engine::{Progress, ServiceDeploys};
 use tokio::time::{Instant, sleep};
 
 use crate::actor::Actor;

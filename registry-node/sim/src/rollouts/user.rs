@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use registry_catalog::{
-    Status,
+use registry_catalog::{Status, tables::Table};
+use registry_core::registry::{Caller, Error, Registry};
+use registry_deploys::{
     barriers::State,
-    rollouts::{
+    engine::{
         Deploy, DeployKind, DeployOutcome, HostState, Phase, Placement, Plan, Request, ServiceDeploys,
         Versions,
     },
-    tables::Table,
 };
-use registry_core::registry::{Caller, Error, Registry};
 use tokio::time::{Instant, sleep};
 
 use super::{

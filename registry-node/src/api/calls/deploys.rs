@@ -1,8 +1,9 @@
 //! The `Deploys` service: the roster, the barriers, and the first form of the calls for service settings.
 
 use proto::registry::v1 as pb;
-use registry_catalog::{InstanceId, barriers::Barrier, check_label, check_name};
+use registry_catalog::{InstanceId, check_label, check_name};
 use registry_core::{consensus, registry::Error};
+use registry_deploys::barriers::Barrier;
 
 use super::{client::Client, settings};
 use crate::api::convert::{barriers as convert, header, reg_rev, service_filter};

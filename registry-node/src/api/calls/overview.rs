@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use proto::registry::v1 as pb;
-use registry_catalog::{
-    InstanceId, Invalid,
-    barriers::{
-        BarrierFilter, BarrierKind, BarrierRecord, BarrierState, Confirmation, LISTED_MAX, Rotation,
-        RotationState, RotationSummary,
-    },
-};
+use registry_catalog::{InstanceId, Invalid};
 use registry_core::registry::{Answer, Error, Member, NodeReport};
+use registry_deploys::barriers::{
+    BarrierFilter, BarrierKind, BarrierRecord, BarrierState, Confirmation, LISTED_MAX, Rotation,
+    RotationState, RotationSummary,
+};
 
 use super::client::Client;
 use crate::api::convert::{self, header, invalid, service_filter};

@@ -1,8 +1,9 @@
 //! The `Placements` service.
 
 use proto::registry::v1 as pb;
-use registry_catalog::{ServiceName, check_name, rollouts::Placement};
+use registry_catalog::{ServiceName, check_name};
 use registry_core::registry::{Answer, Error};
+use registry_deploys::engine::Placement;
 
 use super::client::Client;
 pub use super::rollouts::restart_service;

@@ -4,11 +4,9 @@ mod convert;
 mod follower;
 
 use proto::registry::v1 as pb;
-use registry_catalog::{
-    ServiceName, check_label, check_name,
-    rollouts::{HISTORY_MAX, Request, check_version},
-};
+use registry_catalog::{ServiceName, check_label, check_name};
 use registry_core::registry::{Answer, Caller, Error};
+use registry_deploys::engine::{HISTORY_MAX, Request, check_version};
 
 pub use self::convert::routing;
 use super::client::Client;

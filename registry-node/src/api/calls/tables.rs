@@ -5,11 +5,9 @@ mod convert;
 use std::time::Duration;
 
 use proto::{backup::KEYS_TABLE, registry::v1 as pb};
-use registry_catalog::{
-    barriers::TableBarrier,
-    tables::{RowWrite, Table, WRITES_MAX},
-};
+use registry_catalog::tables::{RowWrite, Table, WRITES_MAX};
 use registry_core::registry::{Answer, Error, RowsRequest};
+use registry_deploys::barriers::TableBarrier;
 
 use super::client::Client;
 use crate::api::convert::{

@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use flux_records::observations::{Observations, Responses};
 use proto::registry::v1 as pb;
-use registry_catalog::{
-    InstanceId, Invalid, NAME_BYTES_MAX, ServiceName,
-    traffic::{
-        Batch, Counts, Point, SAMPLES_MAX, STEP, Sample, ServiceTraffic, Summary, Tally, TrafficFilter,
-    },
-};
+use registry_catalog::{InstanceId, Invalid, NAME_BYTES_MAX, ServiceName};
 use registry_core::registry::{Answer, Error};
+use registry_deploys::traffic::{
+    Batch, Counts, Point, SAMPLES_MAX, STEP, Sample, ServiceTraffic, Summary, Tally, TrafficFilter,
+};
 
 use super::client::Client;
 use crate::api::convert::{header, invalid, service_filter};

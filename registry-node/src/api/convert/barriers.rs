@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use proto::registry::v1::{self as pb, barrier_response::Outcome};
-use registry_catalog::{
-    InstanceId, Invalid, NAME_BYTES_MAX,
-    barriers::{
-        Acknowledgement, Budget, Obstacle, ObstacleKind, ParticipantStatus, Receipt, SELECTOR_BYTES_MAX,
-        Selectors, State, Unconfirmed, Verdict,
-    },
-    check_name,
-};
+use registry_catalog::{InstanceId, Invalid, NAME_BYTES_MAX, check_name};
 use registry_core::registry::{Answer, Drained, Error, WAIT_MAX};
+use registry_deploys::barriers::{
+    Acknowledgement, Budget, Obstacle, ObstacleKind, ParticipantStatus, Receipt, SELECTOR_BYTES_MAX,
+    Selectors, State, Unconfirmed, Verdict,
+};
 
 use crate::api::convert::{header, invalid};
 

@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use flux_records::plan::Cause;
+use flux_plan::Cause;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flux_client::Instance;
-use flux_records::plan::Role;
+use flux_plan::Role;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Replica;

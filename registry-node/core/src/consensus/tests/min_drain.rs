@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use registry_catalog::{FEATURE_LEVEL, LEVEL_4, ServiceName, SettingsChange, Status, barriers::Verdict};
+use registry_catalog::{FEATURE_LEVEL, LEVEL_4, ServiceName, SettingsChange, Status};
+use registry_deploys::barriers::Verdict;
 use tokio::time::{Instant, sleep};
 
 use super::{

@@ -33,7 +33,7 @@ fn saved(table: Table, key: &str, value: &Arc<[u8]>) -> Option<Arc<[u8]>> {
         // Restoring the routes rebuilds the others.
         Table::Claims => None,
 
-        Table::Deploys => Some(registry_catalog::rollouts::for_backup(key, value)),
+        Table::Deploys => Some(registry_deploys::engine::for_backup(key, value)),
 
         Table::Certificates => Some(value.clone()),
 

@@ -2,12 +2,10 @@
 
 use flux_records::follow::Checks;
 use proto::registry::v1 as pb;
-use registry_catalog::{
-    Invalid, ServiceName,
-    rollouts::{
-        Deploy, DeployKind, DeployOutcome, HostState, HostStatus, Phase, Plan, Progress, Routing,
-        ServiceDeploys, Stage,
-    },
+use registry_catalog::{Invalid, ServiceName};
+use registry_deploys::engine::{
+    Deploy, DeployKind, DeployOutcome, HostState, HostStatus, Phase, Plan, Progress, Routing, ServiceDeploys,
+    Stage,
 };
 
 /// A margin of 100 points, which no version can exceed.

@@ -5,7 +5,8 @@ use flux_records::follow::{
     TaskState,
 };
 use proto::registry::v1 as pb;
-use registry_catalog::{Invalid, check_label, rollouts::FollowerReport};
+use registry_catalog::{Invalid, check_label};
+use registry_deploys::engine::FollowerReport;
 
 pub(super) fn report(request: pb::FollowRequest) -> Result<FollowerReport, Invalid> {
     let pb::FollowRequest { id, host, copies, has_started, wants_pause, notes, output, can_keep, .. } =

@@ -7,11 +7,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use flux_routes::StoredRoute;
 use proto::registry::v1::{self as pb, route_state::State};
-use registry_catalog::{
-    barriers::{self, ParticipantReport, Problem, ProblemKind},
-    tables::{KEY_SEPARATOR, Row, Table},
-};
+use registry_catalog::tables::{KEY_SEPARATOR, Row, Table};
 use registry_core::registry::RoutesQuery;
+use registry_deploys::barriers::{self, ParticipantReport, Problem, ProblemKind};
 
 /// Returns the facts that keep stored routes from having an effect.
 pub fn warnings(reports: &[ParticipantReport]) -> Vec<String> {

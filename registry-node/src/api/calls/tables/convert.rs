@@ -4,11 +4,9 @@ use std::mem::take;
 
 use flux_records::history::EARLIER_HISTORIES_MAX;
 use proto::registry::v1::{self as pb, table_problem::Kind};
-use registry_catalog::{
-    barriers::{Extension, ParticipantReport, Problem, ProblemKind},
-    tables::{Change, KEY_BYTES_MAX, RowChange, RowWrite, Table, WRITES_MAX},
-};
+use registry_catalog::tables::{Change, KEY_BYTES_MAX, RowChange, RowWrite, Table, WRITES_MAX};
 use registry_core::registry::{Error, Header, Histories};
+use registry_deploys::barriers::{Extension, ParticipantReport, Problem, ProblemKind};
 
 use crate::api::{calls::traffic, convert::barriers::participant, convert::invalid};
 

@@ -1,0 +1,214 @@
+//! Starts and stops copies until they are those that the plan wants.
+
+use std::time::Instant;
+
+use flux_records::follow::{
+    CopyReport,
+    CopyState::{Failed, Ready, Starting, Stopping},
+    Profile,
+};
+
+use super::{Action, Cause, Comparison, Keeping, Load, Plan, Replica, Role, Start, Work};
+
+/// A release that should run, and how its copies start.
+pub(super) struct Goal {
+    pub release: u64,
+    pub copies: u32,
+    pub role: Role,
+    pub comparison: Option<Comparison>,
+    /// Whether the copies of all other releases must end first.
+    pub stops_first: bool,
+}
+
+impl Plan {
+    pub(super) fn reconcile(&mut self, now: Instant) {
+        if self.awaits_changeover() {
+            return;
+        }
+        self.choose_candidate();
+        let new = self.replacement_goal().or_else(|| self.candidate_goal());
+        let stops_old = self.orders.stops_old || new.as_ref().is_some_and(|goal| goal.stops_first);
+        if stops_old && self.candidate != self.wanted {
+            // The requests stay held until the old release has had a fresh attempt.
+            self.setbacks.clear();
+        }
+        let wanted = self.wanted.filter(|_| !stops_old && !self.is_delayed());
+        self.stop_others([wanted, new.as_ref().map(|goal| goal.release)], stops_old);
+        if let Some(release) = wanted {
+            let Profile { copies, stop_first: stops_first, .. } = *self.profile();
+            let role = if self.has_fallback() { Role::Replacement } else { Role::First };
+            self.fill(&Goal { release, copies, role, comparison: None, stops_first }, now);
+        }
+        // A host that starts during a deploy first brings up what a rollback needs. Otherwise the candidate does not wait,
+        // because it may be the fix for a version that never becomes healthy.
+        let is_joining = wanted.map(|id| &self.releases[&id]).is_some_and(|it| {
+            !it.has_run && it.needed_in == Some(self.assignment.deploy_id) && self.setbacks.is_empty()
+        });
+        let waits = self.candidate.is_some() && (is_joining || self.rejected.is_some());
+        if let Some(goal) = new.filter(|_| !waits) {
+            self.fill(&goal, now);
+        }
+    }
+
+    /// Finds or adds the release of the assignment's candidate.
+    fn choose_candidate(&mut self) {
+        let is_due = self.candidate.is_none() && self.rejected.is_none() && !self.is_busy();
+        let Some(version) = self.assignment.candidate.clone().filter(|_| is_due) else { return };
+        if let Some(reason) = self.objection(&version) {
+            self.rejected = Some(CopyReport::new(&version, Failed).detail(reason));
+            return;
+        }
+        let is_wanted = self.version() == version;
+        // A registry that was rolled back may repeat the deploy that has started these copies.
+        let is_repeated = |id: &u64| self.releases[id].needed_in == Some(self.assignment.deploy_id);
+        let remaining =
+            self.remaining(&version).filter(|id| self.orders.is_rollback || is_wanted || is_repeated(id));
+        let release = remaining.unwrap_or_else(|| self.release_for_deploy(&version));
+        if is_wanted {
+            self.want(release);
+        }
+        self.candidate = Some(release);
+    }
+
+    /// Returns why this host cannot try `version` in this deploy.
+    fn objection(&self, version: &str) -> Option<String> {
+        let Profile { before_deploy, stop_first, worker, .. } = *self.profile();
+        let flags =
+            [(before_deploy, "--before-deploy"), (stop_first, "--stop-first"), (worker, "--port none")];
+        if self.assignment.orders.is_none() {
+            let (_, flag) = flags.into_iter().find(|(is_given, _)| *is_given)?;
+            return Some(format!("a deploy with {flag} needs feature level 5; upgrade the registry's nodes"));
+        }
+        (stop_first && !self.orders.stops_old && self.old_copy().is_some() && self.version() != version)
+            .then(|| "it has --stop-first, but the deploy began without it; deploy again".to_owned())
+    }
+
+    fn candidate_goal(&self) -> Option<Goal> {
+        Some(Goal {
+            release: self.candidate?,
+            copies: self.profile().copies,
+            role: Role::Replacement,
+            comparison: self.comparison(),
+            stops_first: self.orders.stops_old || self.profile().stop_first,
+        })
+    }
+
+    /// Stops the copies that neither belong to the releases in `kept` nor stand in for them.
+    fn stop_others(&mut self, kept: [Option<u64>; 2], stops_old: bool) {
+        let makes_room =
+            stops_old || self.profile().stop_first && self.wanted.is_some_and(|id| self.is_loaded(id));
+        let is_serving = self.serving().is_some();
+        for at in 0..self.copies.len() {
+            let copy = &self.copies[at];
+            let stands_in = copy.is_healthy() && !copy.is_on_trial && (!is_serving || self.is_standby(copy));
+            if !copy.is_live() || kept.contains(&Some(copy.release)) || stands_in && !makes_room {
+                continue;
+            }
+            let copy = &mut self.copies[at];
+            copy.can_resume = copy.state == Ready && !self.settings.profile.worker;
+            (copy.state, copy.detail) = (Stopping, String::new());
+            self.actions.push(Action::Stop { id: copy.id, force: makes_room || copy.is_exclusive });
+        }
+        self.release_kept(makes_room);
+    }
+
+    /// Starts the missing copies of `goal`. The first starts alone, because a program may migrate its data when it starts.
+    fn fill(&mut self, goal: &Goal, now: Instant) {
+        let (release, is_wanted) = (goal.release, self.wanted == Some(goal.release));
+        let is_blocked =
+            self.copies.iter().any(|it| it.release != release && (goal.stops_first || it.is_exclusive));
+        let count = if self.releases[&release].has_run { goal.copies.max(1) } else { 1 };
+        for slot in 0..count {
+            let is_due = !is_wanted || self.setbacks.get(&slot).is_none_or(|it| it.retry_at <= now);
+            // A copy that is still ending may hold its port or its files.
+            if let Some(copy) = self.copies.iter_mut().find(|it| (it.release, it.slot) == (release, slot)) {
+                if copy.can_resume && !is_blocked {
+                    (copy.state, copy.healthy_since, copy.can_resume) = (Starting, None, false);
+                    copy.keeping = Keeping::NotAsked;
+                    self.actions.push(Action::Resume(copy.id));
+                }
+            } else if is_due && self.load(release) && !is_blocked {
+                self.start(goal, slot);
+            }
+        }
+    }
+
+    fn start(&mut self, goal: &Goal, slot: u32) {
+        self.last_id += 1;
+        let Goal { release, role, .. } = *goal;
+        let (id, is_on_trial) = (self.last_id, self.wanted != Some(release));
+        self.has_started |= !is_on_trial;
+        self.copies.push(Replica {
+            id,
+            release,
+            slot,
+            state: Starting,
+            detail: String::new(),
+            healthy_since: None,
+            is_on_trial,
+            is_exclusive: is_on_trial && goal.stops_first,
+            can_resume: false,
+            keeping: Keeping::NotAsked,
+        });
+        let (version, comparison) = (self.releases[&release].version.clone(), goal.comparison.clone());
+        self.actions.push(Action::Start(Start { id, release, version, slot, role, comparison }));
+    }
+
+    /// Has a release loaded if that is due, and returns whether it is loaded.
+    pub(super) fn load(&mut self, release: u64) -> bool {
+        let deploy_id = self.assignment.deploy_id;
+        let found = self.release_mut(release);
+        found.needed_in.get_or_insert(deploy_id);
+        if found.load != Load::Due {
+            return found.load != Load::Running;
+        }
+        found.load = Load::Running;
+        let (version, work) = (found.version.clone(), Work::Load(found.cause));
+        self.actions.push(Action::Work { release, version, work });
+        false
+    }
+
+    pub(super) fn is_loaded(&self, release: u64) -> bool {
+        matches!(self.releases[&release].load, Load::Done { .. })
+    }
+
+    /// Takes the release that an earlier step of this deploy has loaded, or adds a new one.
+    pub(super) fn release_for_deploy(&mut self, version: &str) -> u64 {
+        let cause = if self.orders.is_rollback { Cause::Rollback } else { Cause::Deploy };
+        let prepared = self.prepared.take();
+        self.if_version(prepared, version).unwrap_or_else(|| self.add_release(version, cause))
+    }
+
+    /// Returns the latest release of `version` that has served, and has a copy that can serve again.
+    pub(super) fn remaining(&self, version: &str) -> Option<u64> {
+        let usable = self.copies.iter().filter(|it| !it.is_on_trial && (it.is_healthy() || it.can_resume));
+        usable.filter_map(|copy| self.if_version(Some(copy.release), version)).max()
+    }
+
+    /// Returns the checks of the running deploy or restart.
+    pub(super) fn comparison(&self) -> Option<Comparison> {
+        let (checks, allow_status_change) = (self.orders.checks.clone(), self.orders.allow_status_change);
+        (!self.orders.is_rollback).then_some(Comparison { checks, allow_status_change })
+    }
+
+    /// Returns whether `release` has as many ready copies as `profile` asks for.
+    pub(super) fn is_ready(&self, release: u64, profile: &Profile) -> bool {
+        let ready = self.copies.iter().filter(|copy| copy.release == release && copy.state == Ready);
+        ready.count() >= profile.copies.max(1) as usize
+    }
+
+    /// Returns whether a copy of an earlier release serves in place of the wanted one.
+    pub(super) fn has_fallback(&self) -> bool {
+        let mut earlier = self.copies.iter().filter(|it| Some(it.release) != self.wanted && !it.is_on_trial);
+        earlier.any(|copy| copy.is_healthy() && !self.is_standby(copy))
+    }
+
+    /// Returns whether the first start waits for `--before-deploy`.
+    pub fn is_delayed(&self) -> bool {
+        self.orders.delays_start && !self.has_started
+    }
+
+    fn is_standby(&self, copy: &Replica) -> bool {
+        self.orders.standby.as_ref() == Some(&self.releases[&copy.release].version)
+    }
+}

@@ -1,0 +1,378 @@
+//! Takes a reload, or a task from the registry, through its steps. One job runs at a time.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use flux_records::follow::{Checks, Task, TaskKind, TaskReport, TaskState};
+
+use super::copies::Goal;
+use super::{Action, Cause, Comparison, Failure, Load, Plan, Replica, Role, Settings, Work};
+
+/// How long the old copies wait for the balancers to hold the requests. They then stop anyway, after a drain.
+const PAUSE_WAIT: Duration = Duration::from_secs(20);
+
+/// How long the requests stay held while the wanted release starts again.
+const RESTORE_WAIT: Duration = Duration::from_secs(60);
+
+pub(super) struct Job {
+    pub release: u64,
+    pub wants_pause: bool,
+    /// When the current step stops waiting.
+    pub deadline: Option<Instant>,
+    origin: Origin,
+    /// What applies once the release is the wanted one.
+    settings: Settings,
+    comparison: Option<Comparison>,
+    /// The current step and those after it.
+    steps: VecDeque<Step>,
+    /// Whether the supervisor is doing the work of the current step.
+    is_working: bool,
+    /// Whether it goes ahead although balancers are lost.
+    ignores_lost: bool,
+    outcome: (TaskState, String),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Reload,
+    FirstStart,
+    Deploy,
+    /// The wanted release has changed outside a deploy, and cannot run beside the copies that serve.
+    Changeover,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Load,
+    /// End the job if the wanted release serves the same image.
+    CompareImage,
+    BeforeDeploy,
+    Prepare,
+    /// Keep the release for the deploy's candidate.
+    Keep,
+    /// Have the balancers hold the requests.
+    Pause,
+    /// Run the release on trial until its copies are ready.
+    Try,
+    /// Make it the wanted one.
+    Commit,
+    /// Wait until the wanted release serves again.
+    Restore,
+    /// Wait until the copies that have lost have ended, or are kept.
+    Settle,
+}
+
+impl Job {
+    fn is_at(&self, step: Step) -> bool {
+        self.steps.front() == Some(&step)
+    }
+
+    fn next_step(&mut self) {
+        self.steps.pop_front();
+        (self.is_working, self.deadline) = (false, None);
+        self.wants_pause &= !self.is_at(Step::Settle);
+    }
+
+    /// Replaces the remaining steps. `--before-deploy` is never interrupted.
+    fn fail(&mut self, detail: &str) {
+        self.outcome = (TaskState::Failed, detail.to_owned());
+        if self.is_at(Step::BeforeDeploy) && self.is_working {
+            return self.steps.truncate(1);
+        }
+        self.steps = match (self.is_at(Step::Try), self.settings.profile.stop_first) {
+            (true, true) => [Step::Restore, Step::Settle].into(),
+            (true, false) => [Step::Settle].into(),
+            (false, _) => VecDeque::new(),
+        };
+        (self.is_working, self.deadline) = (false, None);
+    }
+}
+
+impl Plan {
+    /// Returns whether no job is running, and no deploy that this supervisor follows.
+    pub fn can_reload(&self) -> bool {
+        (self.assignment.deploy_id == 0 || self.profile().fixed) && self.job.is_none()
+    }
+
+    /// Asks for new copies of `version`, if the plan [can](Plan::can_reload). Returns their release.
+    pub fn reload(&mut self, settings: Settings, version: &str) -> u64 {
+        let release = self.add_release(version, Cause::Reload);
+        // A reload has no flag that allows a change of status.
+        let comparison = (settings.profile.stop_first || settings.profile.installed)
+            .then_some(Comparison { checks: Checks::Default, allow_status_change: true });
+        let steps = [&[Step::Load], self.replacement_steps(&settings)].concat();
+        self.begin(Origin::Reload, release, steps, settings, comparison);
+        if let Some(reason) = self.job.as_ref().and_then(|job| self.objection_to(job)) {
+            self.job.iter_mut().for_each(|job| job.fail(&reason));
+        }
+        release
+    }
+
+    /// Sets whether the next reload goes ahead although balancers are lost.
+    pub fn ignore_lost_balancers(&mut self, ignores: bool) {
+        self.ignores_lost = ignores;
+    }
+
+    /// Returns why lost balancers keep `job` from replacing the copies that serve.
+    fn objection_to(&self, job: &Job) -> Option<String> {
+        let lost = self.orders.lost.as_ref().filter(|_| !job.ignores_lost && self.old_copy().is_some())?;
+        lost.objection(job.settings.profile.stop_first.then_some("--stop-first stops them"))
+    }
+
+    fn replacement_steps(&self, settings: &Settings) -> &'static [Step] {
+        match (self.is_delayed(), settings.profile.stop_first) {
+            (true, _) => &[Step::Commit],
+            (false, true) => &[Step::Prepare, Step::Pause, Step::Try, Step::Commit, Step::Settle],
+            (false, false) => &[Step::Try, Step::Commit, Step::Settle],
+        }
+    }
+
+    fn begin_task(&mut self, Task { id, kind, version }: Task) {
+        let is_replacement = !matches!(kind, TaskKind::BeforeDeploy | TaskKind::Prepare);
+        let is_own = version.is_empty() || is_replacement || self.profile().fixed;
+        let version = if is_own { self.version().to_owned() } else { version };
+        let origin = if self.assignment.deploy_id == 0 { Origin::FirstStart } else { Origin::Deploy };
+        let fits_first_start =
+            kind == TaskKind::BeforeDeploy && self.is_delayed() && version == self.version();
+        let obstacles = [
+            (is_own && self.wanted.is_none(), "there is no version to start"),
+            (origin == Origin::FirstStart && !fits_first_start, "its deploy has ended"),
+            (is_replacement && self.is_delayed(), "its first start waits for --before-deploy"),
+        ];
+        let obstacle = obstacles.into_iter().find_map(|(applies, text)| applies.then_some(text));
+        let state = if obstacle.is_some() { TaskState::Failed } else { TaskState::Running };
+        self.task = Some(TaskReport { id, state, detail: obstacle.unwrap_or_default().to_owned() });
+        self.task_retry_at = None;
+        if obstacle.is_some() {
+            return;
+        }
+        let mut steps = vec![Step::Load];
+        steps.extend_from_slice(match kind {
+            TaskKind::BeforeDeploy if origin == Origin::FirstStart => &[Step::BeforeDeploy, Step::Commit],
+            TaskKind::BeforeDeploy => &[Step::BeforeDeploy, Step::Keep],
+            TaskKind::Prepare => &[Step::Prepare, Step::Keep],
+            TaskKind::Restart => &[],
+            TaskKind::RefreshFirst if self.profile().before_deploy => {
+                &[Step::CompareImage, Step::BeforeDeploy]
+            }
+            TaskKind::Refresh | TaskKind::RefreshFirst => &[Step::CompareImage],
+        });
+        let release = if is_replacement {
+            steps.extend(self.replacement_steps(&self.settings));
+            let cause = match (kind, self.orders.reverts) {
+                (TaskKind::Restart, _) => Cause::Restart,
+                (_, 0) => Cause::Refresh(self.assignment.deploy_id),
+                (_, deploy) => Cause::Revert(deploy),
+            };
+            self.add_release(&version, cause)
+        } else if origin == Origin::FirstStart {
+            self.add_release(&version, Cause::Start)
+        } else {
+            self.release_for_deploy(&version)
+        };
+        self.begin(origin, release, steps, self.settings.clone(), self.comparison());
+    }
+
+    /// Has the requests held before copies make room for the wanted release, if no deploy or job does that. This happens
+    /// after a rollback of the registry, and on a host that has missed a deploy. Returns whether the copies must wait.
+    pub(super) fn awaits_changeover(&mut self) -> bool {
+        if let Some(job) = &self.job {
+            return job.origin == Origin::Changeover && job.is_at(Step::Pause);
+        }
+        let Some(release) = self.wanted.filter(|_| self.serving().is_none()) else { return false };
+        let deploy_id = self.assignment.deploy_id;
+        let makes_room = match self.orders.stops_old {
+            true => deploy_id == 0,
+            false => self.profile().stop_first && self.is_loaded(release),
+        };
+        // The running deploy has its own pause for its candidate.
+        let is_candidate =
+            |copy: &Replica| copy.is_on_trial && self.releases[&copy.release].needed_in == Some(deploy_id);
+        let is_due = makes_room
+            && self.copies.iter().any(|it| it.release != release && it.is_healthy() && !is_candidate(it));
+        if is_due {
+            self.begin(
+                Origin::Changeover,
+                release,
+                vec![Step::Pause, Step::Restore],
+                self.settings.clone(),
+                None,
+            );
+        }
+        is_due
+    }
+
+    fn begin(
+        &mut self,
+        origin: Origin,
+        release: u64,
+        steps: Vec<Step>,
+        settings: Settings,
+        comparison: Option<Comparison>,
+    ) {
+        self.job = Some(Job {
+            release,
+            wants_pause: false,
+            deadline: None,
+            origin,
+            settings,
+            comparison,
+            steps: steps.into(),
+            is_working: false,
+            ignores_lost: origin == Origin::Changeover
+                || origin == Origin::Reload && std::mem::take(&mut self.ignores_lost),
+            outcome: (TaskState::Done, String::new()),
+        });
+    }
+
+    /// Begins a job, ends a step or ends the job, and returns whether it did.
+    pub(super) fn advance_job(&mut self, now: Instant) -> bool {
+        let Some(mut job) = self.job.take() else {
+            // Clearing a failure asks for the first start's task. The registry has seen it once it has withdrawn the last.
+            let is_idle = self.orders.task.is_none() && self.assignment.deploy_id == 0;
+            if is_idle && self.is_delayed() && self.task_retry_at.is_none_or(|at| at <= now) {
+                self.task.take_if(|task| task.state == TaskState::Failed);
+            }
+            let last = self.task.as_ref().map(|task| task.id);
+            let Some(task) = self.orders.task.clone().filter(|it| Some(it.id) != last) else { return false };
+            self.begin_task(task);
+            return true;
+        };
+        let Some(&step) = job.steps.front() else {
+            match (job.origin, job.outcome, &mut self.task) {
+                (Origin::Reload, (TaskState::Failed, why), _) => {
+                    self.actions.push(Action::Reloaded(Err(why)))
+                }
+                (Origin::Reload, ..) => self.actions.push(Action::Reloaded(Ok(()))),
+                (Origin::Changeover, ..) | (_, _, None) => {}
+                (_, outcome, Some(task)) => (task.state, task.detail) = outcome,
+            }
+            return true;
+        };
+        let is_over = self.take_step(&mut job, step, now);
+        if is_over {
+            job.next_step();
+        }
+        self.job = Some(job);
+        is_over
+    }
+
+    /// Returns whether `step` is over.
+    fn take_step(&mut self, job: &mut Job, step: Step, now: Instant) -> bool {
+        let release = job.release;
+        match step {
+            Step::Load => return self.load(release),
+            Step::CompareImage => {
+                let is_same = self.releases[&release].load == Load::Done { has_same_image: true };
+                if is_same {
+                    job.outcome.0 = TaskState::Unchanged;
+                    job.steps.retain(|step| *step != Step::BeforeDeploy && self.serving().is_none());
+                }
+            }
+            Step::BeforeDeploy | Step::Prepare => {
+                if !std::mem::replace(&mut job.is_working, true) {
+                    let version = self.releases[&release].version.clone();
+                    let is_prepare = step == Step::Prepare;
+                    let work =
+                        if is_prepare { Work::Prepare(job.comparison.clone()) } else { Work::BeforeDeploy };
+                    self.actions.push(Action::Work { release, version, work });
+                }
+                return false;
+            }
+            Step::Keep => self.prepared = Some(release),
+            Step::Pause if self.assignment.orders.is_none() || self.profile().worker => {}
+            Step::Pause => {
+                if let Some(reason) = self.objection_to(job) {
+                    job.fail(&reason);
+                    return true;
+                }
+                // A permission that is there before the request belongs to an earlier job.
+                job.wants_pause |= !self.orders.may_stop;
+                let is_late = now >= *job.deadline.get_or_insert(now + PAUSE_WAIT);
+                if is_late {
+                    self.note(
+                        "stopped its copies although the balancers had not confirmed the pause".to_owned(),
+                    );
+                }
+                return is_late || job.wants_pause && self.orders.may_stop;
+            }
+            Step::Try => return self.is_ready(release, &job.settings.profile),
+            Step::Commit if job.origin == Origin::FirstStart && !self.is_delayed() => {}
+            Step::Commit => {
+                self.settings = job.settings.clone();
+                self.want(release);
+            }
+            Step::Restore => {
+                let is_late = now >= *job.deadline.get_or_insert(now + RESTORE_WAIT);
+                return is_late || self.wanted.is_none() || self.serving().or(self.failure()).is_some();
+            }
+            Step::Settle => {
+                let mut ending = self.copies.iter().filter(|it| !it.is_live() && it.kept_for().is_none());
+                return ending.all(|it| Some(it.release) == self.wanted);
+            }
+        }
+        true
+    }
+
+    pub(super) fn replacement_goal(&self) -> Option<Goal> {
+        let job = self.job.as_ref()?;
+        let is_tried = job.is_at(Step::Try) || job.is_at(Step::Commit) && job.steps.contains(&Step::Settle);
+        is_tried.then(|| Goal {
+            release: job.release,
+            copies: job.settings.profile.copies,
+            role: if job.origin == Origin::Reload { Role::Reload } else { Role::Replacement },
+            comparison: job.comparison.clone(),
+            stops_first: job.settings.profile.stop_first,
+        })
+    }
+
+    pub(super) fn finish_work(&mut self, release: u64) {
+        if let Some(job) = self.job.as_mut().filter(|job| job.release == release && job.is_working) {
+            job.next_step();
+        }
+    }
+
+    /// Ends the job if `release` is its own.
+    pub(super) fn fail_job(&mut self, release: u64, failure: Failure, now: Instant) {
+        let is_open = |job: &&mut Job| !job.is_at(Step::Restore) && !job.is_at(Step::Settle);
+        let Some(job) = self.job.as_mut().filter(|job| job.release == release).filter(is_open) else {
+            return;
+        };
+        job.is_working = false;
+        job.fail(&failure.detail);
+        let origin = job.origin;
+        match origin {
+            Origin::Reload | Origin::Changeover => {}
+            // Another host has run the command meanwhile.
+            Origin::FirstStart if !self.is_delayed() => {}
+            Origin::Deploy => self.output = failure.output,
+            Origin::FirstStart => self.task_retry_at = Some(self.set_back(release, 0, failure, now)),
+        }
+    }
+
+    /// Ends the task of a deploy that is over.
+    pub(super) fn abandon_task(&mut self) {
+        let is_open = |job: &&mut Job| job.steps.contains(&Step::Keep) || job.steps.contains(&Step::Commit);
+        if let Some(job) = self.job.as_mut().filter(|job| job.origin == Origin::Deploy).filter(is_open) {
+            job.fail("its deploy has ended");
+        }
+    }
+
+    pub(super) fn abandon_replacement(&mut self, reason: &str) {
+        match &mut self.job {
+            Some(job) if job.origin == Origin::FirstStart => job.steps.retain(|step| *step != Step::Commit),
+            Some(job) if job.steps.contains(&Step::Commit) => job.fail(reason),
+            _ => {}
+        }
+    }
+
+    /// Returns whether a job is about to replace the wanted copies.
+    pub(super) fn is_replacing(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.steps.contains(&Step::Try))
+    }
+
+    /// Returns whether a candidate must wait for a job.
+    pub(super) fn is_busy(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| !job.is_at(Step::Settle))
+    }
+}

@@ -1,0 +1,171 @@
+//! The effect of the Deploys table on the rest of the catalog: the shares, the pause, what Consul, Eureka and DNS readers
+//! see, and the instances that `min_ready` counts.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use flux_records::Pause;
+
+use super::{format::decode, versions::Versions};
+use crate::{
+    Catalog, Event, EventKind, LEVEL_4, Outcome, Provenance, Record, Refusal, ServiceName, SettingsChange,
+    Status,
+    tables::{KEY_SEPARATOR, RowChange, RowWrite, Table},
+};
+
+impl Catalog {
+    /// Returns the versions of a service, which are empty if it has never been deployed.
+    pub fn versions(&self, service: &ServiceName) -> Versions {
+        self.table(Table::Deploys)
+            .get(service.as_str())
+            .and_then(|row| decode(&row.value, self.feature_level))
+            .unwrap_or_default()
+    }
+
+    /// Returns a number that changes with the versions of a service. It is the revision of its assignments.
+    pub fn versions_revision(&self, service: &ServiceName) -> u64 {
+        self.table(Table::Deploys).get(service.as_str()).map_or(0, |row| row.mod_rev)
+    }
+
+    /// Iterates in name order over the services that have been deployed.
+    pub fn deployed_services(&self) -> impl Iterator<Item = ServiceName> {
+        let keys = self.table(Table::Deploys).with_prefix("").map(|(key, _)| &**key);
+        keys.filter(|key| !key.contains(KEY_SEPARATOR)).filter_map(|key| ServiceName::new(key).ok())
+    }
+
+    /// Returns a test for the instances that readers without shares may see. It excludes a deploy's new version until
+    /// that is recorded.
+    pub fn released(&self) -> impl FnMut(&Record) -> bool {
+        let mut known = BTreeMap::new();
+        move |record| {
+            // Deploys own the shares for as long as they hide a version.
+            self.settings.get(record.service()).is_none()
+                || !known
+                    .entry(record.service().clone())
+                    .or_insert_with(|| self.versions(record.service()))
+                    .hides(&record.spec.version)
+        }
+    }
+
+    /// Returns a test for the instances of `service` that `min_ready` counts: those whose version has a share. If none
+    /// of them is up, other versions get the requests, and all count.
+    pub fn counts_for_budget<'a>(&'a self, service: &ServiceName) -> impl Fn(&Record) -> bool + use<'a> {
+        let traffic = self.settings.get(service).map(|settings| &settings.traffic);
+        let has_share = move |record: &Record| {
+            traffic
+                .and_then(|shares| shares.get(record.spec.version.as_str()))
+                .is_some_and(|share| *share > 0)
+        };
+        let applies = self.feature_level >= LEVEL_4
+            && traffic.is_some_and(|shares| !shares.is_empty())
+            && self
+                .members(service)
+                .any(|record| record.spec.effective_status() == Status::Up && has_share(record));
+        move |record| !applies || has_share(record)
+    }
+
+    /// Returns whether `change` would alter shares that deploys own.
+    pub fn deploy_refuses(&self, service: &ServiceName, change: &SettingsChange) -> bool {
+        change
+            .traffic
+            .as_ref()
+            .is_some_and(|new| self.versions(service).shares().is_some_and(|owned| owned != *new))
+    }
+
+    /// Writes rows of the Deploys table, and gives each affected service the shares of its new [`Versions`].
+    pub(crate) fn write_deploys(
+        &mut self,
+        writes: &[RowWrite],
+        cause: &Arc<Provenance>,
+    ) -> (Outcome, Vec<Event>) {
+        let mut changes = Vec::new();
+        for (index, write) in writes.iter().enumerate() {
+            // The key of a deploy has a tab, so it is not a name.
+            let Ok(service) = ServiceName::new(&*write.key) else { continue };
+            let (before, after) = match &write.change {
+                RowChange::Put(value) => {
+                    (self.versions(&service), decode(value, self.feature_level).unwrap_or_default())
+                }
+                RowChange::Delete => (self.versions(&service), Versions::default()),
+                RowChange::Keep => continue,
+            };
+            if let Some(shares) = after.shares() {
+                let set = self.settings.get(&service).map(|settings| &settings.traffic);
+                if before.shares().is_none() && set.is_some_and(|set| !set.is_empty() && *set != shares) {
+                    let current = self.table(Table::Deploys).get(&write.key).map_or(0, |row| row.mod_rev);
+                    return (
+                        Outcome::Refused(Refusal::RowChanged { write: index as u32, current }),
+                        Vec::new(),
+                    );
+                }
+                if before.shares().is_none() && self.settings.is_full() {
+                    return (Outcome::Refused(Refusal::Full), Vec::new());
+                }
+            }
+            changes.push((service, before, after));
+        }
+        let written = match self.write_rows(Table::Deploys, writes) {
+            Ok(written) => written,
+            Err(refusal) => return (Outcome::Refused(refusal), Vec::new()),
+        };
+        let mut revealed = Vec::new();
+        for (service, before, after) in changes {
+            if before.control.paused != after.control.paused {
+                self.set_deploy_pause(&service, after.control.paused);
+            }
+            if (before.shares(), &before.running, before.control.standby())
+                != (after.shares(), &after.running, after.control.standby())
+            {
+                self.set_deploy_shares(&service, &after);
+            }
+            let differs = |record: &&Arc<Record>| {
+                before.hides(&record.spec.version) != after.hides(&record.spec.version)
+            };
+            revealed.extend(self.members(&service).filter(differs).cloned());
+        }
+        (Outcome::RowsWritten(written), self.touch(revealed, cause))
+    }
+
+    /// Adds or removes a deploy's pause. An operator's pause or stop stays as it is.
+    fn set_deploy_pause(&mut self, service: &ServiceName, paused: bool) {
+        let write = match self.table(Table::Pauses).get(service.as_str()) {
+            None if paused => RowWrite::put(service.as_str(), Pause::OF_DEPLOY),
+            Some(row) if !paused && *row.value == *Pause::OF_DEPLOY => RowWrite::delete(service.as_str()),
+            _ => return,
+        };
+        let _ = self.write_rows(Table::Pauses, &[write]); // if the table is full, the deploy finds no pause
+    }
+
+    /// Writes rows of the Pauses table. A service that an operator resumes stays paused while a deploy needs that.
+    pub(crate) fn write_pauses(&mut self, writes: &[RowWrite]) -> Outcome {
+        let mut writes = writes.to_vec();
+        for write in writes.iter_mut().filter(|write| write.change == RowChange::Delete) {
+            if ServiceName::new(&*write.key).is_ok_and(|service| self.versions(&service).control.paused) {
+                write.change = RowChange::Put(Pause::OF_DEPLOY.into());
+            }
+        }
+        self.write_rows(Table::Pauses, &writes).map_or_else(Outcome::Refused, Outcome::RowsWritten)
+    }
+
+    fn set_deploy_shares(&mut self, service: &ServiceName, versions: &Versions) {
+        let mut settings = self.settings.get(service).cloned().unwrap_or_default();
+        settings.traffic = versions.shares().unwrap_or_default();
+        // If the new version has all the traffic and fails, only the old one may take over.
+        let is_split = |new: &String| settings.traffic.get(new).is_some_and(|share| *share > 0);
+        let fallback =
+            versions.running.iter().filter(|routing| is_split(&routing.new) && !routing.old.is_empty());
+        settings.previous_traffic = fallback.map(|routing| [(routing.old.clone(), 100)].into()).collect();
+        self.settings.replace(service, settings);
+    }
+
+    /// Stores `records` again at a new revision, which wakes blocking queries and ends cached responses.
+    fn touch(&mut self, records: Vec<Arc<Record>>, cause: &Arc<Provenance>) -> Vec<Event> {
+        self.revision += u64::from(!records.is_empty());
+        let revision = self.revision;
+        let store = |previous: Arc<Record>| {
+            let record = Arc::new(Record { mod_rev: revision, ..Record::clone(&previous) });
+            self.put(record.clone(), None);
+            Event { revision, kind: EventKind::Put, record, previous: Some(previous), cause: cause.clone() }
+        };
+        records.into_iter().map(store).collect()
+    }
+}

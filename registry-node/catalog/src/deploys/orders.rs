@@ -1,0 +1,101 @@
+//! What the leader has told a service's hosts, beyond the versions. It is replicated, so that the next leader goes on
+//! from there. It needs feature level 5.
+
+use flux_records::follow::Task;
+use serde::{Deserialize, Serialize};
+
+/// Part of a service's row.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Control {
+    /// The last step that the running deploy has begun on the way to starting its copies.
+    pub step: Step,
+    /// The task that has not ended. It can outlast its deploy, and no other deploy starts meanwhile.
+    pub duty: Option<Duty>,
+    /// The only follower that runs the candidate so far.
+    pub first: Option<String>,
+    /// Whether the followers must stop the recorded version.
+    pub stops_old: bool,
+    /// Whether the balancers must hold the requests. Applying the row changes the table of pauses.
+    pub paused: bool,
+    /// Whether the latest deploy is a restart that has not ended.
+    pub restarting: bool,
+    /// The last follower that this restart has reached.
+    pub turn: Option<Turn>,
+    /// The version that the last deploy has kept running.
+    pub standby: Option<Standby>,
+    /// The version that may start without `--before-deploy`, because that has run or the version was deployed.
+    pub prepared: Option<String>,
+}
+
+/// The steps before a deploy starts its copies. The last three are those of `--stop-first`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Step {
+    /// No step has begun.
+    #[default]
+    None,
+    /// One host runs `--before-deploy`.
+    BeforeDeploy,
+    /// All hosts load the new release, and note how their old copies respond to the checks.
+    Prepare,
+    /// The balancers begin to hold the requests.
+    Pause,
+    /// The old copies stop.
+    Stop,
+}
+
+/// A task and who has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Duty {
+    /// The task.
+    pub task: Task,
+    /// `None` if every follower has it.
+    pub follower: Option<String>,
+    /// The host of that follower, or empty.
+    pub host: String,
+    /// 0 for the service's first start.
+    pub deploy_id: u64,
+}
+
+/// A follower's place in a restart. Those with `--before-deploy` come first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Turn {
+    /// Whether it lacks `--before-deploy`.
+    pub lacks_command: bool,
+    /// Its host.
+    pub host: String,
+    /// Its id.
+    pub follower: String,
+}
+
+/// A replaced version that was kept running. It is remembered until its instances are gone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standby {
+    /// The version.
+    pub version: String,
+    /// How long it stays. A new leader starts that time again. `None` once the followers must stop it.
+    pub duration_ms: Option<u32>,
+}
+
+impl Control {
+    /// Returns the version that is on standby.
+    pub fn standby(&self) -> Option<&str> {
+        self.standby.as_ref().filter(|it| it.duration_ms.is_some()).map(|it| it.version.as_str())
+    }
+
+    /// Has the followers stop the version that is on standby.
+    pub fn end_standby(&mut self) {
+        self.standby.iter_mut().for_each(|standby| standby.duration_ms = None);
+    }
+
+    /// Returns whether the running deploy decides on the pause. Otherwise the followers' requests do.
+    pub fn deploy_owns_pause(&self) -> bool {
+        self.step >= Step::Pause
+    }
+
+    /// Forgets what belongs to the deploy that ends.
+    pub fn end_deploy(&mut self) {
+        self.paused &= !self.deploy_owns_pause();
+        (self.step, self.first, self.stops_old, self.turn) = (Step::None, None, false, None);
+    }
+}

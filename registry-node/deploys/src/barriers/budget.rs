@@ -1,0 +1,203 @@
+//! Decides whether a guarded drain may proceed under its service's `min_ready`.
+//!
+//! An instance is ready if it is up, no check is critical, and every connected participant has acknowledged its
+//! `mod_rev` without a `NotReady` obstacle. An instance that is not ready, or whose version has no share, drains at once.
+//! While the leader cannot tell,
+//! the instance neither counts as ready nor drains at once.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use failpoints::Bug;
+use registry_catalog::{Catalog, InstanceId, Record, ServiceName, Status};
+use serde::{Deserialize, Serialize};
+
+use super::{Entry, Failure, ObstacleKind, Report, State, Tracker};
+
+/// A drain command lists this many instances beyond `min_ready`, in case some stop before it is applied.
+const SPARE: usize = 64;
+/// The ready set of a service is dropped when no drain has used it for this long.
+const UNUSED_AFTER: Duration = Duration::from_secs(30);
+
+/// The next step of a drain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DrainPlan {
+    /// The instance is already draining or in maintenance.
+    Done(Arc<Record>),
+    /// Propose [`Command::Drain`](registry_catalog::Command::Drain) for this record with this list of ready instances.
+    Propose(Arc<Record>, Option<Vec<u64>>),
+    /// Draining this record now would leave too few instances ready.
+    Wait(Arc<Record>),
+}
+
+/// The reason why a guarded drain waits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Budget {
+    /// The service's setting.
+    pub min_ready: u32,
+    /// The service's other instances that are ready.
+    pub ready: Vec<InstanceId>,
+    /// The names of the connected participants that have not reported a catalog yet. No instance is ready without them.
+    pub unreported: Vec<String>,
+    /// The time since another instance of the service last became ready, if the leader saw that happen.
+    pub since_progress: Option<Duration>,
+}
+
+/// The ready instances of the services that have a guarded drain in progress. Waiting drains share the computation.
+#[derive(Debug, Default)]
+pub(super) struct ReadySets {
+    services: BTreeMap<ServiceName, ReadySet>,
+    /// The `mod_rev` of each record whose drain is proposed but not applied, with the number of such proposals.
+    proposed: BTreeMap<u64, usize>,
+}
+
+#[derive(Debug)]
+struct ReadySet {
+    /// The tracker version, catalog revision and settings revision that `ready` reflects.
+    as_of: Option<(u64, u64, u64)>,
+    /// Sorted by id.
+    ready: Vec<Arc<Record>>,
+    /// The `mod_rev` of each current record that has been ready. A flapping instance is progress only once.
+    seen: BTreeSet<u64>,
+    progress: Option<Instant>,
+    used: Instant,
+}
+
+impl ReadySets {
+    pub(super) fn forget_unused(&mut self, now: Instant) {
+        self.services.retain(|_, set| now < set.used + UNUSED_AFTER);
+    }
+}
+
+impl Tracker {
+    /// Decides the next step of a drain. `force` ignores `min_ready`.
+    pub fn plan_drain(
+        &mut self,
+        catalog: &Catalog,
+        id: &InstanceId,
+        reg_rev: Option<u64>,
+        force: bool,
+        now: Instant,
+    ) -> Result<DrainPlan, Failure> {
+        let record = catalog.incarnation(id, reg_rev).map_err(|refusal| Failure::of(id, refusal))?;
+        if record.spec.status != Status::Up {
+            return Ok(DrainPlan::Done(record));
+        }
+        let critical = record.spec.effective_status() != Status::Up;
+        if force || critical || failpoints::is(Bug::DrainIgnoresBudget) || self.is_known_not_ready(&record) {
+            return Ok(DrainPlan::Propose(record, None));
+        }
+        let min_ready = catalog.settings().min_ready(record.service()) as usize;
+        if min_ready == 0 || !catalog.counts_for_budget(record.service())(&record) {
+            return Ok(DrainPlan::Propose(record, Some(Vec::new())));
+        }
+        let ready = &self.ready_set(catalog, record.service(), now).ready;
+        let own = usize::from(ready.binary_search_by(|other| other.spec.id.cmp(id)).is_ok());
+        if ready.len() - own < min_ready {
+            return Ok(DrainPlan::Wait(record));
+        }
+        let others = ready.iter().filter(|other| other.spec.id != *id).map(|other| other.mod_rev);
+        Ok(DrainPlan::Propose(record, Some(others.take(min_ready + SPARE).collect())))
+    }
+
+    /// Explains a [`DrainPlan::Wait`].
+    pub fn budget(&mut self, catalog: &Catalog, record: &Record, now: Instant) -> Budget {
+        let unreported = self.connected(record.service()).filter(|entry| catalog_report(entry).is_none());
+        let unreported = unreported.map(|entry| entry.participant.name.clone()).collect();
+        let set = self.ready_set(catalog, record.service(), now);
+        let ids = set.ready.iter().map(|other| &other.spec.id);
+        Budget {
+            min_ready: catalog.settings().min_ready(record.service()),
+            ready: ids.filter(|id| **id != record.spec.id).cloned().collect(),
+            unreported,
+            since_progress: set.progress.map(|at| now.saturating_duration_since(at)),
+        }
+    }
+
+    /// Stops counting a record as ready while its drain is being proposed. Otherwise all waiting drains would propose a
+    /// command for each free slot. Must be followed by [`Tracker::end_proposal`].
+    pub fn begin_proposal(&mut self, mod_rev: u64) {
+        *self.ready_sets.proposed.entry(mod_rev).or_default() += 1;
+        self.version += 1;
+    }
+
+    /// Reverts [`Tracker::begin_proposal`], whatever the outcome of the proposal.
+    pub fn end_proposal(&mut self, mod_rev: u64) {
+        let proposed = &mut self.ready_sets.proposed;
+        if let Some(count) = proposed.remove(&mod_rev).filter(|count| *count > 1) {
+            proposed.insert(mod_rev, count - 1);
+        }
+        self.version += 1;
+    }
+
+    pub(super) fn connected(&self, service: &ServiceName) -> impl Iterator<Item = &Entry> {
+        self.entries.values().filter(move |entry| entry.state == State::Connected && entry.sends_to(service))
+    }
+
+    /// Returns whether a connected participant has reported that the record is not in rotation.
+    ///
+    /// A participant that has just connected may report that about every instance until it has caught up. Its old
+    /// revision therefore does not count, and its obstacle counts only if all others agree. Otherwise the start of one
+    /// balancer would release all waiting drains at once.
+    fn is_known_not_ready(&self, record: &Record) -> bool {
+        let (mut any, mut all) = (false, true);
+        for entry in self.connected(record.service()) {
+            let report = catalog_report(entry);
+            let behind = report.is_some_and(|report| report.revision < record.mod_rev);
+            let obstacle = report.and_then(|report| report.obstacle(&record.spec.id, ObstacleKind::NotReady));
+            let warming = entry.warming.is_some_and(|(_, revision)| record.mod_rev <= revision);
+            if (behind || obstacle.is_some()) && !warming {
+                return true;
+            }
+            (any, all) = (true, all && !behind && obstacle.is_some());
+        }
+        any && all
+    }
+
+    fn ready_set(&mut self, catalog: &Catalog, service: &ServiceName, now: Instant) -> &ReadySet {
+        let as_of = Some((self.version, catalog.revision(), catalog.settings().revision()));
+        let stale = self.ready_sets.services.get(service).is_none_or(|set| set.as_of != as_of);
+        let ready = stale.then(|| self.find_ready(catalog, service));
+        let new =
+            || ReadySet { as_of: None, ready: Vec::new(), seen: BTreeSet::new(), progress: None, used: now };
+        let set = self.ready_sets.services.entry(service.clone()).or_insert_with(new);
+        set.used = now;
+        if let Some(ready) = ready {
+            let known = set.seen.len();
+            set.seen.extend(ready.iter().map(|record| record.mod_rev));
+            if set.seen.len() > known && set.as_of.is_some() {
+                set.progress = Some(now);
+                let current = catalog.members(service).map(|record| record.mod_rev);
+                set.seen = current.filter(|mod_rev| set.seen.contains(mod_rev)).collect();
+            }
+            (set.as_of, set.ready) = (as_of, ready);
+        }
+        set
+    }
+
+    fn find_ready(&self, catalog: &Catalog, service: &ServiceName) -> Vec<Arc<Record>> {
+        let (mut acknowledged, mut not_ready) = (u64::MAX, BTreeSet::new());
+        for entry in self.connected(service) {
+            let Some(report) = catalog_report(entry) else { return Vec::new() };
+            acknowledged = acknowledged.min(report.revision);
+            not_ready.extend(report.not_ready());
+        }
+        let counts = catalog.counts_for_budget(service);
+        let is_ready = |record: &&Arc<Record>| {
+            record.spec.effective_status() == Status::Up
+                && counts(record)
+                && record.mod_rev <= acknowledged
+                && !not_ready.contains(&record.spec.id)
+                && !self.ready_sets.proposed.contains_key(&record.mod_rev)
+        };
+        catalog.members(service).filter(is_ready).cloned().collect()
+    }
+}
+
+/// Returns the participant's report, if it describes a catalog of this cluster.
+fn catalog_report(entry: &Entry) -> Option<&Report> {
+    entry.report.as_ref().filter(|report| report.revision > 0)
+}

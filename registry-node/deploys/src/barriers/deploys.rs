@@ -1,0 +1,100 @@
+//! What the participants' reports tell a deploy.
+
+use std::collections::BTreeSet;
+
+use flux_records::{ExpiredInstance, LostBalancers};
+use registry_catalog::{Health, InstanceId, Record, ServiceName, tables::KEY_SEPARATOR};
+
+use super::{Entry, ObstacleKind, State, Tracker, selectors::Selection};
+
+/// Whether an instance that is up gets requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// It is in rotation at every connected participant that routes to it.
+    Ready,
+    /// The participants have not caught up, disagree, or have only ejected it.
+    Unsure(String),
+    /// It fails its health check at every participant that has checked it.
+    Unhealthy(String),
+}
+
+impl Readiness {
+    /// Returns why the instance is not ready.
+    pub fn reason(&self) -> Option<&str> {
+        match self {
+            Readiness::Ready => None,
+            Readiness::Unsure(reason) | Readiness::Unhealthy(reason) => Some(reason),
+        }
+    }
+}
+
+impl Tracker {
+    /// Returns the state of an instance whose status is up.
+    pub fn readiness(&self, record: &Record) -> Readiness {
+        let spec = &record.spec;
+        if spec.health() == Health::Critical {
+            return Readiness::Unhealthy("one of its checks is critical".to_owned());
+        }
+        let (mut reason, mut fails_check, mut in_rotation) = (None, false, false);
+        for entry in self.connected(record.service()) {
+            let Some(report) = entry.report.as_ref().filter(|report| report.revision >= record.mod_rev)
+            else {
+                reason = reason.or(Some("a balancer has not seen it yet"));
+                continue;
+            };
+            let selection =
+                report.selectors.as_ref().map(|all| all.select(spec.service.as_str(), &spec.version));
+            match report.obstacle(&spec.id, ObstacleKind::NotReady) {
+                Some(why) if why.contains("ejected") => reason = reason.or(Some(why)),
+                Some(why) => (reason, fails_check) = (Some(why), true),
+                None => in_rotation |= selection != Some(Selection::None),
+            }
+        }
+        match reason.map(str::to_owned) {
+            None => Readiness::Ready,
+            Some(reason) if fails_check && !in_rotation => Readiness::Unhealthy(reason),
+            Some(reason) => Readiness::Unsure(reason),
+        }
+    }
+
+    /// Returns the name of a balancer that has a route to one version of `service`, and that version.
+    pub fn route_to_version(&self, service: &ServiceName) -> Option<(&str, &str)> {
+        let present = self.entries.values().filter(|entry| entry.state != State::Lost);
+        present.filter(|entry| entry.participant.service.is_none()).find_map(|entry| {
+            let version = entry.report.as_ref()?.selectors.as_ref()?.named_version(service.as_str())?;
+            Some((entry.participant.name.as_str(), version))
+        })
+    }
+
+    /// Returns those balancers of `service` whose state is one of `states`. A balancer that has not reported to this leader
+    /// may have a route to any service.
+    pub fn lost_balancers(&self, service: &ServiceName, states: &[State]) -> Option<LostBalancers> {
+        let has_route = |entry: &&Entry| {
+            let selectors = entry.report.as_ref().and_then(|report| report.selectors.as_ref());
+            entry.is_balancer() && selectors.is_none_or(|all| all.reaches(service.as_str()))
+        };
+        let is_lost = |entry: &Entry| states.contains(&entry.state);
+        // Every call of a supervisor comes here, and the states are cheaper to read than the routes.
+        self.entries.values().find(|entry| is_lost(entry))?;
+        let balancers = self.entries.values().filter(has_route);
+        LostBalancers::among(balancers.map(|entry| (entry.participant.name.as_str(), is_lost(entry))))
+    }
+
+    /// Returns the instance `id` if a balancer serves it although its lease has expired.
+    pub fn expired_instance(&self, id: &InstanceId) -> Option<ExpiredInstance> {
+        self.entries.values().flat_map(|entry| entry.expired("")).find(|it| it.id == id.as_str())
+    }
+
+    /// Returns the ids of such instances of `service`, apart from those of `version`.
+    pub fn expired_instances(&self, service: &ServiceName, version: Option<&str>) -> BTreeSet<String> {
+        let prefix = format!("{service}{KEY_SEPARATOR}");
+        let expired = self.connected(service).flat_map(|entry| entry.expired(&prefix));
+        expired.filter(|it| Some(it.version.as_str()) != version).map(|it| it.id).collect()
+    }
+
+    /// Returns the names of the SDK's channels to `service`.
+    pub fn channels(&self, service: &ServiceName) -> Vec<&str> {
+        let own = self.connected(service).filter(|entry| entry.participant.service.is_some());
+        own.map(|entry| entry.participant.name.as_str()).collect()
+    }
+}

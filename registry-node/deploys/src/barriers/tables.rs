@@ -1,0 +1,340 @@
+//! What participants report about tables, and the barrier on a table's revision.
+
+use std::{collections::BTreeMap, time::Instant};
+
+use flux_records::ExpiredInstance;
+use registry_catalog::{
+    Catalog, Record,
+    tables::{KEY_SEPARATOR, Table},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Acknowledgement, Entry, Failure, OBSTACLE_BYTES_MAX, ParticipantStatus, Receipt, State, Tracker,
+    Unconfirmed, Verdict, verdict::Reason,
+};
+
+/// The most problems that [`Tracker::reports`] lists, by their size. They must fit in one message between nodes.
+const LISTED_BYTES_MAX: usize = 8 << 20;
+
+/// How a problem affects the barriers for its row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProblemKind {
+    /// The participant cannot serve the row, so they fail.
+    Failed,
+    /// The row has not taken full effect yet, so they wait.
+    Pending,
+    /// They ignore it.
+    Notice,
+}
+
+/// What keeps a participant from serving a row.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// Its effect on barriers.
+    pub kind: ProblemKind,
+    /// The participant's description.
+    pub reason: String,
+}
+
+/// What a participant sends with an [`Acknowledgement`] from feature level 4.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Extension {
+    /// All features that it supports.
+    pub features: Vec<String>,
+    /// The scheme and port of each of its listeners, such as `https:443`.
+    pub listeners: Vec<String>,
+    /// All tables that it follows, and the revision of each that it serves.
+    pub tables: Vec<(Table, u64)>,
+    /// The problems that have changed since the acknowledgement's `base_seq`, by key. `None` ends one.
+    pub problems: Vec<(Table, String, Option<Problem>)>,
+    /// The attempts that it has counted. The tracker ignores them.
+    pub traffic: Option<crate::traffic::Batch>,
+}
+
+/// The condition that every balancer that follows a table serves a revision of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableBarrier {
+    /// The table.
+    pub table: Table,
+    /// The table's revision.
+    pub revision: u64,
+    /// The barrier fails at a balancer that lacks this feature.
+    pub feature: String,
+    /// The rows whose problems count. Each also stands for the keys that continue it with [`KEY_SEPARATOR`].
+    pub keys: Vec<String>,
+    /// Whether the barrier fails at a lost balancer that has not confirmed.
+    pub strict: bool,
+}
+
+/// The state of a [`TableBarrier`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableVerdict {
+    /// It does not hold while a participant has failed.
+    pub verdict: Verdict,
+    /// The participants that cannot confirm.
+    pub failed: Vec<Unconfirmed>,
+}
+
+impl TableVerdict {
+    /// Returns whether the barrier holds or has failed.
+    pub fn is_decided(&self) -> bool {
+        self.verdict.holds || !self.failed.is_empty()
+    }
+}
+
+/// A participant and what it has reported about tables.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ParticipantReport {
+    /// The participant.
+    pub status: ParticipantStatus,
+    /// Whether it has reported to this leader.
+    pub reported: bool,
+    /// The features that it supports.
+    pub features: Vec<String>,
+    /// The scheme and port of each of its listeners.
+    pub listeners: Vec<String>,
+    /// The tables that it follows, and the revision of each that it serves.
+    pub tables: Vec<(Table, u64)>,
+    /// The selected problems, in key order.
+    pub problems: Vec<(Table, String, Problem)>,
+    /// Whether the size limit excluded problems.
+    pub more_problems: bool,
+}
+
+/// The sum of a participant's extensions.
+#[derive(Debug, Default)]
+pub(super) struct Served {
+    features: Vec<String>,
+    listeners: Vec<String>,
+    tables: Vec<(Table, u64)>,
+    problems: BTreeMap<(Table, String), Problem>,
+    /// The estimated memory use of `problems`.
+    bytes: usize,
+}
+
+/// A participant's part in a barrier.
+enum Part {
+    /// It does not follow the table.
+    None,
+    Confirmed,
+    Waiting(String),
+    Failed(String),
+}
+
+impl Served {
+    /// Applies an extension and returns whether anything has changed.
+    fn update(&mut self, extension: &Extension) -> bool {
+        let changed = self.features != extension.features || self.tables != extension.tables;
+        self.features.clone_from(&extension.features);
+        self.listeners.clone_from(&extension.listeners);
+        self.tables.clone_from(&extension.tables);
+        for (table, key, problem) in &extension.problems {
+            let replaced = match problem {
+                Some(problem) => {
+                    self.bytes += problem_bytes(key, problem);
+                    self.problems.insert((*table, key.clone()), problem.clone())
+                }
+                None => self.problems.remove(&(*table, key.clone())),
+            };
+            self.bytes -= replaced.map_or(0, |old| problem_bytes(key, &old));
+        }
+        changed || !extension.problems.is_empty()
+    }
+
+    fn problems(&self, table: Table, prefix: String) -> impl Iterator<Item = (&String, &Problem)> {
+        let from = self.problems.range((table, prefix.clone())..);
+        from.take_while(move |((of, key), _)| *of == table && key.starts_with(&prefix))
+            .map(|((_, key), problem)| (key, problem))
+    }
+
+    /// Returns the reason of the first problem of this kind that concerns the barrier.
+    fn reason(&self, barrier: &TableBarrier, kind: ProblemKind) -> Option<String> {
+        let mut problems = barrier.keys.iter().flat_map(|key| {
+            let below = self.problems(barrier.table, format!("{key}{KEY_SEPARATOR}"));
+            self.problems.get(&(barrier.table, key.clone())).into_iter().chain(below.map(|(_, below)| below))
+        });
+        problems.find(|problem| problem.kind == kind).map(|problem| problem.reason.clone())
+    }
+}
+
+impl Entry {
+    /// Iterates over the ids of the instances to which it gives less traffic.
+    pub(super) fn noted(&self) -> impl Iterator<Item = &str> {
+        let notes =
+            self.served.iter().flat_map(|served| served.problems(Table::INSTANCE_NOTES, String::new()));
+        notes.filter_map(|(key, _)| Some(key.split_once(KEY_SEPARATOR)?.1))
+    }
+
+    /// Returns why it gives an instance less traffic.
+    pub(super) fn note(&self, record: &Record) -> Option<&str> {
+        let problems = &self.served.as_ref().filter(|served| !served.problems.is_empty())?.problems;
+        let key = format!("{}{KEY_SEPARATOR}{}", record.service().as_str(), record.spec.id.as_str());
+        problems.get(&(Table::INSTANCE_NOTES, key)).map(|note| note.reason.as_str())
+    }
+
+    /// Iterates over the expired instances that it serves, of the services whose names start with `prefix`.
+    pub(super) fn expired(&self, prefix: &str) -> impl Iterator<Item = ExpiredInstance> + use<'_> {
+        let notes =
+            self.served.as_ref().map(|served| served.problems(Table::INSTANCE_NOTES, prefix.to_owned()));
+        notes.into_iter().flatten().filter_map(|(key, note)| ExpiredInstance::from_notice(key, &note.reason))
+    }
+
+    fn supporting(&self, feature: &str) -> Option<&Served> {
+        self.served.as_ref().filter(|served| served.features.iter().any(|known| known == feature))
+    }
+
+    fn part(&self, barrier: &TableBarrier, now: Instant) -> Part {
+        let TableBarrier { table, revision, feature, .. } = barrier;
+        let part = match self.supporting(feature) {
+            None if self.report.is_none() => Part::Waiting(Reason::NoReport.describe(self, 0, now)),
+            None => Part::Failed(too_old(feature)),
+            Some(served) => match served.tables.iter().find(|(followed, _)| followed == table) {
+                None => Part::None,
+                Some((_, at)) if at < revision => {
+                    Part::Waiting(format!("serves revision {at} of the {table}, not yet {revision}"))
+                }
+                Some(_) => match served.reason(barrier, ProblemKind::Failed) {
+                    Some(reason) => Part::Failed(reason),
+                    None => {
+                        served.reason(barrier, ProblemKind::Pending).map_or(Part::Confirmed, Part::Waiting)
+                    }
+                },
+            },
+        };
+        match part {
+            // A silent balancer may have been stopped, for example by its upgrade.
+            Part::Waiting(_) | Part::Failed(_) if self.state != State::Connected => {
+                Part::Waiting(Reason::Silent.describe(self, 0, now))
+            }
+            part => part,
+        }
+    }
+
+    fn named(&self, id: &str, reason: String) -> Unconfirmed {
+        Unconfirmed { id: id.to_owned(), name: self.participant.name.clone(), reason }
+    }
+}
+
+impl Tracker {
+    /// Records an acknowledgement and its extension. `acknowledge` records the former, as [`Tracker::acknowledge`] does.
+    pub fn acknowledge_with<T: Default>(
+        &mut self,
+        catalog: &Catalog,
+        ack: &Acknowledgement,
+        extension: Option<&Extension>,
+        acknowledge: impl FnOnce(&mut Tracker) -> Result<(Receipt, T), Failure>,
+    ) -> Result<(Receipt, T), Failure> {
+        if let Some(extension) = extension {
+            for (table, named) in &extension.tables {
+                let current = catalog.table(*table).revision();
+                if *named > current {
+                    return Err(Failure::FutureRevision { named: *named, current });
+                }
+            }
+            // The problems are changes to a state that came without its extension.
+            if ack.base_seq != 0 && self.entries.get(&ack.id).is_some_and(|entry| entry.served.is_none()) {
+                return Ok((Receipt::SendAll, T::default()));
+            }
+            if !self.has_room_for_problems(ack, extension) {
+                return Err(Failure::TooManyObstacles);
+            }
+        }
+        let result = acknowledge(self)?;
+        if let Some(entry) = self.entries.get_mut(&ack.id).filter(|_| result.0 == Receipt::Accepted) {
+            let mut changed = false;
+            if ack.base_seq == 0 || extension.is_none() {
+                changed = entry.served.take().is_some();
+            }
+            if let Some(extension) = extension {
+                changed |= entry.served.get_or_insert_default().update(extension);
+            }
+            self.version += u64::from(changed);
+        }
+        Ok(result)
+    }
+
+    /// Returns the state of a barrier, with a reason for each balancer that has not confirmed.
+    pub fn table_verdict(&self, barrier: &TableBarrier, now: Instant) -> TableVerdict {
+        let (mut verdict, mut failed) = (Verdict::default(), Vec::new());
+        for (id, entry) in self.entries.iter().filter(|(_, entry)| entry.is_balancer()) {
+            let (list, reason) = match entry.part(barrier, now) {
+                Part::None => continue,
+                Part::Confirmed => {
+                    verdict.confirmed += 1;
+                    continue;
+                }
+                Part::Waiting(reason) if entry.state != State::Lost => (&mut verdict.unconfirmed, reason),
+                Part::Waiting(reason) if !barrier.strict => (&mut verdict.lost, reason),
+                Part::Waiting(reason) | Part::Failed(reason) => (&mut failed, reason),
+            };
+            list.push(entry.named(id, reason));
+        }
+        verdict.holds = verdict.unconfirmed.is_empty() && failed.is_empty();
+        if verdict.holds && verdict.confirmed == 0 {
+            verdict.warnings.push(match (self.entries.is_empty(), verdict.lost.is_empty()) {
+                (true, _) => "the roster is empty, so no balancer has confirmed".to_owned(),
+                (_, false) => "no balancer is reachable, so none has confirmed".to_owned(),
+                _ => format!("no balancer takes {} from the registry, so none has confirmed", barrier.table),
+            });
+        }
+        TableVerdict { verdict, failed }
+    }
+
+    /// Returns the balancers that have reported without `feature`, and are not lost.
+    pub fn lacking(&self, feature: &str) -> Vec<Unconfirmed> {
+        let lacks = |entry: &Entry| {
+            let counts = entry.is_balancer() && entry.state != State::Lost && entry.report.is_some();
+            counts && entry.supporting(feature).is_none()
+        };
+        let lacking = self.entries.iter().filter(|(_, entry)| lacks(entry));
+        lacking.map(|(id, entry)| entry.named(id, too_old(feature))).collect()
+    }
+
+    /// Lists the participants in id order, each with its problems in `table` whose keys start with `prefix`.
+    pub fn reports(&self, table: Option<Table>, prefix: &str, now: Instant) -> Vec<ParticipantReport> {
+        let share = LISTED_BYTES_MAX / self.entries.values().filter(|it| it.served.is_some()).count().max(1);
+        let none = Served::default();
+        let report = |(status, entry): (ParticipantStatus, &Entry)| {
+            let (served, mut bytes) = (entry.served.as_ref().unwrap_or(&none), 0);
+            let selected = table.into_iter().flat_map(|table| {
+                served.problems(table, prefix.to_owned()).map(move |(key, problem)| (table, key, problem))
+            });
+            let listed = selected.take_while(|(_, key, problem)| {
+                bytes += problem_bytes(key, problem);
+                bytes <= share
+            });
+            let problems =
+                listed.map(|(table, key, problem)| (table, key.clone(), problem.clone())).collect();
+            ParticipantReport {
+                status,
+                reported: entry.report.is_some(),
+                features: served.features.clone(),
+                listeners: served.listeners.clone(),
+                tables: served.tables.clone(),
+                problems,
+                more_problems: bytes > share,
+            }
+        };
+        self.participants(now).into_iter().zip(self.entries.values()).map(report).collect()
+    }
+
+    /// Problems have the same memory limit as obstacles, and count separately.
+    fn has_room_for_problems(&self, ack: &Acknowledgement, extension: &Extension) -> bool {
+        let added = extension.problems.iter();
+        let added: usize = added.filter_map(|(_, key, new)| Some(problem_bytes(key, new.as_ref()?))).sum();
+        let kept = self.entries.iter().filter(|(id, _)| ack.base_seq != 0 || **id != ack.id);
+        let kept = kept.filter_map(|(_, entry)| entry.served.as_ref()).map(|served| served.bytes);
+        added == 0 || added + kept.sum::<usize>() <= OBSTACLE_BYTES_MAX
+    }
+}
+
+fn too_old(feature: &str) -> String {
+    format!("does not support {feature}: upgrade it")
+}
+
+fn problem_bytes(key: &str, problem: &Problem) -> usize {
+    /// A map entry and its allocations.
+    const OVERHEAD: usize = 80;
+    OVERHEAD + key.len() + problem.reason.len()
+}

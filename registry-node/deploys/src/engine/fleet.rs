@@ -1,0 +1,169 @@
+//! The supervisors of one service: those that report to the leader, and those that its placements expect.
+
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+use flux_records::follow::{CopyState, Profile, Task, TaskKind, TaskReport};
+use registry_catalog::{
+    Catalog, LEVEL_5, ServiceName, Status,
+    deploys::{Duty, Versions},
+    tables::Table,
+};
+
+use super::followers::{FOLLOWER_KEY, Follower, Followers, VANISHED_AFTER};
+use crate::barriers::{Readiness, TableBarrier, Tracker};
+
+#[derive(Clone, Copy)]
+pub(super) struct Fleet<'a> {
+    pub catalog: &'a Catalog,
+    pub tracker: &'a Tracker,
+    pub service: &'a ServiceName,
+    pub followers: &'a Followers,
+    /// The driver's clock.
+    pub now: Duration,
+}
+
+impl<'a> Fleet<'a> {
+    /// Returns whether the cluster has placements, tasks and the rest of feature level 5.
+    pub fn has_orders(self) -> bool {
+        self.catalog.feature_level() >= LEVEL_5
+    }
+
+    /// Iterates over the supervisors that report.
+    pub fn present(self) -> impl Iterator<Item = &'a Follower> {
+        self.followers.values().filter(move |it| it.report.seq > 0 && !it.is_absent(self.now))
+    }
+
+    /// Iterates over those of them that change their version.
+    pub fn following(self) -> impl Iterator<Item = &'a Follower> {
+        self.present().filter(|it| !it.has(|profile| profile.fixed))
+    }
+
+    /// Returns the placements from which no supervisor reports.
+    pub fn missing(self) -> Vec<(&'a str, Profile)> {
+        let heard: BTreeSet<&str> = self.present().map(|it| it.report.host.as_str()).collect();
+        let missing = self.catalog.placements(self.service).filter(|(host, _)| !heard.contains(host));
+        missing.map(|(host, row)| (host, row.profile)).collect()
+    }
+
+    /// Returns whether a host should run the service's versions.
+    pub fn is_placed(self) -> bool {
+        self.following().next().is_some() || self.catalog.placements(self.service).next().is_some()
+    }
+
+    /// Returns the profiles of the followers, and of those that are missing.
+    pub fn profiles(self) -> Vec<Profile> {
+        let present = self.following().filter_map(|it| it.report.profile.clone());
+        present.chain(self.missing().into_iter().map(|it| it.1).filter(|it| !it.fixed)).collect()
+    }
+
+    /// Returns a host that has neither reported since `time` nor vanished.
+    pub fn unheard_since(self, time: Duration) -> Option<&'a str> {
+        let mut known = self.followers.values().filter(|it| !it.is_absent(self.now));
+        if let Some(follower) = known.find(|it| it.report.seq == 0 || it.heard < time) {
+            return Some(&follower.report.host);
+        }
+        // A new leader gives the others as long as it takes to vanish.
+        let missing = if self.now < VANISHED_AFTER { self.missing() } else { Vec::new() };
+        missing
+            .into_iter()
+            .map(|it| it.0)
+            .find(|host| self.followers.values().all(|it| it.report.host != *host))
+    }
+
+    /// Returns whether the follower `id` has stopped or vanished.
+    pub fn is_gone(self, id: &str) -> bool {
+        self.followers.get(id).map_or(self.now >= VANISHED_AFTER, |it| it.is_absent(self.now))
+    }
+
+    /// Returns the version that the hosts run, or try to run, by themselves.
+    pub fn own_version(self) -> Option<String> {
+        let copies = || self.following().flat_map(|it| &it.report.copies);
+        let ready = copies().filter(|it| it.state == CopyState::Ready).map(|it| it.version.clone());
+        let instances = self.catalog.members(self.service);
+        let followed = instances.filter(|it| it.spec.metadata.get(FOLLOWER_KEY).is_some());
+        ready
+            .chain(self.profiles().into_iter().map(|it| it.version))
+            .chain(copies().map(|it| it.version.clone()))
+            .chain(followed.map(|it| it.spec.version.to_string()))
+            .find(|version| flux_records::check_version(version).is_ok())
+    }
+
+    /// Returns whether `version` has a working copy. One that an operator has taken out counts.
+    pub fn serves(self, version: &str) -> bool {
+        let instances = self.catalog.members(self.service);
+        let mut up =
+            instances.filter(|it| it.spec.version == version && it.spec.status == Status::Up).peekable();
+        if up.peek().is_none() {
+            return self.present().any(|it| it.copy(version, CopyState::Ready).is_some());
+        }
+        up.any(|it| !matches!(self.tracker.readiness(it), Readiness::Unhealthy(_)))
+    }
+
+    /// Returns the version for which `--before-deploy` must run before `follower` may start.
+    pub fn unprepared(self, versions: &Versions, follower: &Follower) -> Option<String> {
+        let profile = follower.report.profile.as_ref().filter(|_| follower.awaits_first_start())?;
+        let is_own = profile.fixed || versions.current.is_empty();
+        let version = if is_own { &profile.version } else { &versions.current };
+        let is_running = self.catalog.members(self.service).any(|it| it.spec.version == *version)
+            || self.present().any(|it| it.copy(version, CopyState::Ready).is_some());
+        let has_version = profile.fixed || !version.is_empty();
+        (has_version && !is_running && versions.control.prepared.as_ref() != Some(version))
+            .then(|| version.clone())
+    }
+
+    /// Creates a task for `follower`, or for all followers.
+    pub fn duty(self, kind: TaskKind, version: &str, follower: Option<&Follower>, deploy_id: u64) -> Duty {
+        let id = self.catalog.table(Table::Deploys).revision() + 1;
+        Duty {
+            task: Task { id, kind, version: version.to_owned() },
+            follower: follower.map(|it| it.report.id.clone()),
+            host: follower.map(|it| it.report.host.clone()).unwrap_or_default(),
+            deploy_id,
+        }
+    }
+
+    /// Returns what the holder of `duty` has reported about it.
+    pub fn progress(self, duty: &Duty) -> Option<&'a TaskReport> {
+        self.followers.get(duty.follower.as_ref()?)?.task(duty.task.id)
+    }
+
+    /// Returns whether the holder of `duty` will not report its end.
+    pub fn is_abandoned(self, duty: &Duty) -> bool {
+        duty.follower.as_ref().is_none_or(|id| self.is_gone(id))
+    }
+
+    /// Returns whether a supervisor is about to stop its copies, and no other host would serve the requests.
+    pub fn needs_pause(self) -> bool {
+        let stopping = self.present().filter(|it| it.report.state.wants_pause && !it.has(|it| it.worker));
+        let stopping: BTreeSet<&str> = stopping.map(|it| it.report.host.as_str()).collect();
+        if stopping.is_empty() {
+            return false;
+        }
+        let has_share = self.catalog.counts_for_budget(self.service);
+        !self.catalog.members(self.service).any(|record| {
+            record.spec.status == Status::Up
+                && has_share(record)
+                && self.tracker.readiness(record) == Readiness::Ready
+                && self.present().any(|it| it.owns(record) && !stopping.contains(it.report.host.as_str()))
+        })
+    }
+
+    /// Fails with what to wait for, until the balancers hold the service's requests. The drains of the copies wait for
+    /// the requests in flight.
+    pub fn confirm_pause(self, now: Instant) -> Result<(), String> {
+        let table = Table::Pauses;
+        let row = self.catalog.table(table).get(self.service.as_str());
+        let revision = row.ok_or("room for another pause: resume a service")?.mod_rev;
+        let barrier =
+            TableBarrier { table, revision, feature: table.to_string(), keys: Vec::new(), strict: false };
+        let found = self.tracker.table_verdict(&barrier, now);
+        if found.verdict.holds {
+            return Ok(());
+        }
+        let first = found.failed.iter().chain(&found.verdict.unconfirmed).next();
+        Err(first.map_or("the pause".to_owned(), |it| format!("the pause at {} ({})", it.name, it.reason)))
+    }
+}

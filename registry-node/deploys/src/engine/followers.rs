@@ -1,0 +1,211 @@
+//! What the leader remembers of the reports of the `registryctl run` processes.
+//!
+//! Reports are not replicated. A new leader knows whom to expect, because each follower names itself in the metadata of
+//! its instances.
+
+use std::{collections::BTreeMap, time::Duration};
+
+pub use flux_records::follow::CopyState;
+use flux_records::{
+    follow::{Assignment, CopyReport, Profile, Report, TaskReport, TaskState},
+    level_5,
+};
+use registry_catalog::Record;
+use serde::{Deserialize, Serialize};
+
+/// The metadata key under which an instance names its follower.
+pub const FOLLOWER_KEY: &str = "flux-follower";
+/// A follower has vanished after this much silence. It calls at least every two seconds, and fails over within four.
+pub(super) const VANISHED_AFTER: Duration = Duration::from_secs(8);
+/// A failure counts once its follower is heard this much later. A host that dies fails requests too, but stays silent.
+const SURVIVAL: Duration = Duration::from_millis(100);
+
+/// The complete state of a follower.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FollowerReport {
+    /// Unique to the process.
+    pub id: String,
+    /// The name shown to users.
+    pub host: String,
+    /// Orders the follower's calls.
+    pub seq: u64,
+    /// The revision of the assignment that the follower has acted on.
+    pub revision: u64,
+    /// The deploy of that assignment.
+    pub deploy_id: u64,
+    /// Its copies.
+    pub copies: Vec<CopyReport>,
+    /// Whether the process is stopping.
+    pub leaving: bool,
+    /// With `leaving`: nobody asked it to stop.
+    #[serde(default, with = "level_5")]
+    pub gave_up: bool,
+    /// `None` for a follower that takes no orders.
+    #[serde(default, with = "level_5")]
+    pub profile: Option<Profile>,
+    /// The rest of its state. The copies are in the field above, where older nodes read them.
+    #[serde(default, with = "level_5")]
+    pub state: Report,
+    /// The name of its token, which the receiving node sets.
+    #[serde(default, with = "level_5")]
+    pub owner: String,
+}
+
+impl FollowerReport {
+    /// Creates the report of a follower that is not leaving.
+    pub fn new(
+        id: &str,
+        host: &str,
+        seq: u64,
+        acted_on: &Assignment,
+        profile: Option<Profile>,
+        state: Report,
+    ) -> FollowerReport {
+        let mut state = state.bounded();
+        FollowerReport {
+            id: id.to_owned(),
+            host: host.to_owned(),
+            seq,
+            revision: acted_on.revision,
+            deploy_id: acted_on.deploy_id,
+            copies: std::mem::take(&mut state.copies),
+            profile,
+            state,
+            ..FollowerReport::default()
+        }
+    }
+}
+
+/// A follower as the leader sees it. Times are those of the driver's clock.
+#[derive(Clone, Debug)]
+pub(super) struct Follower {
+    /// Empty, apart from the host, until the follower has called.
+    pub report: FollowerReport,
+    /// When the leader learnt of it, and when it last called.
+    appeared: Duration,
+    pub heard: Duration,
+    /// When the follower first reported the failures that it now reports.
+    failing_since: Duration,
+}
+
+/// The followers of one service, by id.
+pub(super) type Followers = BTreeMap<String, Follower>;
+
+impl Follower {
+    /// Creates a follower that has not called yet.
+    pub fn expected(host: &str, now: Duration) -> Follower {
+        let report = FollowerReport { host: host.to_owned(), ..FollowerReport::default() };
+        Follower { report, appeared: now, heard: now, failing_since: now }
+    }
+
+    /// Stores a report, unless a later one has overtaken it.
+    pub fn hear(&mut self, report: &FollowerReport, now: Duration) {
+        if report.seq < self.report.seq {
+            return;
+        }
+        let is_new =
+            |copy: &CopyReport| copy.state == CopyState::Failed && !self.report.copies.contains(copy);
+        if report.deploy_id != self.report.deploy_id || report.copies.iter().any(is_new) {
+            self.failing_since = now;
+        }
+        (self.report, self.heard) = (report.clone(), now);
+        self.report.state.output = String::new(); // the driver keeps one output for each service
+    }
+
+    pub fn silence(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.heard)
+    }
+
+    pub fn has_vanished(&self, now: Duration) -> bool {
+        self.silence(now) >= VANISHED_AFTER
+    }
+
+    /// Returns whether it has stopped or vanished.
+    pub fn is_absent(&self, now: Duration) -> bool {
+        self.report.leaving || self.has_vanished(now)
+    }
+
+    /// Returns whether it has a profile that passes `test`.
+    pub fn has(&self, test: impl FnOnce(&Profile) -> bool) -> bool {
+        self.report.profile.as_ref().is_some_and(test)
+    }
+
+    pub fn wanted_copies(&self) -> u32 {
+        self.report.profile.as_ref().map_or(1, |profile| profile.copies.max(1))
+    }
+
+    pub fn ready_copies(&self, version: &str) -> u32 {
+        self.copy(version, CopyState::Ready).map_or(0, CopyReport::count)
+    }
+
+    /// Returns whether it needs the leader's consent for its first start.
+    pub fn awaits_first_start(&self) -> bool {
+        self.has(|profile| profile.before_deploy) && !self.report.state.has_started
+    }
+
+    /// Returns its report about the task `id`.
+    pub fn task(&self, id: u64) -> Option<&TaskReport> {
+        self.report.state.task.as_ref().filter(|task| task.id == id)
+    }
+
+    pub fn has_task(&self, state: TaskState) -> bool {
+        self.report.state.task.as_ref().is_some_and(|task| task.state == state)
+    }
+
+    /// Returns whether an instance of the service is one of its copies.
+    pub fn owns(&self, record: &Record) -> bool {
+        match record.spec.metadata.get(FOLLOWER_KEY) {
+            Some(id) => id == self.report.id,
+            None => self.has(|profile| profile.fixed) && address(record) == self.report.host,
+        }
+    }
+
+    /// Returns whether the follower was still at work after `time`.
+    pub fn outlived(&self, time: Duration) -> bool {
+        self.report.seq > 0 && !self.report.leaving && self.heard >= time + SURVIVAL
+    }
+
+    /// Returns its copy of `version` in `state`.
+    pub fn copy(&self, version: &str, state: CopyState) -> Option<&CopyReport> {
+        self.report.copies.iter().find(|copy| copy.version == version && copy.state == state)
+    }
+
+    /// Returns the evidence if `version` has failed in this deploy, and the follower has outlived that.
+    pub fn failure(&self, deploy_id: u64, version: &str) -> Option<&str> {
+        let is_believed = self.report.deploy_id == deploy_id && self.outlived(self.failing_since);
+        self.copy(version, CopyState::Failed).filter(|_| is_believed).map(|copy| &*copy.detail)
+    }
+}
+
+/// Returns the host of an instance, which may be given only in its URL.
+pub(super) fn address(record: &Record) -> &str {
+    let url = record.spec.url.as_str();
+    let authority = url.split('/').nth(2).unwrap_or(url);
+    let host =
+        authority.rsplit_once(':').filter(|(_, port)| !port.contains(']')).map_or(authority, |parts| parts.0);
+    if record.spec.host.is_empty() { host } else { &record.spec.host }
+}
+
+/// Returns the followers that ended during a deploy and have a successor on their host.
+pub(super) fn restarted(followers: &Followers, deploy_id: u64, now: Duration) -> Vec<&Follower> {
+    let ended = followers.values().filter(|it| it.report.deploy_id == deploy_id && it.is_absent(now));
+    let succeeds =
+        |new: &Follower, old: &Follower| new.appeared > old.heard && new.report.host == old.report.host;
+    ended.filter(|old| followers.values().any(|new| succeeds(new, old))).collect()
+}
+
+/// Returns the evidence if supervisors keep ending during a deploy, as they do when a release exhausts their host's
+/// memory. One restart may be a reboot, and one requested restart on each host an upgrade.
+pub(super) fn repeated_restarts(followers: &Followers, deploy_id: u64, now: Duration) -> Option<String> {
+    let ended = restarted(followers, deploy_id, now);
+    let has_crashed = |it: &Follower| !it.report.leaving || it.report.gave_up;
+    ended.iter().enumerate().find_map(|(index, second)| {
+        let host = &second.report.host;
+        let mut earlier = ended[..index].iter();
+        let first = earlier.find(|it| it.report.host == *host || (has_crashed(it) && has_crashed(second)))?;
+        Some(match &first.report.host {
+            other if other == host => format!("{host}: the supervisor restarted twice during the deploy"),
+            other => format!("{other} and {host}: the supervisor restarted during the deploy"),
+        })
+    })
+}

@@ -1,0 +1,211 @@
+//! The hosts of a deploy at one moment: their instances, as the balancers see them, and their followers' reports.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use flux_records::follow::CopyReport;
+use registry_catalog::{
+    Catalog, Record, ServiceName, Status,
+    deploys::{DeployOutcome, Versions},
+};
+
+use super::{
+    fleet::Fleet,
+    followers::{CopyState, FOLLOWER_KEY, Follower, Followers, address},
+    record::{Deploy, HostState, HostStatus, clip},
+};
+use crate::barriers::Readiness;
+
+/// The most copies without a serving instance that count on one host.
+const REPORTED_MAX: u32 = 256;
+
+/// Identifies a host.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum HostKey {
+    /// A `run --follow`, by its id.
+    Follower(String),
+    /// The instances that other tools have started at one address.
+    Address(String),
+}
+
+impl HostKey {
+    pub fn of(record: &Record) -> HostKey {
+        match record.spec.metadata.get(FOLLOWER_KEY) {
+            Some(id) => HostKey::Follower(id.to_owned()),
+            None => HostKey::Address(address(record).to_owned()),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Host<'a> {
+    pub name: &'a str,
+    pub follower: Option<&'a Follower>,
+    /// Whether the leader has stopped hearing from its follower.
+    pub has_vanished: bool,
+    /// Whether its follower has yet to act on the current assignment.
+    pub is_behind: bool,
+    /// The version that may keep running after the deploy.
+    standby: Option<&'a str>,
+    /// All its instances.
+    pub records: Vec<&'a Record>,
+    /// The state of each instance of the old version whose status is up, or of each ready worker.
+    pub old: Vec<Readiness>,
+    pub new: Vec<Readiness>,
+}
+
+pub(super) type Hosts<'a> = BTreeMap<HostKey, Host<'a>>;
+
+/// Adds the followers that are known only from their instances.
+pub(super) fn expect_followers(
+    catalog: &Catalog,
+    service: &ServiceName,
+    followers: &mut Followers,
+    now: Duration,
+) {
+    for record in catalog.members(service) {
+        if let Some(id) = record.spec.metadata.get(FOLLOWER_KEY).filter(|id| !followers.contains_key(*id)) {
+            followers.insert(id.to_owned(), Follower::expected(address(record), now));
+        }
+    }
+}
+
+/// Groups the instances and followers of a service by host.
+pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Deploy) -> Hosts<'a> {
+    let Fleet { catalog, tracker, service, followers, now } = fleet;
+    let (revision, standby) = (catalog.versions_revision(service), versions.control.standby());
+    let mut hosts = Hosts::new();
+    for (id, follower) in followers.iter().filter(|(_, it)| !it.has(|profile| profile.fixed)) {
+        let (name, has_vanished) = (follower.report.host.as_str(), follower.has_vanished(now));
+        // A higher revision is from a history that a rollback has lost.
+        let is_behind = follower.report.revision != revision;
+        let host =
+            Host { name, follower: Some(follower), has_vanished, is_behind, standby, ..Host::default() };
+        hosts.insert(HostKey::Follower(id.clone()), host);
+    }
+    for record in catalog.members(service) {
+        let host = hosts
+            .entry(HostKey::of(record))
+            .or_insert_with(|| Host { name: address(record), ..Host::default() });
+        host.records.push(record);
+        if record.spec.status == Status::Up && record.spec.version == deploy.from {
+            host.old.push(tracker.readiness(record));
+        } else if record.spec.status == Status::Up && record.spec.version == deploy.to {
+            host.new.push(tracker.readiness(record));
+        }
+    }
+    // Workers have no instances. If an operator has taken out every instance, the reports are all there is too.
+    let is_all_out =
+        hosts.values().all(|host| host.is_absent() || (host.old.is_empty() && host.new.is_empty()));
+    for host in hosts.values_mut() {
+        if let Some(follower) = host.follower
+            && (follower.has(|profile| profile.worker) || (is_all_out && host.is_taken_out(&deploy.to)))
+        {
+            let ready = |version: &str| {
+                vec![Readiness::Ready; follower.ready_copies(version).min(REPORTED_MAX) as usize]
+            };
+            (host.old, host.new) = (ready(&deploy.from), ready(&deploy.to));
+        }
+    }
+    hosts
+}
+
+/// Returns whether one of the instances may be working. An ejection alone does not count against it.
+pub(super) fn any_healthy(instances: &[Readiness]) -> bool {
+    instances.iter().any(|readiness| !matches!(readiness, Readiness::Unhealthy(_)))
+}
+
+impl Host<'_> {
+    /// Returns whether the deploy neither waits for this host nor believes its failures.
+    pub fn is_absent(&self) -> bool {
+        self.has_vanished || self.follower.is_some_and(|follower| follower.report.leaving)
+    }
+
+    /// Returns whether its follower has a ready copy of `version` that is drained or in maintenance.
+    pub fn is_taken_out(&self, version: &str) -> bool {
+        self.follower.is_some_and(|it| it.ready_copies(version) > 0)
+            && self.records.iter().any(|it| it.spec.version == version && it.spec.status != Status::Up)
+    }
+
+    /// Returns the evidence if its follower cannot run the new version.
+    pub fn failure(&self, deploy: &Deploy) -> Option<String> {
+        Some(format!("{}: {}", self.name, self.follower?.failure(deploy.id, &deploy.to)?))
+    }
+
+    /// Returns the host's state.
+    pub fn status(&self, deploy: &Deploy) -> HostStatus {
+        let (state, detail) = match (self.follower, deploy.loser()) {
+            (Some(follower), _) if follower.report.leaving => (HostState::Vanished, "it was stopped"),
+            _ if self.has_vanished => (HostState::Vanished, "it stopped reporting"),
+            (Some(follower), None) => starting(follower, deploy),
+            (Some(_), Some(_)) if self.is_behind => (HostState::Stopping, ""),
+            (Some(follower), Some(loser)) => stopping(follower, deploy, loser, self.standby),
+            (None, None) => match self.new.iter().find_map(Readiness::reason) {
+                Some(reason) => (HostState::Starting, reason),
+                None if self.new.is_empty() => (HostState::Waiting, ""),
+                None => (HostState::Ready, ""),
+            },
+            (None, Some(loser)) if self.records.iter().any(|record| record.spec.version == loser) => {
+                (HostState::Stopping, "another tool must stop the losing version")
+            }
+            (None, Some(_)) => (HostState::Done, ""),
+        };
+        let (name, detail) = (clip(self.name.to_owned()), detail.to_owned());
+        HostStatus { name, follows: self.follower.is_some(), state, detail }
+    }
+
+    /// Returns whether the deploy must wait for this host's copy of the new version. A follower without a profile
+    /// that has yet to bring up the old version joins in later.
+    pub fn is_awaited(&self, deploy: &Deploy) -> bool {
+        match self.follower {
+            _ if self.is_absent() => false,
+            Some(follower) => {
+                let takes_part = follower.report.profile.is_some()
+                    || !self.old.is_empty()
+                    || follower.copy(&deploy.from, CopyState::Ready).is_some()
+                    || follower.report.copies.iter().any(|copy| copy.version == deploy.to);
+                takes_part && starting(follower, deploy).0 != HostState::Ready
+            }
+            None => self.new.iter().any(|readiness| *readiness != Readiness::Ready),
+        }
+    }
+}
+
+/// Returns the state of a follower in an undecided deploy.
+fn starting<'a>(follower: &'a Follower, deploy: &Deploy) -> (HostState, &'a str) {
+    let states = [
+        (CopyState::Failed, HostState::Failed),
+        (CopyState::Ready, HostState::Ready),
+        (CopyState::Starting, HostState::Starting),
+    ];
+    let find = |(copy, host)| Some((host, follower.copy(&deploy.to, copy)?.detail.as_str()));
+    let is_complete = follower.ready_copies(&deploy.to) >= follower.wanted_copies();
+    let found = states
+        .into_iter()
+        .filter(|it| is_complete || it.0 != CopyState::Ready)
+        .find_map(find)
+        .filter(|_| follower.report.deploy_id == deploy.id);
+    found.unwrap_or((HostState::Waiting, ""))
+}
+
+/// Returns the state of a follower in a decided deploy.
+fn stopping<'a>(
+    follower: &'a Follower,
+    deploy: &Deploy,
+    loser: &str,
+    standby: Option<&str>,
+) -> (HostState, &'a str) {
+    let is_promoted = deploy.outcome == Some(DeployOutcome::Promoted);
+    let winner = deploy.winner();
+    // A follower that has missed an earlier deploy may run a third version.
+    let may_stay = |it: &CopyReport| {
+        it.version == winner || Some(&*it.version) == standby || it.state == CopyState::Kept
+    };
+    let others = || follower.report.copies.iter().filter(|it| !may_stay(it));
+    match (follower.copy(winner, CopyState::Failed), follower.copy(loser, CopyState::Failed)) {
+        _ if others().any(|it| it.state == CopyState::Stopping) => (HostState::Stopping, ""),
+        (Some(failed), _) => (HostState::Failed, &failed.detail),
+        _ if others().any(|it| it.state != CopyState::Failed) => (HostState::Stopping, ""),
+        (_, Some(failed)) if !is_promoted => (HostState::Failed, &failed.detail),
+        _ => (HostState::Done, ""),
+    }
+}

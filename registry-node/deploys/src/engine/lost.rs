@@ -1,0 +1,74 @@
+//! What a deploy does about the traffic that the registry no longer controls: that of lost balancers, and that to expired
+//! instances.
+
+use failpoints::Bug;
+use flux_records::follow::CopyState;
+use registry_catalog::{LEVEL_8, deploys::DeployOutcome};
+
+use super::{
+    fleet::Fleet,
+    record::{Deploy, DeployKind},
+};
+use crate::barriers::State;
+
+impl Deploy {
+    /// Returns whether it goes ahead whatever balancers are lost. A rollback always does.
+    pub(super) fn ignores_lost(&self) -> bool {
+        self.plan.ignores_lost || self.undoes > 0
+    }
+}
+
+impl Fleet<'_> {
+    /// Returns whether supervisors keep replaced copies for lost balancers.
+    pub fn keeps_copies(self) -> bool {
+        self.catalog.feature_level() >= LEVEL_8
+    }
+
+    /// Returns why `deploy` must not go ahead, if the balancers in one of `states` count as lost.
+    pub fn objection(self, deploy: &Deploy, states: &[State]) -> Option<String> {
+        if !self.keeps_copies() || deploy.ignores_lost() || failpoints::is(Bug::LostBalancerIgnored) {
+            return None;
+        }
+        let lost = self.tracker.lost_balancers(self.service, states)?;
+        let takes_part =
+            self.present().filter(|it| deploy.kind == DeployKind::Restart || !it.has(|it| it.fixed));
+        let (workers, servers): (Vec<_>, Vec<_>) =
+            takes_part.partition(|it| it.has(|profile| profile.worker));
+        if deploy.workers || (servers.is_empty() && !workers.is_empty()) {
+            return None;
+        }
+        let stops_first =
+            deploy.plan.stop_first || servers.iter().any(|it| it.has(|profile| profile.stop_first));
+        let cannot_keep = match servers.iter().find(|it| !it.report.state.can_keep) {
+            // A first version replaces nothing.
+            _ if deploy.kind == DeployKind::Version && deploy.from.is_empty() => None,
+            _ if stops_first => Some("--stop-first stops them".to_owned()),
+            Some(it) => Some(format!("the supervisor on {} is too old or has a fixed port", it.report.host)),
+            None => None,
+        };
+        lost.objection(cannot_keep.as_deref())
+    }
+
+    /// Adds to the notes of a deploy that ends the copies that are kept, and the expired instances that it has not replaced.
+    pub fn note_unreplaced(self, deploy: &mut Deploy) {
+        for follower in self.present() {
+            for kept in follower.report.copies.iter().filter(|it| it.state == CopyState::Kept) {
+                deploy.note(format!(
+                    "{} keeps {}, until the drain is confirmed or `registryctl balancers remove` is run",
+                    follower.report.host,
+                    kept.describe_kept()
+                ));
+            }
+        }
+        let is_restarted =
+            deploy.kind != DeployKind::Version && deploy.outcome == Some(DeployOutcome::Promoted);
+        let winner = Some(deploy.winner()).filter(|_| !is_restarted);
+        let expired = self.tracker.expired_instances(self.service, winner);
+        if !expired.is_empty() {
+            deploy.note(format!(
+                "balancers still serve expired instances that were not replaced (keepExpired): {}",
+                Vec::from_iter(expired).join(", ")
+            ));
+        }
+    }
+}

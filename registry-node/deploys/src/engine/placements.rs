@@ -1,0 +1,202 @@
+//! Keeps the table of placements in step with the supervisors' reports, and compares it with what they run.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use flux_records::{
+    Placement, PlacementRow,
+    follow::{CopyReport, CopyState, Profile, TaskState},
+};
+use registry_catalog::{
+    Catalog, ServiceName, Status,
+    deploys::Versions,
+    tables::{KEY_SEPARATOR, RowWrite, Table},
+};
+
+use super::{
+    fleet::Fleet,
+    followers::{FOLLOWER_KEY, Follower, Followers, VANISHED_AFTER, address},
+    record::clip,
+};
+use crate::barriers::Readiness;
+
+/// A placement that is not installed ends after this much silence.
+const SILENCE_MAX: Duration = Duration::from_hours(1);
+/// The interval between two searches for such placements, and the most that one search ends.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+const EXPIRIES_MAX: usize = 256;
+/// The maximum number of placements of one service, so that one token cannot fill the table.
+const PER_SERVICE_MAX: usize = 10_000;
+
+/// Returns the row that a supervisor asks for. One with a fixed version has none, unless it is installed.
+fn wanted(follower: &Follower) -> Option<PlacementRow> {
+    let profile = follower.report.profile.clone().unwrap_or(Profile { copies: 1, ..Profile::default() });
+    (profile.installed || !profile.fixed)
+        .then(|| PlacementRow { profile, owner: follower.report.owner.clone() })
+}
+
+/// Returns the write that the last report of `follower` calls for.
+pub(super) fn update(fleet: Fleet<'_>, follower: &Follower) -> Option<RowWrite> {
+    let (report, new) = (&follower.report, wanted(follower).filter(|_| fleet.has_orders())?);
+    let key = PlacementRow::key(fleet.service.as_str(), &report.host);
+    let row = fleet.catalog.table(Table::Placements).get(&key);
+    let (old, mod_rev) = (row.map(|row| PlacementRow::decode(&row.value)), row.map_or(0, |row| row.mod_rev));
+    // Several supervisors on one host share its placement.
+    let mut sharing = fleet.present().filter(|it| it.report.host == report.host).filter_map(wanted);
+    if report.leaving {
+        let ends = !old?.profile.installed && !report.gave_up && sharing.next().is_none();
+        return ends.then(|| RowWrite::delete(key).expecting(mod_rev));
+    }
+    let is_due = match old {
+        None => fleet.catalog.placement_rows(fleet.service).nth(PER_SERVICE_MAX - 1).is_none(),
+        Some(old) if old.profile.installed != new.profile.installed => new.profile.installed,
+        Some(old) => old != new && !sharing.any(|it| it == old),
+    };
+    let write = is_due.then(|| RowWrite::put(key, new.encode()).expecting(mod_rev))?;
+    fleet.catalog.check_rows(Table::Placements, std::slice::from_ref(&write)).is_ok().then_some(write)
+}
+
+/// Since when the placements that can expire have been silent, by key.
+#[derive(Debug, Default)]
+pub(super) struct Silences {
+    since: BTreeMap<Arc<str>, Duration>,
+    swept: Duration,
+}
+
+impl Silences {
+    pub fn hear(&mut self, service: &ServiceName, host: &str) {
+        self.since.remove(PlacementRow::key(service.as_str(), host).as_str());
+    }
+
+    /// Returns the writes that end the placements that have been silent for too long.
+    pub fn sweep(
+        &mut self,
+        catalog: &Catalog,
+        followers: &BTreeMap<ServiceName, Followers>,
+        now: Duration,
+    ) -> Vec<RowWrite> {
+        if now < self.swept + SWEEP_INTERVAL {
+            return Vec::new();
+        }
+        let mut heard = BTreeSet::new();
+        for (service, followers) in followers {
+            let present = followers.values().filter(|it| !it.is_absent(now));
+            heard.extend(present.map(|it| (service.as_str(), it.report.host.as_str())));
+        }
+        let (known, mut writes) = (std::mem::take(&mut self.since), Vec::new());
+        for (key, row) in catalog.table(Table::Placements).with_prefix("") {
+            let is_heard = key.split_once(KEY_SEPARATOR).is_some_and(|names| heard.contains(&names));
+            if is_heard || PlacementRow::decode(&row.value).profile.installed {
+                continue;
+            }
+            let since = known.get(key).copied().unwrap_or(now);
+            self.since.insert(key.clone(), since);
+            if now >= since + SILENCE_MAX && writes.len() < EXPIRIES_MAX {
+                writes.push(RowWrite::delete(key.clone()).expecting(row.mod_rev));
+            }
+        }
+        self.swept = now;
+        writes
+    }
+}
+
+/// What is known about one host.
+#[derive(Default)]
+struct Host<'a> {
+    row: Option<Profile>,
+    supervisors: Vec<&'a Follower>,
+    /// The version of each instance that fails the balancers' health check, and the reason.
+    unhealthy: Vec<(&'a str, String)>,
+}
+
+/// Describes in name order the service's placements, and its supervisors that have none.
+pub(super) fn describe(fleet: Fleet<'_>) -> Vec<Placement> {
+    let mut hosts = BTreeMap::<&str, Host<'_>>::new();
+    for (name, row) in fleet.catalog.placements(fleet.service) {
+        hosts.entry(name).or_default().row = Some(row.profile);
+    }
+    for follower in fleet.present() {
+        hosts.entry(&follower.report.host).or_default().supervisors.push(follower);
+    }
+    for record in fleet.catalog.members(fleet.service).filter(|it| it.spec.status == Status::Up) {
+        let Readiness::Unhealthy(why) = fleet.tracker.readiness(record) else { continue };
+        let follower = record.spec.metadata.get(FOLLOWER_KEY).and_then(|id| fleet.followers.get(id));
+        let host = hosts.get_mut(follower.map_or(address(record), |it| it.report.host.as_str()));
+        if let Some(host) = host.filter(|host| host.supervisors.iter().any(|it| it.owns(record))) {
+            host.unhealthy.push((record.spec.version.as_str(), why));
+        }
+    }
+    let versions = fleet.catalog.versions(fleet.service);
+    hosts.into_iter().map(|(name, host)| host.describe(name, fleet, &versions)).collect()
+}
+
+impl Host<'_> {
+    fn describe(&self, name: &str, fleet: Fleet<'_>, versions: &Versions) -> Placement {
+        let reported = self.supervisors.iter().find_map(|it| it.report.profile.as_ref());
+        let profile = reported.or(self.row.as_ref()).cloned().unwrap_or_default();
+        let recorded = Some(versions.current.as_str()).filter(|it| !profile.fixed && !it.is_empty());
+        let mut placement = Placement::default();
+        (placement.service, placement.host) = (fleet.service.to_string(), name.to_owned());
+        (placement.installed, placement.worker) =
+            (self.row.as_ref().is_some_and(|it| it.installed), profile.worker);
+        (placement.version, placement.copies) =
+            (recorded.unwrap_or(&profile.version).to_owned(), profile.copies);
+        if self.supervisors.is_empty() {
+            let has_left = || fleet.followers.values().any(|it| it.report.host == name && it.report.leaving);
+            if fleet.now >= VANISHED_AFTER || has_left() {
+                placement.problem = "its supervisor is stopped or unreachable".to_owned();
+            } else {
+                placement.unreported = true;
+            }
+            return placement;
+        }
+        let copies = |state: CopyState| {
+            self.supervisors.iter().flat_map(|it| &it.report.copies).filter(move |it| it.state == state)
+        };
+        placement.kept =
+            clip(Vec::from_iter(copies(CopyState::Kept).map(CopyReport::describe_kept)).join("; "));
+        // The copies of a replaced version are no substitute for those of the recorded one.
+        let is_replaced = |version: &str| {
+            versions.control.standby() == Some(version) || versions.losers.iter().any(|it| it.0 == version)
+        };
+        let ready = || copies(CopyState::Ready).filter(|it| profile.fixed || !is_replaced(&it.version));
+        if let Some(best) = ready().min_by_key(|it| it.version != placement.version) {
+            placement.version.clone_from(&best.version);
+        }
+        let counts = |version: &str| recorded.is_none() || version == placement.version;
+        let unhealthy: Vec<_> = self.unhealthy.iter().filter(|it| counts(it.0)).collect();
+        let count =
+            ready().filter(|it| counts(&it.version)).map(|it| it.count()).fold(0, u32::saturating_add);
+        placement.ready = count.saturating_sub(unhealthy.len() as u32);
+        placement.copies = self.supervisors.iter().map(|it| it.wanted_copies()).fold(0, u32::saturating_add);
+
+        let is_outdated = versions.running.is_none() && recorded.is_some_and(|it| it != placement.version);
+        let is_stopped =
+            versions.control.stops_old || self.supervisors.iter().any(|it| it.report.state.wants_pause);
+        if is_stopped || (placement.ready >= placement.copies && !is_outdated) {
+            return placement;
+        }
+        let waiting = self.supervisors.iter().find(|it| fleet.unprepared(versions, it).is_some());
+        let cause = if let Some(failed) = copies(CopyState::Failed).next() {
+            failed.detail.clone()
+        } else if let Some((_, why)) = unhealthy.first() {
+            why.clone()
+        } else if let Some(starting) = copies(CopyState::Starting).next().filter(|_| waiting.is_none()) {
+            format!("starting: {}", starting.detail).trim_end_matches(": ").to_owned()
+        } else if let Some(follower) = waiting {
+            let failed = follower.report.state.task.as_ref().filter(|it| it.state == TaskState::Failed);
+            failed.map_or("waiting for --before-deploy".to_owned(), |it| it.detail.clone())
+        } else if placement.version.is_empty() && !profile.fixed {
+            "no version has been deployed".to_owned()
+        } else {
+            String::new()
+        };
+        let cause = if cause.is_empty() { "a copy is not running".to_owned() } else { cause };
+        let outdated = || format!("runs {} instead of {}: {cause}", placement.version, versions.current);
+        placement.problem = clip(if is_outdated { outdated() } else { cause });
+        placement
+    }
+}

@@ -1,0 +1,328 @@
+//! The record of one deploy, which the table `deploys` has under the service's name, a tab and the deploy's id.
+//!
+//! A row may be JSON, so the names of the fields are part of the format.
+
+use std::time::Duration;
+
+use flux_records::{
+    VERSION_BYTES_MAX,
+    follow::{Checks, TEXT_BYTES_MAX},
+    level_5,
+    observations::Responses,
+};
+use registry_catalog::{
+    Invalid,
+    deploys::{DeployOutcome, Phase, encode},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::traffic::Tally;
+
+/// The number of deploys that a service remembers.
+pub const HISTORY_MAX: usize = 20;
+/// The maximum number of steps.
+const STEPS_MAX: usize = 10;
+/// The maximum of each duration in a plan.
+const DURATION_MAX: Duration = Duration::from_hours(24);
+/// The maximum size of a deploy's row. One command has room for it, the next deploy and the service's row.
+const ROW_BYTES_MAX: usize = 19 << 10;
+/// The maximum number of notes, of hosts and of instances to stop that a deploy stores.
+pub(super) const LIST_MAX: usize = 16;
+/// A deploy without `min_requests` counts as judged from this many requests on.
+const JUDGED_FROM: u32 = 20;
+
+/// How a deploy proceeds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    /// The new version's shares in percent. They increase, and the last is 100.
+    pub steps: Vec<u32>,
+    /// The duration of the trial and of each step.
+    pub hold_ms: u32,
+    /// By how many millionths the new version's failure share may exceed the old one's.
+    pub max_errors_ppm: u32,
+    /// The limit of the new version's p95 latency, or 0 for none.
+    pub max_latency_ms: u32,
+    /// With fewer requests on the new version, the deploy waits for a promotion.
+    pub min_requests: u32,
+    /// Whether the deploy always waits for a promotion.
+    pub manual: bool,
+    /// Whether a cookie keeps browsers on their version.
+    pub pin: bool,
+    /// How long the deploy waits for copies to become ready, and again for copies to stop.
+    pub start_timeout_ms: u32,
+    /// What each host requests from its new copy.
+    #[serde(default, with = "level_5")]
+    pub checks: Checks,
+    /// Whether the new version may answer with other statuses than the old one.
+    #[serde(default, with = "level_5")]
+    pub allow_status_change: bool,
+    /// How long the old version keeps running after the promotion.
+    #[serde(default, with = "level_5")]
+    pub standby_ms: u32,
+    /// Whether the old version stops before the new one starts.
+    #[serde(default, with = "level_5")]
+    pub stop_first: bool,
+    /// Whether it goes ahead although lost balancers may lose requests. It has an effect from feature level 8 on.
+    #[serde(default, with = "level_5")]
+    pub ignores_lost: bool,
+}
+
+impl Default for Plan {
+    fn default() -> Plan {
+        Plan {
+            steps: vec![10, 50, 100],
+            hold_ms: 20_000,
+            max_errors_ppm: 10_000,
+            max_latency_ms: 0,
+            min_requests: 0,
+            manual: false,
+            pin: true,
+            start_timeout_ms: 600_000,
+            checks: Checks::Default,
+            allow_status_change: false,
+            standby_ms: 0,
+            stop_first: false,
+            ignores_lost: false,
+        }
+    }
+}
+
+impl Plan {
+    /// Adds the step to 100 % if it is missing, and reports the first invalid field by its API name.
+    pub fn validated(mut self) -> Result<Plan, Invalid> {
+        if self.steps.last().is_none_or(|last| *last < 100) {
+            self.steps.push(100);
+        }
+        let rises = self.steps.is_sorted_by(|a, b| a < b);
+        if !rises || self.steps[0] == 0 || self.steps.last() != Some(&100) {
+            return Err(Invalid::new(
+                "steps",
+                "must be increasing percentages from 1 to 100, such as 10, 50, 100",
+            ));
+        }
+        if self.steps.len() > STEPS_MAX {
+            let why = format!(
+                "has {} steps, with the one to 100; at most {STEPS_MAX} are allowed",
+                self.steps.len()
+            );
+            return Err(Invalid::new("steps", why));
+        }
+        let durations = [
+            ("hold_ms", self.hold_ms),
+            ("max_latency_ms", self.max_latency_ms),
+            ("start_timeout_ms", self.start_timeout_ms),
+            ("standby_ms", self.standby_ms),
+        ];
+        match durations.into_iter().find(|(_, ms)| u128::from(*ms) > DURATION_MAX.as_millis()) {
+            Some((field, ms)) => Err(Invalid::new(field, format!("is {ms}; the maximum is 24 hours"))),
+            None if self.start_timeout_ms < 1_000 => {
+                Err(Invalid::new("start_timeout_ms", "must be at least 1000"))
+            }
+            None => Ok(self),
+        }
+    }
+
+    /// Returns the flag of a setting that needs hosts with feature level 5.
+    pub fn level_5_flag(&self) -> Option<&'static str> {
+        let has_paths = matches!(&self.checks, Checks::Paths(paths) if !paths.is_empty());
+        let flags =
+            [(self.stop_first, "--stop-first"), (self.standby_ms > 0, "--standby"), (has_paths, "--check")];
+        flags.into_iter().find_map(|(is_set, flag)| is_set.then_some(flag))
+    }
+
+    pub(super) fn start_timeout(&self) -> Duration {
+        Duration::from_millis(self.start_timeout_ms.into())
+    }
+}
+
+/// Applies [`flux_records::check_version`] to a field of a request.
+pub fn check_version(field: &'static str, label: &str) -> Result<(), Invalid> {
+    let why = || {
+        format!(
+            "must have 1 to {VERSION_BYTES_MAX} letters, digits, dots, hyphens and underscores, start with a letter or \
+             digit, and not contain \"..\""
+        )
+    };
+    flux_records::check_version(label).map_err(|_| Invalid::new(field, why()))
+}
+
+/// Shortens `text` to the length that a deploy stores.
+pub fn clip(mut text: String) -> String {
+    text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+    text
+}
+
+/// What a deploy replaces.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeployKind {
+    /// One version with another.
+    #[default]
+    Version,
+    /// All copies, host by host. It leaves the version and the shares alone.
+    Restart,
+    /// In the same way, the containers whose tag has moved. It succeeds only if the version serves.
+    Refresh,
+}
+
+/// A period with one phase and one share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stage {
+    /// The phase.
+    pub phase: Phase,
+    /// The new version's percentage: of the safe requests in the trial, and otherwise of all.
+    pub share: u32,
+    /// When it began, in Unix milliseconds.
+    pub at_ms: u64,
+    /// The old version's requests. It is set at the end of the stage, like the field below.
+    pub old: Tally,
+    /// The new version's requests.
+    pub new: Tally,
+}
+
+/// What a host does with the new version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum HostState {
+    /// Its copy could not start, or has stopped working.
+    Failed,
+    /// The leader no longer hears from it.
+    Vanished,
+    /// It has no copy.
+    Waiting,
+    /// Its copy is not ready yet.
+    Starting,
+    /// It is stopping the losing version.
+    Stopping,
+    /// Its copy is ready.
+    Ready,
+    /// It runs only the winning version.
+    Done,
+}
+
+/// A follower, or the instances that other tools have started at one address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostStatus {
+    /// The host's name or address.
+    pub name: String,
+    /// Whether it is a `run --follow`.
+    pub follows: bool,
+    /// Its state.
+    pub state: HostState,
+    /// The reason for the state, or empty.
+    pub detail: String,
+}
+
+/// What the judge needs of earlier stages and leaders, for the safe and the other requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Findings {
+    /// The old version's responses in the stages that have ended.
+    pub old: [Responses; 2],
+    /// The same of the new version.
+    pub new: [Responses; 2],
+    /// Whether doubt has extended the current stage.
+    pub doubted: [bool; 2],
+}
+
+/// One deploy of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deploy {
+    /// Counts the service's deploys from 1.
+    pub id: u64,
+    /// The old version. It is empty if the service had none.
+    pub from: String,
+    /// The new version.
+    pub to: String,
+    /// The settings.
+    pub plan: Plan,
+    /// For a return to an earlier version, the deploy that it undoes. Otherwise 0.
+    pub undoes: u64,
+    /// The client's key for retries, or empty.
+    pub request_id: String,
+    /// The actor.
+    pub by: String,
+    /// The actor's reason.
+    pub why: String,
+    /// The stages so far. The last is the current one.
+    pub stages: Vec<Stage>,
+    /// Whether the remaining holds are skipped.
+    pub skips_holds: bool,
+    /// Whether it waits for a promotion or a rollback.
+    pub awaits_promotion: bool,
+    /// Set once it is decided, which is before the losing version stops.
+    pub outcome: Option<DeployOutcome>,
+    /// Why it was rolled back, or why it waits for a promotion.
+    pub reason: String,
+    /// The old version's last measured safe and other requests.
+    pub baseline: [Tally; 2],
+    /// Facts that limit what the result means.
+    pub notes: Vec<String>,
+    /// The hosts at the end, those that need attention first.
+    pub hosts: Vec<HostStatus>,
+    /// The instances of the losing version that other tools must stop.
+    pub to_stop: Vec<String>,
+    /// What it replaces.
+    #[serde(default, with = "level_5")]
+    pub kind: DeployKind,
+    /// In a restart, the number of hosts that have replaced their copies.
+    #[serde(default, with = "level_5")]
+    pub replaced: u32,
+    /// Whether all copies are workers, which get no requests.
+    #[serde(default, with = "level_5")]
+    pub workers: bool,
+    /// What the judge remembers.
+    #[serde(default, with = "level_5")]
+    pub findings: Findings,
+}
+
+impl Deploy {
+    /// Returns the current stage.
+    pub fn stage(&self) -> Stage {
+        *self.stages.last().expect("a deploy has a stage")
+    }
+
+    /// Returns whether the versions cannot share the requests, so that there is no trial and only the step to 100 %.
+    pub fn is_direct(&self) -> bool {
+        self.plan.stop_first || self.workers || self.from.is_empty()
+    }
+
+    /// Returns the number of requests that the new version has had in the stages that have ended.
+    pub(super) fn requests(&self) -> u64 {
+        self.stages.iter().map(|stage| stage.new.attempts).sum()
+    }
+
+    /// Returns whether the new version has had enough requests for the result to say something about it.
+    pub fn is_judged(&self) -> bool {
+        let needed = if self.plan.min_requests > 0 { self.plan.min_requests } else { JUDGED_FROM };
+        self.undoes == 0 && self.requests() >= needed.into()
+    }
+
+    /// Returns the version that stops, once the deploy is decided.
+    pub(super) fn loser(&self) -> Option<&str> {
+        self.outcome.map(|outcome| if outcome == DeployOutcome::Promoted { &*self.from } else { &*self.to })
+    }
+
+    /// Returns the version that stays, which is the old one until the deploy is promoted.
+    pub fn winner(&self) -> &str {
+        if self.outcome == Some(DeployOutcome::Promoted) { &self.to } else { &self.from }
+    }
+
+    /// Adds a note, unless it is there or the list is full.
+    pub(super) fn note(&mut self, text: String) {
+        let text = clip(text);
+        if self.notes.len() < LIST_MAX && !self.notes.contains(&text) {
+            self.notes.push(text);
+        }
+    }
+}
+
+/// Like [`encode`], and shortens the deploy's lists if the row would be too long.
+pub(super) fn encode_deploy(mut deploy: Deploy, level: u32) -> Vec<u8> {
+    loop {
+        let row = encode(&deploy, level);
+        let Deploy { hosts, to_stop, notes, .. } = &mut deploy;
+        if row.len() <= ROW_BYTES_MAX
+            || (hosts.pop().is_none() && to_stop.pop().or_else(|| notes.pop()).is_none())
+        {
+            return row;
+        }
+    }
+}

@@ -1,0 +1,442 @@
+//! Deploys, restarts and placements with hosts that take orders.
+
+use flux_plan::Cause;
+use flux_records::{Pause, follow::Profile};
+use registry_catalog::{SettingsChange, tables::RowWrite};
+
+use super::{supervisor::profile, *};
+
+const SECOND: Duration = Duration::from_secs(1);
+pub(super) const ROLL_BACK: Request = Request::RollBack { id: 0, to: None };
+
+pub(super) fn deploy(version: &str, plan: Plan) -> Request {
+    Request::Deploy { version: version.to_owned(), plan, request_id: String::new(), queued_ms: None }
+}
+
+pub(super) fn restart() -> Request {
+    Request::Restart { plan: plan(), request_id: String::new(), queued_ms: None }
+}
+
+impl World {
+    /// Runs a request to its end, and returns what the hosts have done.
+    #[track_caller]
+    pub(super) fn succeeds(&mut self, request: Request) -> String {
+        self.events.clear();
+        assert!(self.request(request).unwrap().1);
+        self.reach(Phase::Done, 100);
+        self.pass(SECOND);
+        self.events.join(", ")
+    }
+
+    #[track_caller]
+    fn fails(&mut self, request: Request, reason: &str) -> String {
+        self.events.clear();
+        self.request(request).unwrap();
+        self.reach(Phase::Done, 0);
+        self.pass(SECOND);
+        assert_eq!(self.latest().reason, reason);
+        self.events.join(", ")
+    }
+
+    fn placements(&self) -> Vec<String> {
+        let all = self.driver.placements((&self.catalog, &self.tracker), None, "");
+        all.map(|it| format!("{} {}/{} {}", it.host, it.ready, it.copies, it.problem).trim().to_owned())
+            .collect()
+    }
+
+    fn set_min_ready(&mut self, min_ready: u32) {
+        let change = SettingsChange { min_ready: Some(min_ready), ..SettingsChange::default() };
+        self.apply(Command::SetSettings { service: web(), change });
+    }
+}
+
+#[test]
+fn the_command_runs_once_and_one_host_starts_first() {
+    let (mut world, profile) = (World::new(&[]), Profile { before_deploy: true, ..profile() });
+    ["a", "b"].into_iter().for_each(|name| world.boot(name, &profile));
+    world.pass(3 * SECOND);
+    assert_eq!(world.events.join(", "), "a migrate v1, a start v1, b start v1");
+
+    world.events.clear();
+    world.host("a").hangs = vec!["migrate v2", "start v2"];
+    world.deploy("v2", plan()).unwrap();
+    for expected in ["", "a migrate v2"] {
+        world.pass(3 * SECOND);
+        world.change_leader();
+        world.pass(3 * SECOND);
+        assert_eq!(world.events.join(", "), expected);
+        world.host("a").hangs.remove(0);
+    }
+    world.reach(Phase::Done, 100);
+    assert_eq!(world.events.join(", "), "a migrate v2, a start v2, b start v2, a stop v1, b stop v1");
+    assert_eq!(world.succeeds(ROLL_BACK), "a start v1, b start v1, a stop v2, b stop v2");
+}
+
+#[test]
+fn a_deploy_waits_for_a_stopped_copy_that_is_still_registered() {
+    for expires in [true, false] {
+        let mut world = World::new(&["a"]);
+        world.deploy("v2", plan()).unwrap();
+        world.reach(Phase::Trial, 10);
+        world.request(ROLL_BACK).unwrap();
+        for _ in 0..100 {
+            world.tick();
+            // The copy ends without its deregistration.
+            world.hosts.get_mut("a").unwrap().copies.retain(|copy| copy.state != CopyState::Stopping);
+        }
+        assert_eq!(world.instances(), ["a-v1", "a-v2"]);
+        assert_eq!(world.latest().stage().phase, Phase::RollingBack);
+        if expires {
+            world.deregister("a-v2");
+        } else {
+            world.pass(plan().start_timeout() + 120 * SECOND);
+        }
+        world.pass(SECOND);
+        assert_eq!(world.latest().stage().phase, Phase::Done);
+    }
+}
+
+#[test]
+fn a_command_that_fails_vanishes_or_outlasts_its_deploy() {
+    let mut world = World::supervised(&["a", "b"], &Profile { before_deploy: true, ..profile() });
+    world.host("a").fails = vec!["migrate v2"];
+    assert_eq!(world.fails(deploy("v2", plan()), "a: exited with 3"), "a migrate v2");
+    assert_eq!(world.driver.output(&web()).unwrap().text, "KeyError");
+    assert!(!world.catalog.to_chunks().concat().windows(8).any(|bytes| bytes == b"KeyError"));
+
+    world.host("a").hangs = vec!["migrate v3"];
+    world.deploy("v3", plan()).unwrap();
+    world.pass(2 * SECOND);
+    world.fails(ROLL_BACK, "requested by ops");
+    assert!(world.deploy("v4", plan()).unwrap_err().starts_with("--before-deploy on a has not ended"));
+    world.host("a").hangs = vec!["migrate v4"];
+    world.pass(SECOND);
+    world.deploy("v4", plan()).unwrap();
+    world.pass(2 * SECOND);
+    world.host("a").is_silent = true;
+    world.reach(Phase::Done, 0);
+    assert_eq!(world.latest().reason, "a vanished during --before-deploy, whose outcome is unknown");
+    assert_eq!(world.events, ["a migrate v3"]);
+}
+
+#[test]
+fn a_host_does_not_begin_the_command_of_a_deploy_that_was_rolled_back() {
+    let mut world = World::supervised(&["a"], &Profile { before_deploy: true, ..profile() });
+    world.deploy("v2", plan()).unwrap();
+    world.tick();
+    assert!(world.catalog.versions(&web()).control.duty.is_some());
+    assert_eq!(world.fails(ROLL_BACK, "requested by ops"), "");
+    world.succeeds(deploy("v3", plan()));
+}
+
+#[test]
+fn with_placements_a_deploy_succeeds_only_if_the_version_serves() {
+    let mut world = World::supervised(&["a"], &Profile { installed: true, ..profile() });
+    world.crash("a", "start v1");
+    world.host("a").fails.push("start v2");
+    world.pass(SECOND);
+    for version in ["v2", "v1"] {
+        world.fails(deploy(version, plan()), "a: exited with 3");
+    }
+    world.succeeds(deploy("v3", plan()));
+    assert_eq!(world.deploy("v3", plan()), Ok((0, false)));
+
+    world.shut_down("a", false);
+    world.fails(deploy("v3", plan()), "no supervisor reports from a");
+    let brief = Plan { start_timeout_ms: 5_000, ..plan() };
+    world.fails(deploy("v4", brief), "waited 5 s for a host to run v4: no supervisor reports from a");
+    world.boot("b", &profile());
+    world.pass(15 * SECOND);
+    world.succeeds(deploy("v4", plan()));
+    assert_eq!(world.latest().notes, ["missed a, whose supervisor is stopped or unreachable"]);
+}
+
+#[test]
+fn a_first_version_is_recorded_only_if_it_starts() {
+    let mut world = World::supervised(&["a"], &Profile { version: String::new(), ..profile() });
+    world.host("a").fails = vec!["start typo"];
+    world.fails(deploy("typo", plan()), "a: exited with 3");
+    assert_eq!((&*world.catalog.versions(&web()).current, world.shares()), ("", Traffic::new()));
+    assert_eq!(world.succeeds(deploy("v1", plan())), "a start v1");
+}
+
+#[test]
+fn a_service_that_an_operator_has_taken_out_is_deployed_with_the_same_care() {
+    for status in [Status::Draining, Status::Maintenance] {
+        let mut world = World { status, ..World::new(&[]) };
+        world.boot("a", &profile());
+        world.host("a").fails = vec!["start typo"];
+        world.pass(SECOND);
+        world.fails(deploy("typo", plan()), "a: exited with 3");
+        assert_eq!(world.succeeds(deploy("v2", plan())), "a start v2, a stop v1");
+        assert_eq!(world.latest().notes, ["v2 stays drained or in maintenance on a"]);
+    }
+}
+
+#[test]
+fn a_rollback_goes_ahead_without_a_host_if_min_ready_allows_it() {
+    let mut world = World::supervised(&["a", "b", "c"], &profile());
+    world.succeeds(deploy("v2", plan()));
+    world.host("a").fails = vec!["start v1"];
+    world.set_min_ready(3);
+    world.fails(
+        ROLL_BACK,
+        "a: exited with 3; it needs 3 ready instances of v1 (minReady), of which there are 2",
+    );
+    world.set_min_ready(2);
+    world.succeeds(ROLL_BACK);
+    assert_eq!(world.latest().notes, ["a cannot run v1: exited with 3"]);
+    assert_eq!(world.shares(), shares(&[("v1", 100), ("v2", 0)]));
+    assert_eq!(world.placements(), ["a 0/1 exited with 3", "b 1/1", "c 1/1"]);
+    world.succeeds(deploy("v3", plan()));
+    assert_eq!(world.placements(), ["a 1/1", "b 1/1", "c 1/1"]);
+}
+
+#[test]
+fn a_rollback_takes_back_the_copies_that_drain_or_stand_by() {
+    let mut world = World::supervised(&["a"], &profile());
+    world.host("a").hangs = vec!["stop v1"];
+    world.deploy("v2", plan()).unwrap();
+    world.reach(Phase::Finishing, 100);
+    world.pass(SECOND);
+    assert_eq!(world.succeeds(ROLL_BACK), "a keep v1, a stop v2");
+    assert_eq!(ServiceDeploys::read(&world.catalog, &web(), 2).deploys[1].stage().phase, Phase::Done);
+
+    world.host("a").hangs.clear();
+    let standby = deploy("v2", Plan { standby_ms: 10_000, ..plan() });
+    assert!(world.request(standby.clone()).unwrap_err().contains("lb is too old for --standby"));
+    world.features.push("standby".to_owned());
+    world.tick();
+    assert_eq!(world.succeeds(standby.clone()), "a start v2");
+    assert_eq!(world.succeeds(ROLL_BACK), "a stop v2");
+    world.succeeds(standby);
+    assert_eq!(world.shares(), shares(&[("v1", 0), ("v2", 100)]));
+    assert_eq!(world.catalog.records().filter(|record| world.catalog.released()(record)).count(), 1);
+    world.pass(10 * SECOND);
+    assert_eq!((&*world.events.join(", "), world.shares()), ("a start v2, a stop v1", Traffic::new()));
+}
+
+#[test]
+fn stop_first_holds_the_requests_while_no_copy_runs() {
+    let mut world = World::supervised(&["a", "b"], &profile());
+    let stop_first = |version| deploy(version, Plan { stop_first: true, ..plan() });
+    assert_eq!(
+        world.succeeds(stop_first("v2")),
+        "pause, a stop v1, b stop v1, a start v2, b start v2, resume"
+    );
+    assert_eq!(world.succeeds(ROLL_BACK), "pause, a stop v2, b stop v2, a start v1, b start v1, resume");
+    world.host("b").fails = vec!["start v3"];
+    assert_eq!(
+        world.fails(stop_first("v3"), "b: exited with 3"),
+        "pause, a stop v1, b stop v1, a start v3, b start v3, a stop v3, a start v1, b start v1, resume"
+    );
+
+    world.request(stop_first("v4")).unwrap();
+    world.reach(Phase::Steps, 100);
+    world.pass(5 * TICK);
+    world.events.clear();
+    world.crash("a", "start v4");
+    world.reach(Phase::Done, 0);
+    world.tick();
+    assert_eq!(world.events.join(", "), "pause, b stop v4, a start v1, b start v1, resume");
+}
+
+#[test]
+fn a_deploy_and_an_operator_do_not_lift_each_others_pause() {
+    let mut world = World::supervised(&["a"], &Profile { stop_first: true, ..profile() });
+    let stop = Pause::Stopped { message: String::new(), allow: Vec::new() }.encode();
+    let write = |write| Command::WriteRows { table: Table::Pauses, writes: vec![write] };
+    let row = |world: &World| world.catalog.table(Table::Pauses).get("web").unwrap().value.to_vec();
+    world.apply(write(RowWrite::put("web", stop.clone())));
+    world.host("a").hangs = vec!["start v2"];
+    world.deploy("v2", plan()).unwrap();
+    world.pass(5 * SECOND);
+    assert_eq!((row(&world), world.instances().len()), (stop.clone(), 0));
+    world.apply(write(RowWrite::delete("web")));
+    assert!(matches!(serde_json::from_slice::<Pause>(&row(&world)), Ok(Pause::Paused { .. })));
+    world.apply(write(RowWrite::put("web", stop.clone())));
+    world.host("a").hangs.clear();
+    world.reach(Phase::Done, 100);
+    assert_eq!(row(&world), stop);
+}
+
+#[test]
+fn a_restart_goes_host_by_host_and_stops_at_the_first_failure() {
+    let mut world = World::supervised(&["a", "b", "c"], &profile());
+    world.succeeds(deploy("v2", plan()));
+    let set = |traffic| Command::SetSettings {
+        service: web(),
+        change: SettingsChange { traffic: Some(traffic), ..SettingsChange::default() },
+    };
+    world.apply(set(shares(&[("v2", 100)])));
+    assert_eq!(
+        world.succeeds(restart()),
+        "a start v2, a stop v2, b start v2, b stop v2, c start v2, c stop v2"
+    );
+    assert_eq!(world.shares(), shares(&[("v2", 100)]));
+    world.host("b").fails = vec!["start v2"];
+    assert_eq!(world.fails(restart(), "b: exited with 3"), "a start v2, a stop v2, b start v2");
+    assert_eq!(world.latest().notes, ["the new copies stay on a"]);
+    world.apply(set(Traffic::new()));
+    world.succeeds(ROLL_BACK);
+    assert_eq!(world.catalog.versions(&web()).current, "v1");
+}
+
+#[test]
+fn a_restart_with_stop_first_pauses_only_if_no_other_host_serves() {
+    let profile = Profile { stop_first: true, fixed: true, ..profile() };
+    assert_eq!(
+        World::supervised(&["a"], &profile).succeeds(restart()),
+        "pause, a stop v1, a start v1, resume"
+    );
+    assert_eq!(
+        World::supervised(&["a", "b"], &profile).succeeds(restart()),
+        "a stop v1, a start v1, b stop v1, b start v1"
+    );
+}
+
+#[test]
+fn deploying_the_running_version_replaces_only_a_moved_tag() {
+    let mut world =
+        World::supervised(&["a", "b"], &Profile { image: true, before_deploy: true, ..profile() });
+    assert_eq!(world.succeeds(deploy("v1", plan())), "");
+    world.supervisors.values_mut().for_each(|host| host.has_new_image = true);
+    assert_eq!(
+        world.succeeds(deploy("v1", plan())),
+        "a migrate v1, a start v1, a stop v1, b start v1, b stop v1"
+    );
+    assert_eq!(world.host("b").last_load, Some(Cause::Refresh(2)));
+    assert_eq!(world.succeeds(ROLL_BACK), "a start v1, a stop v1, b start v1, b stop v1");
+    assert_eq!(world.host("b").last_load, Some(Cause::Revert(2)));
+    assert_eq!(world.request(ROLL_BACK), Ok((3, false)));
+}
+
+#[test]
+fn the_rollback_of_a_moved_tag_covers_failed_attempts_and_passes_a_failing_host() {
+    let mut world = World::supervised(&["a", "b"], &Profile { image: true, ..profile() });
+    world.supervisors.values_mut().for_each(|host| host.has_new_image = true);
+    world.succeeds(deploy("v1", plan()));
+    world.host("b").fails = vec!["start v1"];
+    world.fails(deploy("v1", plan()), "b: exited with 3");
+    world.host("b").fails.clear();
+    world.succeeds(deploy("v1", plan()));
+    assert!(world.request(Request::RollBack { id: 1, to: None }).unwrap_err().contains("followed it"));
+
+    world.host("a").fails = vec!["start v1"];
+    assert_eq!(world.fails(ROLL_BACK, "a: exited with 3"), "a start v1, b start v1, b stop v1");
+    assert_eq!(world.latest().notes[1], "the earlier image runs on b");
+    world.host("a").fails.clear();
+    world.supervisors.values_mut().for_each(|host| host.has_new_image = false);
+    world.fails(ROLL_BACK, "no host that reports has one to return to");
+    world.host("a").has_new_image = true;
+    assert_eq!(world.succeeds(ROLL_BACK), "a start v1, a stop v1");
+    assert_eq!(world.host("a").last_load, Some(Cause::Revert(2)));
+}
+
+#[test]
+fn workers_are_deployed_from_their_reports() {
+    let mut world = World::supervised(&["a"], &Profile { worker: true, copies: 2, ..profile() });
+    assert!(world.deploy("v2", Plan { standby_ms: 1, ..plan() }).unwrap_err().contains("keep taking jobs"));
+    assert_eq!(world.succeeds(deploy("v2", plan())), "a start v2, a start v2, a stop v1, a stop v1");
+    world.deploy("v3", plan()).unwrap();
+    world.reach(Phase::Steps, 100);
+    world.crash("a", "start v3");
+    world.reach(Phase::Done, 0);
+    assert_eq!(world.placements(), ["a 2/2"]);
+}
+
+#[test]
+fn a_supervisor_that_restarts_twice_rolls_the_deploy_back() {
+    for (hosts, gave_up, reason) in [
+        (&["a"][..], true, ""),
+        (&["a", "b"], false, ""),
+        (&["a", "a"], false, "a: the supervisor restarted twice during the deploy"),
+        (&["a", "b"], true, "a and b: the supervisor restarted during the deploy"),
+    ] {
+        let mut world = World::supervised(&["a", "b"], &profile());
+        world.deploy("v2", plan()).unwrap();
+        world.reach(Phase::Trial, 10);
+        for name in hosts {
+            world.shut_down(name, gave_up);
+            world.boot(name, &profile());
+            world.pass(SECOND);
+        }
+        world.reach(Phase::Done, if reason.is_empty() { 100 } else { 0 });
+        let deploy = world.latest();
+        assert_eq!(deploy.reason, reason);
+        assert_eq!(deploy.notes.iter().any(|note| note.contains("restarted")), reason.is_empty());
+    }
+}
+
+#[test]
+fn a_placement_ends_on_request_or_after_an_hour_unless_it_is_installed() {
+    let mut world = World::supervised(&["crashed", "hung", "stopped"], &profile());
+    world.boot("installed", &Profile { installed: true, ..profile() });
+    world.pass(SECOND);
+    for (name, gave_up) in [("crashed", true), ("installed", false), ("stopped", false)] {
+        world.shut_down(name, gave_up);
+    }
+    let hung = world.instances()[0].to_owned();
+    world.not_ready.insert(hung, "health check timed out");
+    world.pass(3_500 * SECOND);
+    let expected = [
+        "crashed 0/1 its supervisor is stopped or unreachable",
+        "hung 0/1 health check timed out",
+        "installed 0/1 its supervisor is stopped or unreachable",
+    ];
+    assert_eq!(world.placements(), expected);
+    let restored = Catalog::from_chunks(world.catalog.to_chunks()).unwrap();
+    assert_eq!(restored.placements(&web()).count(), 3);
+    world.pass(200 * SECOND);
+    assert_eq!(world.placements(), expected[1..]);
+    let rest = world.driver.placements((&world.catalog, &world.tracker), None, "web\thung");
+    assert_eq!(rest.map(|it| it.host).collect::<Vec<_>>(), ["installed"]);
+}
+
+#[test]
+fn queued_deploys_start_in_the_order_in_which_they_began_to_wait() {
+    let mut world = World::supervised(&["a"], &profile());
+    let waits = |world: &mut World, version: &str, waited_ms| {
+        let (version, request_id) = (version.to_owned(), version.to_owned());
+        let request = Request::Deploy { version, plan: plan(), request_id, queued_ms: Some(waited_ms) };
+        world.driver.queue((&world.catalog, &world.tracker), &web(), &request).unwrap().is_some()
+    };
+    world.deploy("v2", Plan { hold_ms: 0, ..plan() }).unwrap();
+    assert!(waits(&mut world, "v4", 0) && waits(&mut world, "v3", 60_000) && !waits(&mut world, "v2", 0));
+    world.reach(Phase::Done, 100);
+    assert!(waits(&mut world, "v4", 0) && !waits(&mut world, "v3", 0));
+    world.pass(11 * SECOND);
+    assert!(!waits(&mut world, "v4", 0), "the client of v3 has gone");
+}
+
+#[test]
+fn an_older_host_is_named_and_an_older_cluster_gets_nothing_new() {
+    let mut world = World::new(&["old"]);
+    for request in [restart(), deploy("v2", Plan { stop_first: true, ..plan() })] {
+        assert!(world.request(request).unwrap_err().starts_with("the supervisor on old is too old"));
+    }
+    let mut world = World::at_level(4, &[]);
+    world.boot("a", &profile());
+    world.pass(SECOND);
+    assert_eq!(world.succeeds(deploy("v2", plan())), "a start v2, a stop v1");
+    world.catalog.skip_to(1_000);
+    assert_eq!(world.catalog.table(Table::Placements).revision(), 0);
+    assert!(world.catalog.table(Table::Deploys).with_prefix("").all(|(_, row)| row.value[0] == 1));
+}
+
+#[test]
+fn the_rows_in_json_keep_their_format() {
+    let mut world =
+        World::supervised(&["a"], &Profile { before_deploy: true, stop_first: true, ..profile() });
+    world.host("a").hangs = vec!["migrate v2"];
+    world.deploy("v2", plan()).unwrap();
+    world.pass(SECOND);
+    let rows = [Table::Deploys, Table::Placements]
+        .into_iter()
+        .flat_map(|it| world.catalog.table(it).with_prefix(""));
+    let rows: Vec<_> =
+        rows.map(|(_, row)| String::from_utf8_lossy(&row.value).replace('\u{2}', "2 ")).collect();
+    expect_test::expect_file!["golden_json_rows.txt"].assert_eq(&(rows.join("\n") + "\n"));
+    let row = world.catalog.table(Table::Deploys).get("web").unwrap();
+    assert_eq!(flux_records::recorded_version(&row.value), Some("v1"));
+}

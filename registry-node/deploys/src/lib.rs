@@ -1,0 +1,9 @@
+//! What the registry's leader decides about deploys. Does no I/O.
+//!
+//! [`engine`] advances the deploys. It reads the balancers' acknowledgements from [`barriers`], and their counts of requests
+//! from [`traffic`]. All three live in the leader's memory, so a new leader starts with nothing. What must survive that is in
+//! the table `deploys`, which [`registry_catalog::deploys`] applies on every node.
+
+pub mod barriers;
+pub mod engine;
+pub mod traffic;
