@@ -8,9 +8,9 @@
 //! | `prepare` | What root does for each release of an installed service |
 //! | `calls` | `--internal` and `--uses` |
 //! | `exec`, `lock` | One command in the place of a copy, or under a lock |
-//! | `startup`, `host` | The first version, and the loop that carries out the [plan](flux_plan) |
+//! | `startup`, `event_loop` | The first version, and the loop that carries out the [plan](flux_plan) |
 //! | `replica`, `work`, `context` | The life of one copy, the work before it, and what they share with the loop |
-//! | `entry`, `slot`, `memory` | A copy's record in the registry, what its successor inherits, and what outlasts `run` |
+//! | `registration`, `slot`, `memory` | A copy's record in the registry, what its successor inherits, and what outlasts `run` |
 //! | `checks`, `readiness` | How a new copy compares with an old one, and what systemd is told |
 //! | `host_address` | The machine's address for the service, and the wait for it |
 //! | `health`, `listener`, `address` | Whether a copy serves, and whether the listener on its port is its own |
@@ -27,13 +27,12 @@ mod child;
 mod container;
 mod context;
 mod control;
-mod entry;
+mod event_loop;
 mod exec;
 mod family;
 mod flags;
 mod handover;
 mod health;
-mod host;
 mod host_address;
 mod inheritance;
 mod launch;
@@ -44,6 +43,7 @@ mod oom;
 pub(crate) mod prepare;
 mod processes;
 mod readiness;
+mod registration;
 mod release;
 mod reload;
 mod replica;
@@ -156,7 +156,7 @@ async fn supervise(
     let Some(mut name) = first.transpose()? else { return Ok(()) };
     loop {
         let (stop, is_adopted, mut next) = (session.stop.child_token(), inheritance.is_some(), None);
-        let start = host::Start {
+        let start = event_loop::Start {
             process,
             inheritance: inheritance.take(),
             readiness: readiness.clone(),
@@ -171,7 +171,7 @@ async fn supervise(
         };
         let result = tokio::select! {
             biased;
-            result = Box::pin(host::run(session, family.clone(), flags, start, &name, &mut requests)) => result,
+            result = Box::pin(event_loop::run(session, family.clone(), flags, start, &name, &mut requests)) => result,
             never = Box::pin(family.capture.serve(session, &flags.instance.service, &name)) => match never {},
             never = Box::pin(correct), if !is_adopted => match never {},
         };

@@ -14,7 +14,7 @@ pub struct Settings {
 /// What the supervisor must do. Releases and copies take their ids from one counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Do some work, and then call `Plan::finished` or `Plan::failed` with `release`.
+    /// Do some work, and then call `HostPlan::finished` or `HostPlan::failed` with `release`.
     Work {
         /// The release that it is for.
         release: u64,
@@ -23,9 +23,9 @@ pub enum Action {
         /// What to do.
         work: Work,
     },
-    /// Start a copy. Call `Plan::healthy` and `Plan::ready` as it comes up, and `Plan::ended` last.
+    /// Start a copy. Call `HostPlan::healthy` and `HostPlan::ready` as it comes up, and `HostPlan::ended` last.
     Start(Start),
-    /// Drain and stop a copy. If a balancer has not seen an unforced drain, call `Plan::kept` and wait for it.
+    /// Drain and stop a copy. If a balancer has not seen an unforced drain, call `HostPlan::kept` and wait for it.
     Stop {
         /// The copy.
         id: u64,
@@ -34,7 +34,7 @@ pub enum Action {
     },
     /// Bring a copy up again if it is still draining. Otherwise let it end.
     Resume(u64),
-    /// Stop a drained copy although a balancer has not seen its drain. It answers `Plan::kept`.
+    /// Stop a drained copy although a balancer has not seen its drain. It answers `HostPlan::kept`.
     Release(u64),
     /// The reload has ended, with this result.
     Reloaded(Result<(), String>),

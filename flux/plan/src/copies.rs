@@ -8,7 +8,7 @@ use flux_records::follow::{
     Profile,
 };
 
-use super::{Action, Cause, Comparison, Keeping, Load, Plan, Replica, Role, Start, Work};
+use super::{Action, Cause, Comparison, HostPlan, Keeping, Load, PlannedCopy, Role, Start, Work};
 
 /// A release that should run, and how its copies start.
 pub(super) struct Goal {
@@ -20,7 +20,7 @@ pub(super) struct Goal {
     pub stops_first: bool,
 }
 
-impl Plan {
+impl HostPlan {
     pub(super) fn reconcile(&mut self, now: Instant) {
         if self.awaits_changeover() {
             return;
@@ -138,7 +138,7 @@ impl Plan {
         let Goal { release, role, .. } = *goal;
         let (id, is_on_trial) = (self.last_id, self.wanted != Some(release));
         self.has_started |= !is_on_trial;
-        self.copies.push(Replica {
+        self.copies.push(PlannedCopy {
             id,
             release,
             slot,
@@ -208,7 +208,7 @@ impl Plan {
         self.orders.delays_start && !self.has_started
     }
 
-    fn is_standby(&self, copy: &Replica) -> bool {
+    fn is_standby(&self, copy: &PlannedCopy) -> bool {
         self.orders.standby.as_ref() == Some(&self.releases[&copy.release].version)
     }
 }

@@ -4,9 +4,9 @@ use std::time::Instant;
 
 use flux_records::follow::CopyState::Ready;
 
-use super::{Cause, Keeping, Load, Plan, Replica, Role, Start};
+use super::{Cause, HostPlan, Keeping, Load, PlannedCopy, Role, Start};
 
-impl Plan {
+impl HostPlan {
     /// Returns whether the ready copies are all that another plan must know to continue.
     pub fn is_at_rest(&self) -> bool {
         self.assignment.deploy_id == 0
@@ -16,7 +16,7 @@ impl Plan {
             && (self.wanted.is_none() || self.serving().is_some())
     }
 
-    /// Adds a loaded release with a ready copy in each of `slots`. Call it before the first [`Plan::actions`].
+    /// Adds a loaded release with a ready copy in each of `slots`. Call it before the first [`HostPlan::actions`].
     pub fn adopt(&mut self, version: &str, is_wanted: bool, slots: &[u32], now: Instant) -> Vec<Start> {
         let release = self.add_release(version, Cause::Start);
         let added = self.release_mut(release);
@@ -29,7 +29,7 @@ impl Plan {
         for &slot in slots {
             self.last_id += 1;
             let (id, version) = (self.last_id, version.to_owned());
-            self.copies.push(Replica {
+            self.copies.push(PlannedCopy {
                 id,
                 release,
                 slot,

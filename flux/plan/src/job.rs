@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use flux_records::follow::{Checks, Task, TaskKind, TaskReport, TaskState};
 
 use super::copies::Goal;
-use super::{Action, Cause, Comparison, Failure, Load, Plan, Replica, Role, Settings, Work};
+use super::{Action, Cause, Comparison, Failure, HostPlan, Load, PlannedCopy, Role, Settings, Work};
 
 /// How long the old copies wait for the balancers to hold the requests. They then stop anyway, after a drain.
 const PAUSE_WAIT: Duration = Duration::from_secs(20);
@@ -88,13 +88,13 @@ impl Job {
     }
 }
 
-impl Plan {
+impl HostPlan {
     /// Returns whether no job is running, and no deploy that this supervisor follows.
     pub fn can_reload(&self) -> bool {
         (self.assignment.deploy_id == 0 || self.profile().fixed) && self.job.is_none()
     }
 
-    /// Asks for new copies of `version`, if the plan [can](Plan::can_reload). Returns their release.
+    /// Asks for new copies of `version`, if the plan [can](HostPlan::can_reload). Returns their release.
     pub fn reload(&mut self, settings: Settings, version: &str) -> u64 {
         let release = self.add_release(version, Cause::Reload);
         // A reload has no flag that allows a change of status.
@@ -186,8 +186,9 @@ impl Plan {
             false => self.profile().stop_first && self.is_loaded(release),
         };
         // The running deploy has its own pause for its candidate.
-        let is_candidate =
-            |copy: &Replica| copy.is_on_trial && self.releases[&copy.release].needed_in == Some(deploy_id);
+        let is_candidate = |copy: &PlannedCopy| {
+            copy.is_on_trial && self.releases[&copy.release].needed_in == Some(deploy_id)
+        };
         let is_due = makes_room
             && self.copies.iter().any(|it| it.release != release && it.is_healthy() && !is_candidate(it));
         if is_due {

@@ -1,6 +1,6 @@
 //! Decides which drained copies keep running because a lost balancer may still send requests to them.
 
-use super::{Action, Plan, Replica};
+use super::{Action, HostPlan, PlannedCopy};
 
 /// The maximum number of kept copies for each of `--copies`.
 pub const KEPT_MAX: usize = 3;
@@ -14,7 +14,7 @@ pub(super) enum Keeping {
     Over,
 }
 
-impl Replica {
+impl PlannedCopy {
     pub(super) fn kept_for(&self) -> Option<&str> {
         match &self.keeping {
             Keeping::For(balancers) => Some(balancers),
@@ -23,10 +23,10 @@ impl Replica {
     }
 }
 
-impl Plan {
+impl HostPlan {
     /// Notes that a drained copy waits for balancers. It does so until they have seen the drain, or until [`Action::Release`].
     pub fn kept(&mut self, id: u64, balancers: String) {
-        let waits = |copy: &&mut Replica| !copy.is_live() && !matches!(copy.keeping, Keeping::Over);
+        let waits = |copy: &&mut PlannedCopy| !copy.is_live() && !matches!(copy.keeping, Keeping::Over);
         if let Some(copy) = self.copies.iter_mut().find(|copy| copy.id == id).filter(waits) {
             copy.keeping = Keeping::For(balancers);
         }

@@ -5,7 +5,7 @@
 //! it, and stop every other copy once the wanted ones are ready. `copies` applies that rule. `job` takes a reload or a task
 //! from the registry through its steps. `kept` decides which replaced copies keep running for a lost balancer.
 //!
-//! After each input, and at [`Plan::wake_at`], carry out [`Plan::actions`] and then send [`Plan::report`].
+//! After each input, and at [`HostPlan::wake_at`], carry out [`HostPlan::actions`] and then send [`HostPlan::report`].
 
 mod action;
 mod copies;
@@ -35,7 +35,7 @@ const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration
 
 /// The copies of one supervisor, and what they should be.
 #[derive(Default)]
-pub struct Plan {
+pub struct HostPlan {
     settings: Settings,
     assignment: Assignment,
     /// Those of the assignment, or the defaults.
@@ -49,7 +49,7 @@ pub struct Plan {
     prepared: Option<u64>,
     /// The candidate that has failed in this deploy. It is not started again.
     rejected: Option<CopyReport>,
-    copies: Vec<Replica>,
+    copies: Vec<PlannedCopy>,
     /// The failures of the wanted release, by slot.
     setbacks: BTreeMap<u32, Setback>,
     job: Option<Job>,
@@ -85,7 +85,7 @@ enum Load {
     Done { has_same_image: bool },
 }
 
-struct Replica {
+struct PlannedCopy {
     id: u64,
     release: u64,
     slot: u32,
@@ -108,7 +108,7 @@ struct Setback {
     retry_at: Instant,
 }
 
-impl Replica {
+impl PlannedCopy {
     fn is_live(&self) -> bool {
         self.state != Stopping
     }
@@ -118,10 +118,10 @@ impl Replica {
     }
 }
 
-impl Plan {
+impl HostPlan {
     /// Creates a plan that runs `version` until the registry names another. If that is empty, a follower waits.
-    pub fn new(settings: Settings, version: &str) -> Plan {
-        let mut plan = Plan { settings, ..Plan::default() };
+    pub fn new(settings: Settings, version: &str) -> HostPlan {
+        let mut plan = HostPlan { settings, ..HostPlan::default() };
         if plan.profile().fixed || !version.is_empty() {
             plan.wanted = Some(plan.add_release(version, Cause::Start));
         }
@@ -234,7 +234,7 @@ impl Plan {
     }
 
     /// Notes that the work for the release `id` has failed, or that the copy `id` did not start or has exited. Such a copy
-    /// counts as stopping until it has [ended](Plan::ended).
+    /// counts as stopping until it has [ended](HostPlan::ended).
     pub fn failed(&mut self, id: u64, failure: Failure, now: Instant) {
         let (release, slot, healthy_since) = match self.copies.iter_mut().find(|copy| copy.id == id) {
             Some(copy) => {
@@ -295,7 +295,7 @@ impl Plan {
         let entry = |release, state, detail: &str| {
             CopyReport::new(&self.releases[&release].version, state).detail(detail)
         };
-        let describe = |copy: &Replica| match copy.kept_for() {
+        let describe = |copy: &PlannedCopy| match copy.kept_for() {
             Some(balancers) => entry(copy.release, Kept, balancers),
             None => entry(copy.release, copy.state, &copy.detail),
         };
@@ -382,7 +382,7 @@ impl Plan {
         release.filter(|id| self.releases[id].version == version)
     }
 
-    fn starting(&mut self, id: u64) -> Option<&mut Replica> {
+    fn starting(&mut self, id: u64) -> Option<&mut PlannedCopy> {
         self.copies.iter_mut().find(|copy| copy.id == id && copy.state == Starting)
     }
 }

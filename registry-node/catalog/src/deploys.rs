@@ -8,6 +8,6 @@ mod versions;
 
 pub use self::{
     format::{decode, encode},
-    orders::{Control, Duty, Standby, Step, Turn},
+    orders::{AssignedTask, ServiceOrders, Standby, StartStep, Turn},
     versions::{DeployOutcome, Phase, Routing, Versions},
 };

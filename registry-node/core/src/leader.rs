@@ -30,7 +30,7 @@ use registry_deploys::{
         Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, Extension, Failure, Goal, State,
         Tracker,
     },
-    engine::Driver,
+    engine::Engine,
     traffic::TrafficLog,
 };
 use registry_envelope as envelope;
@@ -95,7 +95,7 @@ struct Term {
     tracker: Tracker,
     log: BarrierLog,
     observed: Observed,
-    driver: Driver,
+    engine: Engine,
     traffic: TrafficLog,
     relay: Relay,
 }
@@ -284,7 +284,7 @@ impl Inner {
                 tracker: Tracker::new(catalog, self.lost_after, now),
                 log: BarrierLog::new(Cause::default().now().at_ms),
                 observed: Observed::default(),
-                driver: Driver::default(),
+                engine: Engine::default(),
                 relay: Relay::new(number, Instant::now()),
                 traffic: TrafficLog::new(now, Cause::default().now().at_ms),
             });

@@ -7,38 +7,19 @@
 //! A protocol adapter holds a [`Gate`], which returns a [`Registry`] for each authenticated caller. Each operation starts
 //! by stating what it needs from that caller, and gets the node's state only in return.
 
-mod admin;
-mod availability;
-mod backup;
-mod barriers;
 mod blocking;
-mod checks;
-mod conflicts;
-mod expired;
+mod cluster;
+mod deploys;
 mod gate;
 mod handle;
-mod histories;
 mod hosts;
+mod instances;
 mod internal;
 mod keys;
-mod logs;
-mod lookups;
-mod overview;
-mod pages;
-mod participants;
-mod pauses;
-mod pipeline;
-mod placements;
-mod proposals;
 mod quota;
-mod reads;
-mod rollouts;
 mod routes;
 mod tables;
 mod tokens;
-mod traffic;
-mod watches;
-mod writes;
 
 use std::sync::{Arc, OnceLock};
 
@@ -47,30 +28,36 @@ pub use registry_catalog::ServiceSummary;
 use tokio::{sync::Semaphore, time::Instant};
 
 pub use self::{
-    admin::Statistics,
-    backup::{Backup, RestoreMode, Restored},
-    barriers::{Drained, Revised, WAIT_MAX},
+    cluster::{
+        admin::Statistics,
+        backup::{Backup, RestoreMode, Restored},
+        histories::{Histories, Source},
+    },
+    deploys::{
+        barriers::{Drained, Revised, WAIT_MAX},
+        pauses::Pause,
+        rollouts::{DeployChange, DeployList},
+    },
     gate::Gate,
     handle::{Client, Registry},
-    histories::{Histories, Source},
     hosts::HostFiles,
+    instances::{
+        lookups::{Lookup, RecentChanges, Visibility},
+        pages::PageRequest,
+        pipeline::{CallResponse, Done, Pipeline},
+        watches::Watcher,
+        writes::Caller,
+    },
     internal::Audience,
     keys::{
         Acquisition, KeyPage, KeyPageRequest, KeyRead, ListedLock, LockList, LockRequest, LockState,
         Transacted,
     },
-    lookups::{Lookup, RecentChanges, Visibility},
-    pages::PageRequest,
-    pauses::Pause,
-    pipeline::{CallResponse, Done, Pipeline},
-    rollouts::{DeployChange, DeployList},
     routes::{RoutesChanged, RoutesQuery, RoutesRequest, SavedRoute},
     tables::{RestoredRows, RowsPage, RowsRequest},
     tokens::{NewToken, RestoredTokens},
-    watches::Watcher,
-    writes::Caller,
 };
-use self::{barriers::Deploys, keys::Uploads, quota::ClientQuota};
+use self::{deploys::barriers::Deploys, keys::Uploads, quota::ClientQuota};
 use crate::{
     config::Limits,
     consensus::{self, Consensus},
@@ -220,4 +207,12 @@ impl Core {
         let compact_revision = self.watchable.compact_revision();
         Answer { header: self.consensus.header(revision, compact_revision), value }
     }
+}
+
+fn refused(why: String) -> Error {
+    consensus::Error::Refused { why }.into()
+}
+
+fn unexpected() -> Error {
+    consensus::Error::Unknown { why: "the leader's response does not match the call".into() }.into()
 }

@@ -9,9 +9,9 @@ use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 
 use super::checks::Old;
-use super::entry::Record;
 use super::family::Family;
 use super::health::Check;
+use super::registration::Record;
 use super::release::Release;
 use super::running::Running;
 use crate::{CliError, Session};

@@ -109,11 +109,11 @@ impl Catalog {
         };
         let mut revealed = Vec::new();
         for (service, before, after) in changes {
-            if before.control.paused != after.control.paused {
-                self.set_deploy_pause(&service, after.control.paused);
+            if before.orders.paused != after.orders.paused {
+                self.set_deploy_pause(&service, after.orders.paused);
             }
-            if (before.shares(), &before.running, before.control.standby())
-                != (after.shares(), &after.running, after.control.standby())
+            if (before.shares(), &before.running, before.orders.standby())
+                != (after.shares(), &after.running, after.orders.standby())
             {
                 self.set_deploy_shares(&service, &after);
             }
@@ -139,7 +139,7 @@ impl Catalog {
     pub(crate) fn write_pauses(&mut self, writes: &[RowWrite]) -> Outcome {
         let mut writes = writes.to_vec();
         for write in writes.iter_mut().filter(|write| write.change == RowChange::Delete) {
-            if ServiceName::new(&*write.key).is_ok_and(|service| self.versions(&service).control.paused) {
+            if ServiceName::new(&*write.key).is_ok_and(|service| self.versions(&service).orders.paused) {
                 write.change = RowChange::Put(Pause::OF_DEPLOY.into());
             }
         }

@@ -7,11 +7,12 @@ use serde::{Deserialize, Serialize};
 /// Part of a service's row.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Control {
+pub struct ServiceOrders {
     /// The last step that the running deploy has begun on the way to starting its copies.
-    pub step: Step,
+    pub step: StartStep,
     /// The task that has not ended. It can outlast its deploy, and no other deploy starts meanwhile.
-    pub duty: Option<Duty>,
+    #[serde(rename = "duty")]
+    pub assigned: Option<AssignedTask>,
     /// The only follower that runs the candidate so far.
     pub first: Option<String>,
     /// Whether the followers must stop the recorded version.
@@ -30,7 +31,7 @@ pub struct Control {
 
 /// The steps before a deploy starts its copies. The last three are those of `--stop-first`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Step {
+pub enum StartStep {
     /// No step has begun.
     #[default]
     None,
@@ -46,7 +47,7 @@ pub enum Step {
 
 /// A task and who has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Duty {
+pub struct AssignedTask {
     /// The task.
     pub task: Task,
     /// `None` if every follower has it.
@@ -77,7 +78,7 @@ pub struct Standby {
     pub duration_ms: Option<u32>,
 }
 
-impl Control {
+impl ServiceOrders {
     /// Returns the version that is on standby.
     pub fn standby(&self) -> Option<&str> {
         self.standby.as_ref().filter(|it| it.duration_ms.is_some()).map(|it| it.version.as_str())
@@ -90,12 +91,12 @@ impl Control {
 
     /// Returns whether the running deploy decides on the pause. Otherwise the followers' requests do.
     pub fn deploy_owns_pause(&self) -> bool {
-        self.step >= Step::Pause
+        self.step >= StartStep::Pause
     }
 
     /// Forgets what belongs to the deploy that ends.
     pub fn end_deploy(&mut self) {
         self.paused &= !self.deploy_owns_pause();
-        (self.step, self.first, self.stops_old, self.turn) = (Step::None, None, false, None);
+        (self.step, self.first, self.stops_old, self.turn) = (StartStep::None, None, false, None);
     }
 }

@@ -3,7 +3,7 @@
 use flux_records::level_5;
 use serde::{Deserialize, Serialize};
 
-use super::orders::{Control, Duty};
+use super::orders::{AssignedTask, ServiceOrders};
 use crate::Traffic;
 
 /// The phases of a deploy.
@@ -71,8 +71,8 @@ pub struct Versions {
     /// The losing versions of ended deploys that still have instances, each with that deploy's outcome.
     pub losers: Vec<(String, DeployOutcome)>,
     /// What else the hosts are told.
-    #[serde(default, with = "level_5")]
-    pub control: Control,
+    #[serde(default, rename = "control", with = "level_5")]
+    pub orders: ServiceOrders,
 }
 
 impl Versions {
@@ -92,18 +92,18 @@ impl Versions {
     }
 
     /// Returns the task that a host may still begin. That of a deploy that was rolled back may only end.
-    pub fn offered_duty(&self) -> Option<&Duty> {
+    pub fn offered_task(&self) -> Option<&AssignedTask> {
         let is_starting = self.running.as_ref().is_some_and(|routing| routing.phase == Phase::Starting);
-        self.control
-            .duty
+        self.orders
+            .assigned
             .as_ref()
-            .filter(|duty| duty.deploy_id == 0 || self.control.restarting || is_starting)
+            .filter(|assigned| assigned.deploy_id == 0 || self.orders.restarting || is_starting)
     }
 
     /// Returns whether the leader has a transition to watch for.
     pub fn is_active(&self) -> bool {
-        let Control { restarting, paused, duty, .. } = &self.control;
-        self.running.is_some() || !self.losers.is_empty() || *restarting || *paused || duty.is_some()
+        let ServiceOrders { restarting, paused, assigned, .. } = &self.orders;
+        self.running.is_some() || !self.losers.is_empty() || *restarting || *paused || assigned.is_some()
     }
 
     /// Returns whether the readers that ignore shares must not see the instances of `version`.
@@ -112,7 +112,7 @@ impl Versions {
         let beside_old =
             self.running.as_ref().filter(|routing| !routing.stop_first && !routing.old.is_empty());
         beside_old.is_some_and(|routing| routing.new == version && routing.phase != Phase::Finishing)
-            || self.control.standby.as_ref().is_some_and(|standby| standby.version == version)
+            || self.orders.standby.as_ref().is_some_and(|standby| standby.version == version)
             || self
                 .losers
                 .iter()

@@ -20,7 +20,7 @@ impl Coordinator {
     /// Describes all placements and routed services if this node is the leader, without asking a quorum.
     pub fn own_availability(&self) -> Option<(Vec<Placement>, Vec<UnservedRoutes>)> {
         let found = self.0.look(self.0.consensus.confirmed_term()?, |term, catalog| {
-            let placements = term.driver.placements((catalog, &term.tracker), None, "");
+            let placements = term.engine.placements((catalog, &term.tracker), None, "");
             (placements.collect(), term.tracker.unserved_routes(catalog))
         });
         found.ok()

@@ -1,4 +1,4 @@
-//! The leader's side of deploys: proposes the transitions that its [`Driver`](registry_deploys::engine::Driver)
+//! The leader's side of deploys: proposes the transitions that its [`Engine`](registry_deploys::engine::Engine)
 //! chooses, applies users' requests, and holds the followers' calls.
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
@@ -39,7 +39,7 @@ impl Inner {
             let (transitions, is_idle) = due.unwrap_or((Vec::new(), true));
             join_all(transitions.into_iter().map(|transition| self.commit(transition, cause.clone()))).await;
             let expired = self.consensus.confirmed_term().and_then(|term| {
-                self.look(term, |term, catalog| term.driver.expired_placements(catalog)).ok()
+                self.look(term, |term, catalog| term.engine.expired_placements(catalog)).ok()
             });
             let end = |write| self.write_placement(write, "registry", "its supervisor is silent");
             join_all(expired.into_iter().flatten().map(end)).await;
@@ -48,18 +48,18 @@ impl Inner {
     }
 
     fn due_transitions(&self, term: u64, at_ms: u64) -> Result<(Vec<Transition>, bool), Error> {
-        self.look(term, |Term { tracker, traffic, driver, .. }, catalog| {
+        self.look(term, |Term { tracker, traffic, engine, .. }, catalog| {
             let samples = |service: &ServiceName| {
                 traffic.subscribe(service);
                 traffic.take(service)
             };
-            let transitions = driver.tick((catalog, tracker), samples, (Instant::now().into_std(), at_ms));
-            traffic.retain_subscriptions(|service| driver.is_running(service));
-            (transitions, driver.is_idle())
+            let transitions = engine.tick((catalog, tracker), samples, (Instant::now().into_std(), at_ms));
+            traffic.retain_subscriptions(|service| engine.is_running(service));
+            (transitions, engine.is_idle())
         })
     }
 
-    /// Proposes a transition of the driver. After a failure, the next tick decides anew.
+    /// Proposes a transition of the engine. After a failure, the next tick decides anew.
     async fn commit(&self, Transition { name, rows, writes }: Transition, cause: Arc<Provenance>) {
         let service = rows.service.as_str();
         // A service's first start comes before any deploy.
@@ -139,13 +139,13 @@ impl Inner {
             RolloutCall::Request { service, request, cause } => {
                 let response = self.request(term, service, request, cause).await?;
                 if !matches!(response, RolloutResponse::Queued(_)) {
-                    let _ = self.look(term, |term, _| term.driver.dequeue(service, request)); // a new term has no queue
+                    let _ = self.look(term, |term, _| term.engine.dequeue(service, request)); // a new term has no queue
                 }
                 Ok(response)
             }
             RolloutCall::Placements { service, after } => {
                 let read = self.read(|term, catalog, _| {
-                    let mut all = term.driver.placements((catalog, &term.tracker), service.as_ref(), after);
+                    let mut all = term.engine.placements((catalog, &term.tracker), service.as_ref(), after);
                     let page = all.by_ref().take(PAGE_MAX).collect();
                     RolloutResponse::Placements { page, more: all.next().is_some() }
                 });
@@ -159,8 +159,8 @@ impl Inner {
             }
             RolloutCall::Progress(services) => self.look(term, |term, _| {
                 let progress = |service| Progress {
-                    output: term.driver.output(service).filter(|_| services.len() == 1).cloned(),
-                    ..term.driver.progress(service).cloned().unwrap_or_default()
+                    output: term.engine.output(service).filter(|_| services.len() == 1).cloned(),
+                    ..term.engine.progress(service).cloned().unwrap_or_default()
                 };
                 RolloutResponse::Progress(services.iter().map(progress).collect::<Vec<Progress>>())
             }),
@@ -179,11 +179,11 @@ impl Inner {
             let cause = cause.now();
             let applied = self.look(term, |term, catalog| {
                 let state = (catalog, &term.tracker);
-                if let Some(obstacle) = term.driver.queue(state, service, request)? {
+                if let Some(obstacle) = term.engine.queue(state, service, request)? {
                     return Ok(ControlFlow::Break(RolloutResponse::Queued(obstacle)));
                 }
-                let (id, transition) = term.driver.request(state, service, request, &cause)?;
-                Ok(match term.driver.objection(state, &transition.rows) {
+                let (id, transition) = term.engine.request(state, service, request, &cause)?;
+                Ok(match term.engine.objection(state, &transition.rows) {
                     Some(why) => ControlFlow::Break(RolloutResponse::LostBalancers(why)),
                     None => ControlFlow::Continue((id, transition)),
                 })
@@ -220,7 +220,7 @@ impl Inner {
     ) -> Result<RolloutResponse, Error> {
         let began = Instant::now();
         let heard = self.look(term, |term, catalog| {
-            term.driver.hear((catalog, &term.tracker), service, report, began.into_std())
+            term.engine.hear((catalog, &term.tracker), service, report, began.into_std())
         })?;
         let heard = heard.ok_or_else(|| Error::Overloaded { what: "followers of deploys".into() })?;
         if let Some(write) = heard.placement {
@@ -244,7 +244,7 @@ impl Inner {
             self.watchable.wait_for_table_after(Table::Deploys, table, until).await;
         }
         let assignment = self.look(term, |term, catalog| {
-            term.driver.assignment((catalog, &term.tracker), service, &report.id, Instant::now().into_std())
+            term.engine.assignment((catalog, &term.tracker), service, &report.id, Instant::now().into_std())
         })?;
         // The call has taken so long that the follower is forgotten. It is sent again.
         assignment.map(RolloutResponse::Assignment).ok_or(Error::NoLeader)

@@ -10,7 +10,7 @@ use registry_catalog::{
 use registry_deploys::barriers::State;
 use tokio::time::{Instant, sleep};
 
-use super::{Core, Error, histories::parse_history};
+use super::{Core, Error, cluster::histories::parse_history};
 use crate::{
     consensus,
     watch::{Batch, Shared, Snapshot, Update},

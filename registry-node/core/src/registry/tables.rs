@@ -20,10 +20,7 @@ pub use self::{
     backup::RestoredRows,
     feed::{RowsPage, RowsRequest},
 };
-use super::{
-    Answer, Caller, Consistency, Core, Error, Registry,
-    barriers::{refused, unexpected},
-};
+use super::{Answer, Caller, Consistency, Core, Error, Registry, refused, unexpected};
 use crate::{
     access::Need,
     leader::{Call, Response},

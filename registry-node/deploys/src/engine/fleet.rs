@@ -8,7 +8,7 @@ use std::{
 use flux_records::follow::{CopyState, Profile, Task, TaskKind, TaskReport};
 use registry_catalog::{
     Catalog, LEVEL_5, ServiceName, Status,
-    deploys::{Duty, Versions},
+    deploys::{AssignedTask, Versions},
     tables::Table,
 };
 
@@ -21,7 +21,7 @@ pub(super) struct Fleet<'a> {
     pub tracker: &'a Tracker,
     pub service: &'a ServiceName,
     pub followers: &'a Followers,
-    /// The driver's clock.
+    /// The engine's clock.
     pub now: Duration,
 }
 
@@ -110,14 +110,20 @@ impl<'a> Fleet<'a> {
         let is_running = self.catalog.members(self.service).any(|it| it.spec.version == *version)
             || self.present().any(|it| it.copy(version, CopyState::Ready).is_some());
         let has_version = profile.fixed || !version.is_empty();
-        (has_version && !is_running && versions.control.prepared.as_ref() != Some(version))
+        (has_version && !is_running && versions.orders.prepared.as_ref() != Some(version))
             .then(|| version.clone())
     }
 
     /// Creates a task for `follower`, or for all followers.
-    pub fn duty(self, kind: TaskKind, version: &str, follower: Option<&Follower>, deploy_id: u64) -> Duty {
+    pub fn assign_task(
+        self,
+        kind: TaskKind,
+        version: &str,
+        follower: Option<&Follower>,
+        deploy_id: u64,
+    ) -> AssignedTask {
         let id = self.catalog.table(Table::Deploys).revision() + 1;
-        Duty {
+        AssignedTask {
             task: Task { id, kind, version: version.to_owned() },
             follower: follower.map(|it| it.report.id.clone()),
             host: follower.map(|it| it.report.host.clone()).unwrap_or_default(),
@@ -125,14 +131,14 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    /// Returns what the holder of `duty` has reported about it.
-    pub fn progress(self, duty: &Duty) -> Option<&'a TaskReport> {
-        self.followers.get(duty.follower.as_ref()?)?.task(duty.task.id)
+    /// Returns what the holder of `assigned` has reported about it.
+    pub fn progress(self, assigned: &AssignedTask) -> Option<&'a TaskReport> {
+        self.followers.get(assigned.follower.as_ref()?)?.task(assigned.task.id)
     }
 
-    /// Returns whether the holder of `duty` will not report its end.
-    pub fn is_abandoned(self, duty: &Duty) -> bool {
-        duty.follower.as_ref().is_none_or(|id| self.is_gone(id))
+    /// Returns whether the holder of `assigned` will not report its end.
+    pub fn is_abandoned(self, assigned: &AssignedTask) -> bool {
+        assigned.follower.as_ref().is_none_or(|id| self.is_gone(id))
     }
 
     /// Returns whether a supervisor is about to stop its copies, and no other host would serve the requests.

@@ -76,7 +76,7 @@ impl FollowerReport {
     }
 }
 
-/// A follower as the leader sees it. Times are those of the driver's clock.
+/// A follower as the leader sees it. Times are those of the engine's clock.
 #[derive(Clone, Debug)]
 pub(super) struct Follower {
     /// Empty, apart from the host, until the follower has called.
@@ -109,7 +109,7 @@ impl Follower {
             self.failing_since = now;
         }
         (self.report, self.heard) = (report.clone(), now);
-        self.report.state.output = String::new(); // the driver keeps one output for each service
+        self.report.state.output = String::new(); // the engine keeps one output for each service
     }
 
     pub fn silence(&self, now: Duration) -> Duration {

@@ -37,7 +37,7 @@ impl HostKey {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Host<'a> {
+pub(super) struct HostView<'a> {
     pub name: &'a str,
     pub follower: Option<&'a Follower>,
     /// Whether the leader has stopped hearing from its follower.
@@ -53,7 +53,7 @@ pub(super) struct Host<'a> {
     pub new: Vec<Readiness>,
 }
 
-pub(super) type Hosts<'a> = BTreeMap<HostKey, Host<'a>>;
+pub(super) type Hosts<'a> = BTreeMap<HostKey, HostView<'a>>;
 
 /// Adds the followers that are known only from their instances.
 pub(super) fn expect_followers(
@@ -72,20 +72,26 @@ pub(super) fn expect_followers(
 /// Groups the instances and followers of a service by host.
 pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Deploy) -> Hosts<'a> {
     let Fleet { catalog, tracker, service, followers, now } = fleet;
-    let (revision, standby) = (catalog.versions_revision(service), versions.control.standby());
+    let (revision, standby) = (catalog.versions_revision(service), versions.orders.standby());
     let mut hosts = Hosts::new();
     for (id, follower) in followers.iter().filter(|(_, it)| !it.has(|profile| profile.fixed)) {
         let (name, has_vanished) = (follower.report.host.as_str(), follower.has_vanished(now));
         // A higher revision is from a history that a rollback has lost.
         let is_behind = follower.report.revision != revision;
-        let host =
-            Host { name, follower: Some(follower), has_vanished, is_behind, standby, ..Host::default() };
+        let host = HostView {
+            name,
+            follower: Some(follower),
+            has_vanished,
+            is_behind,
+            standby,
+            ..HostView::default()
+        };
         hosts.insert(HostKey::Follower(id.clone()), host);
     }
     for record in catalog.members(service) {
         let host = hosts
             .entry(HostKey::of(record))
-            .or_insert_with(|| Host { name: address(record), ..Host::default() });
+            .or_insert_with(|| HostView { name: address(record), ..HostView::default() });
         host.records.push(record);
         if record.spec.status == Status::Up && record.spec.version == deploy.from {
             host.old.push(tracker.readiness(record));
@@ -114,7 +120,7 @@ pub(super) fn any_healthy(instances: &[Readiness]) -> bool {
     instances.iter().any(|readiness| !matches!(readiness, Readiness::Unhealthy(_)))
 }
 
-impl Host<'_> {
+impl HostView<'_> {
     /// Returns whether the deploy neither waits for this host nor believes its failures.
     pub fn is_absent(&self) -> bool {
         self.has_vanished || self.follower.is_some_and(|follower| follower.report.leaving)

@@ -105,7 +105,7 @@ impl Silences {
 
 /// What is known about one host.
 #[derive(Default)]
-struct Host<'a> {
+struct PlacedHost<'a> {
     row: Option<Profile>,
     supervisors: Vec<&'a Follower>,
     /// The version of each instance that fails the balancers' health check, and the reason.
@@ -114,7 +114,7 @@ struct Host<'a> {
 
 /// Describes in name order the service's placements, and its supervisors that have none.
 pub(super) fn describe(fleet: Fleet<'_>) -> Vec<Placement> {
-    let mut hosts = BTreeMap::<&str, Host<'_>>::new();
+    let mut hosts = BTreeMap::<&str, PlacedHost<'_>>::new();
     for (name, row) in fleet.catalog.placements(fleet.service) {
         hosts.entry(name).or_default().row = Some(row.profile);
     }
@@ -133,7 +133,7 @@ pub(super) fn describe(fleet: Fleet<'_>) -> Vec<Placement> {
     hosts.into_iter().map(|(name, host)| host.describe(name, fleet, &versions)).collect()
 }
 
-impl Host<'_> {
+impl PlacedHost<'_> {
     fn describe(&self, name: &str, fleet: Fleet<'_>, versions: &Versions) -> Placement {
         let reported = self.supervisors.iter().find_map(|it| it.report.profile.as_ref());
         let profile = reported.or(self.row.as_ref()).cloned().unwrap_or_default();
@@ -160,7 +160,7 @@ impl Host<'_> {
             clip(Vec::from_iter(copies(CopyState::Kept).map(CopyReport::describe_kept)).join("; "));
         // The copies of a replaced version are no substitute for those of the recorded one.
         let is_replaced = |version: &str| {
-            versions.control.standby() == Some(version) || versions.losers.iter().any(|it| it.0 == version)
+            versions.orders.standby() == Some(version) || versions.losers.iter().any(|it| it.0 == version)
         };
         let ready = || copies(CopyState::Ready).filter(|it| profile.fixed || !is_replaced(&it.version));
         if let Some(best) = ready().min_by_key(|it| it.version != placement.version) {
@@ -175,7 +175,7 @@ impl Host<'_> {
 
         let is_outdated = versions.running.is_none() && recorded.is_some_and(|it| it != placement.version);
         let is_stopped =
-            versions.control.stops_old || self.supervisors.iter().any(|it| it.report.state.wants_pause);
+            versions.orders.stops_old || self.supervisors.iter().any(|it| it.report.state.wants_pause);
         if is_stopped || (placement.ready >= placement.copies && !is_outdated) {
             return placement;
         }

@@ -15,7 +15,7 @@ pub(super) struct Queues(BTreeMap<ServiceName, Vec<Ticket>>);
 #[derive(Debug)]
 struct Ticket {
     request_id: String,
-    /// When the client began to wait, in milliseconds of the driver's clock. That may be before this term.
+    /// When the client began to wait, in milliseconds of the engine's clock. That may be before this term.
     since_ms: i64,
     heard: Duration,
 }

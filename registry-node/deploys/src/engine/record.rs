@@ -33,7 +33,7 @@ const JUDGED_FROM: u32 = 20;
 
 /// How a deploy proceeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Plan {
+pub struct DeployPlan {
     /// The new version's shares in percent. They increase, and the last is 100.
     pub steps: Vec<u32>,
     /// The duration of the trial and of each step.
@@ -67,9 +67,9 @@ pub struct Plan {
     pub ignores_lost: bool,
 }
 
-impl Default for Plan {
-    fn default() -> Plan {
-        Plan {
+impl Default for DeployPlan {
+    fn default() -> DeployPlan {
+        DeployPlan {
             steps: vec![10, 50, 100],
             hold_ms: 20_000,
             max_errors_ppm: 10_000,
@@ -87,9 +87,9 @@ impl Default for Plan {
     }
 }
 
-impl Plan {
+impl DeployPlan {
     /// Adds the step to 100 % if it is missing, and reports the first invalid field by its API name.
-    pub fn validated(mut self) -> Result<Plan, Invalid> {
+    pub fn validated(mut self) -> Result<DeployPlan, Invalid> {
         if self.steps.last().is_none_or(|last| *last < 100) {
             self.steps.push(100);
         }
@@ -232,7 +232,7 @@ pub struct Deploy {
     /// The new version.
     pub to: String,
     /// The settings.
-    pub plan: Plan,
+    pub plan: DeployPlan,
     /// For a return to an earlier version, the deploy that it undoes. Otherwise 0.
     pub undoes: u64,
     /// The client's key for retries, or empty.

@@ -1,11 +1,11 @@
 //! A service with its leader, one balancer and its hosts, on a fake clock.
 
-mod driver;
 mod judge;
 mod lost;
-mod machine;
 mod orders;
+mod stages;
 mod supervisor;
+mod transitions;
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ const LOST_AFTER: Duration = Duration::from_secs(15);
 struct World {
     catalog: Catalog,
     tracker: Tracker,
-    driver: Driver,
+    engine: Engine,
     now: Instant,
     seq: u64,
     /// The followers by name.
@@ -71,8 +71,8 @@ fn tally(failures: u64, attempts: u64) -> Tally {
 }
 
 /// A plan whose holds last a second.
-fn plan() -> Plan {
-    Plan { hold_ms: 1_000, ..Plan::default() }
+fn plan() -> DeployPlan {
+    DeployPlan { hold_ms: 1_000, ..DeployPlan::default() }
 }
 
 impl World {
@@ -86,7 +86,7 @@ impl World {
         let mut world = World {
             tracker: Tracker::new(&catalog, LOST_AFTER, now),
             catalog,
-            driver: Driver::default(),
+            engine: Engine::default(),
             now,
             seq: 0,
             hosts: hosts.iter().map(|name| (*name, Host::default())).collect(),
@@ -129,15 +129,15 @@ impl World {
     }
 
     fn change_leader(&mut self) {
-        (self.tracker, self.driver) = (Tracker::new(&self.catalog, LOST_AFTER, self.now), Driver::default());
+        (self.tracker, self.engine) = (Tracker::new(&self.catalog, LOST_AFTER, self.now), Engine::default());
     }
 
     /// Returns the id of the deploy that the request concerns, and whether it changed anything.
     fn request(&mut self, request: Request) -> Result<(u64, bool), String> {
         let cause = Provenance { by: "ops".into(), ..Provenance::default() };
         let state = (&self.catalog, &self.tracker);
-        let (id, Transition { rows, writes, .. }) = self.driver.request(state, &web(), &request, &cause)?;
-        self.driver.objection(state, &rows).map_or(Ok(()), Err)?;
+        let (id, Transition { rows, writes, .. }) = self.engine.request(state, &web(), &request, &cause)?;
+        self.engine.objection(state, &rows).map_or(Ok(()), Err)?;
         let changed = !writes.is_empty();
         if changed {
             let outcome = self.apply(Command::WriteRows { table: Table::Deploys, writes });
@@ -146,7 +146,7 @@ impl World {
         Ok((id, changed))
     }
 
-    fn deploy(&mut self, version: &str, plan: Plan) -> Result<(u64, bool), String> {
+    fn deploy(&mut self, version: &str, plan: DeployPlan) -> Result<(u64, bool), String> {
         self.request(Request::Deploy {
             version: version.to_owned(),
             plan,
@@ -187,7 +187,7 @@ impl World {
             }
             self.tick();
         }
-        panic!("did not reach {phase:?} at {share}: {:?}, {:?}", self.latest(), self.driver.progress(&web()));
+        panic!("did not reach {phase:?} at {share}: {:?}, {:?}", self.latest(), self.engine.progress(&web()));
     }
 
     fn tick(&mut self) {
@@ -201,25 +201,25 @@ impl World {
         self.tracker.tick(self.now);
         let samples = |_: &ServiceName| std::mem::take(&mut self.samples);
         for Transition { writes, .. } in
-            self.driver.tick((&self.catalog, &self.tracker), samples, (self.now, self.seq))
+            self.engine.tick((&self.catalog, &self.tracker), samples, (self.now, self.seq))
         {
             let outcome = self.apply(Command::WriteRows { table: Table::Deploys, writes });
             assert!(matches!(outcome, Outcome::RowsWritten(_)), "{outcome:?}");
         }
-        for write in self.driver.expired_placements(&self.catalog) {
+        for write in self.engine.expired_placements(&self.catalog) {
             self.apply(Command::WriteRows { table: Table::Placements, writes: vec![write] });
         }
     }
 
     fn hear(&mut self, report: &FollowerReport) {
-        let heard = self.driver.hear((&self.catalog, &self.tracker), &web(), report, self.now);
+        let heard = self.engine.hear((&self.catalog, &self.tracker), &web(), report, self.now);
         if let Some(write) = heard.expect("there are few followers").placement {
             self.apply(Command::WriteRows { table: Table::Placements, writes: vec![write] });
         }
     }
 
     fn assignment(&self, id: &str) -> Option<Assignment> {
-        self.driver.assignment((&self.catalog, &self.tracker), &web(), id, self.now)
+        self.engine.assignment((&self.catalog, &self.tracker), &web(), id, self.now)
     }
 
     /// Returns the assignment of a follower without a profile, which first calls if the leader does not know it.

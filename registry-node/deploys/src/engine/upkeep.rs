@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flux_records::follow::{TaskKind, TaskState};
 
-use super::{fleet::Fleet, machine::ServiceDeploys};
+use super::{fleet::Fleet, transitions::ServiceDeploys};
 
 /// Returns the name of the transition that is due, and the rows afterwards. `on_standby` is how long this leader has
 /// seen a version on standby.
@@ -15,42 +15,41 @@ pub(super) fn step(
     on_standby: Duration,
 ) -> Option<(&'static str, ServiceDeploys)> {
     let mut next = rows.clone();
-    let control = &mut next.versions.control;
+    let orders = &mut next.versions.orders;
     // A new leader keeps a pause until it knows that no host needs it.
-    let needs_pause =
-        fleet.needs_pause() || (control.paused && fleet.unheard_since(Duration::ZERO).is_some());
-    if !control.deploy_owns_pause() && control.paused != needs_pause {
-        control.paused = needs_pause;
+    let needs_pause = fleet.needs_pause() || (orders.paused && fleet.unheard_since(Duration::ZERO).is_some());
+    if !orders.deploy_owns_pause() && orders.paused != needs_pause {
+        orders.paused = needs_pause;
         return Some((if needs_pause { "pause" } else { "resume" }, next));
     }
-    if control
+    if orders
         .standby
         .as_ref()
         .and_then(|it| it.duration_ms)
         .is_some_and(|ms| on_standby.as_millis() >= u128::from(ms))
     {
-        control.end_standby();
+        orders.end_standby();
         return Some(("end_standby", next));
     }
-    if let Some(duty) = &rows.versions.control.duty {
-        let state = fleet.progress(duty).map_or(TaskState::Running, |it| it.state);
-        let is_awaited = rows.running().is_some_and(|it| it.id == duty.deploy_id && it.outcome.is_none());
-        let holder = duty.follower.as_ref().and_then(|id| fleet.followers.get(id));
-        let never_begins = rows.versions.offered_duty().is_none()
-            && fleet.progress(duty).is_none()
+    if let Some(assigned) = &rows.versions.orders.assigned {
+        let state = fleet.progress(assigned).map_or(TaskState::Running, |it| it.state);
+        let is_awaited = rows.running().is_some_and(|it| it.id == assigned.deploy_id && it.outcome.is_none());
+        let holder = assigned.follower.as_ref().and_then(|id| fleet.followers.get(id));
+        let never_begins = rows.versions.offered_task().is_none()
+            && fleet.progress(assigned).is_none()
             && holder.is_some_and(|it| it.report.revision == fleet.catalog.versions_revision(fleet.service));
-        if !is_awaited && (never_begins || state != TaskState::Running || fleet.is_abandoned(duty)) {
-            if duty.deploy_id == 0 && state == TaskState::Done {
-                control.prepared = Some(duty.task.version.clone());
+        if !is_awaited && (never_begins || state != TaskState::Running || fleet.is_abandoned(assigned)) {
+            if assigned.deploy_id == 0 && state == TaskState::Done {
+                orders.prepared = Some(assigned.task.version.clone());
             }
-            control.duty = None;
+            orders.assigned = None;
             return Some(("end_task", next));
         }
     } else if rows.versions.running.is_none() && !fleet.present().any(|it| it.has_task(TaskState::Running)) {
         // A host whose command has failed asks again by clearing that report.
         let mut able = fleet.present().filter(|it| !it.has_task(TaskState::Failed));
         if let Some((host, version)) = able.find_map(|it| Some((it, fleet.unprepared(&rows.versions, it)?))) {
-            control.duty = Some(fleet.duty(TaskKind::BeforeDeploy, &version, Some(host), 0));
+            orders.assigned = Some(fleet.assign_task(TaskKind::BeforeDeploy, &version, Some(host), 0));
             return Some(("before_first_start", next));
         }
     }

@@ -1,4 +1,4 @@
-//! A host with `run --follow --restart always`. The production [`Plan`] makes every decision, and this module only carries
+//! A host with `run --follow --restart always`. The production [`HostPlan`] makes every decision, and this module only carries
 //! out its actions. The host is sometimes cut off from the registry, and its supervisor is sometimes killed or stopped.
 
 use std::{
@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use flux_plan::{Action, Failure, Plan, Settings, Start, Work};
+use flux_plan::{Action, Failure, HostPlan, Settings, Start, Work};
 use registry_catalog::InstanceId;
 use registry_core::registry::Registry;
 use registry_deploys::engine::{Assignment, CopyState, DeployOutcome, FollowerReport, HISTORY_MAX};
@@ -32,7 +32,7 @@ struct Supervisor {
     site: Site,
     host: usize,
     id: String,
-    plan: Plan,
+    plan: HostPlan,
     assignment: Assignment,
     /// The copies whose release has been the wanted one, and those that are ready or were so when they began to drain.
     served: BTreeSet<u64>,
@@ -122,7 +122,7 @@ async fn supervise(mut actor: Actor, site: Site, host: usize, generation: u32, s
         site,
         host,
         id: id.clone(),
-        plan: Plan::new(Settings { profile: profile.clone(), restarts: true }, version),
+        plan: HostPlan::new(Settings { profile: profile.clone(), restarts: true }, version),
         assignment: Assignment::default(),
         served: BTreeSet::new(),
         ready: BTreeSet::new(),
@@ -278,7 +278,7 @@ impl Supervisor {
             Event::Finished => self.plan.finished(id, self.plan.profile().image && self.actor.rng.bool()),
             Event::Healthy => self.plan.healthy(id, now),
             Event::Ready => {
-                let count = |plan: &Plan| {
+                let count = |plan: &HostPlan| {
                     plan.report().copies.iter().filter(|it| it.state == CopyState::Ready).count()
                 };
                 let before = count(&self.plan);

@@ -7,7 +7,7 @@ use registry_core::registry::{Caller, Error, Registry};
 use registry_deploys::{
     barriers::State,
     engine::{
-        Deploy, DeployKind, DeployOutcome, HostState, Phase, Placement, Plan, Request, ServiceDeploys,
+        Deploy, DeployKind, DeployOutcome, DeployPlan, HostState, Phase, Placement, Request, ServiceDeploys,
         Versions,
     },
 };
@@ -67,7 +67,7 @@ pub async fn run(actor: Actor, site: Site) {
 impl User {
     fn choose(&mut self, versions: &Versions, number: u32) -> Request {
         let (rng, has_edge) = (&mut self.actor.rng, self.site.lock().edge.is_some());
-        let plan = Plan {
+        let plan = DeployPlan {
             steps: vec![50, 100],
             hold_ms: rng.u32(50..300),
             manual: rng.u32(..8) == 0,
@@ -75,16 +75,16 @@ impl User {
             standby_ms: if rng.u32(..3) == 0 { rng.u32(200..2_000) } else { 0 },
             stop_first: rng.u32(..if has_edge { 3 } else { 6 }) == 0,
             ignores_lost: has_edge && rng.u32(..4) == 0,
-            ..Plan::default()
+            ..DeployPlan::default()
         };
         let (request_id, rollbacks) =
-            (number.to_string(), if versions.control.standby().is_some() { 2 } else { 6 });
+            (number.to_string(), if versions.orders.standby().is_some() { 2 } else { 6 });
         if versions.latest > 0 && rng.u32(..rollbacks) == 0 {
             return Request::RollBack { id: versions.latest, to: None };
         }
         let version = match rng.u32(..12) {
             0 | 1 => {
-                let plan = Plan { start_timeout_ms: plan.start_timeout_ms, ..Plan::default() };
+                let plan = DeployPlan { start_timeout_ms: plan.start_timeout_ms, ..DeployPlan::default() };
                 return Request::Restart { plan, request_id, queued_ms: None };
             }
             2 => recorded(versions).to_owned(),
@@ -95,7 +95,7 @@ impl User {
         self.deploy(version, plan, request_id)
     }
 
-    fn deploy(&self, version: String, plan: Plan, request_id: String) -> Request {
+    fn deploy(&self, version: String, plan: DeployPlan, request_id: String) -> Request {
         *self.site.lock().commands_left.entry(version.clone()).or_default() += 1;
         Request::Deploy { version, plan, request_id, queued_ms: None }
     }
@@ -275,7 +275,7 @@ impl User {
 
     /// Checks that the faults have left nothing that keeps a good version from being promoted (P8).
     async fn deploy_last(&mut self) {
-        let plan = Plan { steps: vec![100], hold_ms: 50, ..Plan::default() };
+        let plan = DeployPlan { steps: vec![100], hold_ms: 50, ..DeployPlan::default() };
         let request = self.deploy(LAST_VERSION.to_owned(), plan, LAST_VERSION.to_owned());
         self.site.lock().unmet = Some("P8: a deploy is refused".to_owned());
         while !self.change(request.clone()).await {}

@@ -72,7 +72,7 @@ fn entry<T>(service: &ServiceName, of: &registry_catalog::Settings, read: &Revis
     if let Some(versions) = read.deploys.get(service) {
         // A first version has nothing to share the requests with.
         entry.deploy = versions.running.clone().filter(|it| !it.old.is_empty()).map(super::rollouts::routing);
-        entry.standby_version = versions.control.standby().unwrap_or_default().to_owned();
+        entry.standby_version = versions.orders.standby().unwrap_or_default().to_owned();
     }
     entry
 }

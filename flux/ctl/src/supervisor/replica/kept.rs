@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::supervisor::context::{Context, Event};
-use crate::supervisor::entry::{Drained, Entry};
+use crate::supervisor::registration::{CopyRegistration, Drained};
 
 /// How long a copy is kept. The registry forgets a lost balancer after the same time, unless its leader changes.
 const KEEP_MAX: Duration = Duration::from_hours(24);
@@ -21,7 +21,7 @@ const UNKNOWN: &str = "balancers whose state is unknown";
 
 /// Returns once the copy may stop, and describes the requests that this will cut. A forced drain keeps no copy.
 pub(super) async fn drain(
-    entry: &mut Entry<'_, '_>,
+    entry: &mut CopyRegistration<'_, '_>,
     context: &Context<'_, '_>,
     force: bool,
     released: &CancellationToken,
@@ -66,7 +66,7 @@ enum Users {
 
 impl Wait<'_, '_, '_> {
     /// Waits while balancers may send new requests. Returns whether it has waited, so that the drain must be repeated.
-    async fn run(&mut self, entry: &Entry<'_, '_>) -> bool {
+    async fn run(&mut self, entry: &CopyRegistration<'_, '_>) -> bool {
         let mut has_waited = false;
         loop {
             let (kept, is_up) = match self.users(&self.context.session.client, entry).await {
@@ -92,7 +92,7 @@ impl Wait<'_, '_, '_> {
         }
     }
 
-    async fn users(&mut self, client: &Client, entry: &Entry<'_, '_>) -> Result<Users, Error> {
+    async fn users(&mut self, client: &Client, entry: &CopyRegistration<'_, '_>) -> Result<Users, Error> {
         let roster = Box::pin(client.participants()).await?;
         if self.drained_at.is_none() {
             self.drained_at = Some(match Box::pin(client.get(&entry.instance.id)).await {

@@ -12,8 +12,8 @@ use super::Replica;
 use crate::CliError;
 use crate::supervisor::address::{Claim, claim_port};
 use crate::supervisor::context::{Event, Identity};
-use crate::supervisor::entry::Entry;
 use crate::supervisor::health::Check;
+use crate::supervisor::registration::CopyRegistration;
 use crate::supervisor::running::Running;
 use crate::supervisor::{checks, listener};
 
@@ -27,7 +27,7 @@ const QUIET_TIME: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) struct Server<'a, 's> {
-    pub entry: Entry<'a, 's>,
+    pub entry: CopyRegistration<'a, 's>,
     /// Shared once the copy is healthy.
     check: Rc<Check>,
     was_healthy: bool,
@@ -63,7 +63,7 @@ impl<'a, 's> Server<'a, 's> {
         let (session, launch) = (context.session, &release.launch);
         let routes = launch.flags.routes.parse(&instance.service).unwrap_or_default();
         let check = Rc::new(Check::new(&session.client, &instance, routes)?);
-        let entry = Entry::new(session, launch.clone(), instance, slot.clone(), start.release);
+        let entry = CopyRegistration::new(session, launch.clone(), instance, slot.clone(), start.release);
         Ok(Server { entry, check, was_healthy: false, is_adopted: false, _claim: claim })
     }
 
@@ -207,7 +207,7 @@ impl<'a, 's> Server<'a, 's> {
     }
 }
 
-fn too_slow(entry: &Entry<'_, '_>, limit: Duration, reason: &str) -> CliError {
+fn too_slow(entry: &CopyRegistration<'_, '_>, limit: Duration, reason: &str) -> CliError {
     CliError::TimedOut {
         what: format!("{} is not ready after {}: {reason}", entry.instance.id, humantime::format_duration(limit)),
         hint: "the program must listen on $PORT; see --health-path, --health-check, --health-statuses, \

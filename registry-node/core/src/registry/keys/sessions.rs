@@ -13,7 +13,7 @@ use super::{KeyRead, READ_ANY, WRITE_ANY, reused_sequence};
 use crate::{
     access::Need,
     leader::{Call, Response},
-    registry::{Answer, Caller, Consistency, Core, Error, Registry, barriers::unexpected},
+    registry::{Answer, Caller, Consistency, Core, Error, Registry, unexpected},
     sessions::orphans,
     sim_context::random_uuid,
 };

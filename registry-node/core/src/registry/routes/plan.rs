@@ -9,7 +9,7 @@ use registry_catalog::{
 };
 
 use super::{RoutesChanged, RoutesRequest, protection};
-use crate::registry::{Error, barriers::refused, tables::write_refused};
+use crate::registry::{Error, refused, tables::write_refused};
 
 /// The encoded size of the id of a route to remove.
 const REMOVAL_BYTES: usize = 40;

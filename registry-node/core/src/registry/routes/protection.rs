@@ -13,7 +13,7 @@ use registry_catalog::{
 };
 
 use super::{RoutesChanged, RoutesRequest};
-use crate::registry::{Error, barriers::refused};
+use crate::registry::{Error, refused};
 
 /// The number of messages of one kind in a response.
 const MESSAGES_MAX: usize = 20;

@@ -11,7 +11,7 @@ use registry_catalog::{
 use tokio::time::Instant;
 
 use super::to_read;
-use crate::registry::{Answer, Consistency, Core, Error, Registry, histories::Standing};
+use crate::registry::{Answer, Consistency, Core, Error, Registry, cluster::histories::Standing};
 
 /// The size from which a page ends. It is built under the catalog's lock.
 const PAGE_BYTES: usize = 256 << 10;

@@ -15,7 +15,7 @@ const QUIET_SITES: [Site; 5] = [
     Site { posts: 1.0, ..QUIET },
 ];
 
-fn started(plan: Plan) -> Deploy {
+fn started(plan: DeployPlan) -> Deploy {
     let mut world = World::new(&["a"]);
     world.deploy("v2", plan).unwrap();
     world.latest()
@@ -42,7 +42,7 @@ fn any_share(seed: u64) -> f64 {
 
 #[test]
 fn equal_versions_with_steady_traffic_are_promoted() {
-    let deploy = started(Plan::default());
+    let deploy = started(DeployPlan::default());
     for (load, limit) in [((50, 1), 2), ((10, 10), 22)] {
         let equal = |seed, share| steady(&deploy, seed, load, |_| [[share; 2]; 2]);
         let [_, rolled_back, _] =
@@ -54,7 +54,7 @@ fn equal_versions_with_steady_traffic_are_promoted() {
 
 #[test]
 fn equal_versions_of_a_quiet_site_are_promoted() {
-    let deploy = started(Plan::default());
+    let deploy = started(DeployPlan::default());
     for site in QUIET_SITES {
         let equal = |seed, share| site.deploy(&deploy, seed, share, |_| Reply::Success);
         let [_, rolled_back, _] =
@@ -66,7 +66,7 @@ fn equal_versions_of_a_quiet_site_are_promoted() {
 
 #[test]
 fn a_broken_release_of_a_quiet_site_is_not_promoted() {
-    let deploy = started(Plan::default());
+    let deploy = started(DeployPlan::default());
     for site in QUIET_SITES {
         for reply in [Reply::Error, Reply::NotFound, Reply::Redirect, Reply::Timeout, Reply::Silence] {
             let [promoted, ..] = ends(&format!("{site:?}, {reply:?}"), 1_000, |seed| {
@@ -79,7 +79,7 @@ fn a_broken_release_of_a_quiet_site_is_not_promoted() {
 
 #[test]
 fn a_monitor_that_succeeds_does_not_hide_the_pages_that_fail() {
-    let (deploy, site) = (started(Plan::default()), Site { interval: 5.0, ..QUIET });
+    let (deploy, site) = (started(DeployPlan::default()), Site { interval: 5.0, ..QUIET });
     for reply in [Reply::Error, Reply::Timeout] {
         let release = |visits: u32| if visits.is_multiple_of(2) { Reply::Success } else { reply };
         let [promoted, ..] =
@@ -90,7 +90,7 @@ fn a_monitor_that_succeeds_does_not_hide_the_pages_that_fail() {
 
 #[test]
 fn a_slow_start_a_removed_page_and_a_site_without_visitors_are_promoted() {
-    let deploy = started(Plan::default());
+    let deploy = started(DeployPlan::default());
     for site in QUIET_SITES {
         let cold = |visits| if visits == 0 { Reply::Timeout } else { Reply::Success };
         let removed = |visits| if visits % 5 == 4 { Reply::NotFound } else { Reply::Success };
@@ -108,7 +108,7 @@ fn a_slow_start_a_removed_page_and_a_site_without_visitors_are_promoted() {
 fn other_statuses_pass_only_if_they_are_allowed() {
     for posts in [0.0, 1.0] {
         let end = |allow_status_change, reply| {
-            let deploy = started(Plan { allow_status_change, ..Plan::default() });
+            let deploy = started(DeployPlan { allow_status_change, ..DeployPlan::default() });
             Site { interval: 0.5, posts, ..QUIET }.deploy(&deploy, 1, 0.0, |_| reply)
         };
         for reply in [Reply::NotFound, Reply::Redirect] {
@@ -122,7 +122,7 @@ fn other_statuses_pass_only_if_they_are_allowed() {
 
 #[test]
 fn a_version_that_runs_alone_is_rolled_back_if_most_requests_fail() {
-    let mut deploy = started(Plan { steps: vec![100], ..Plan::default() });
+    let mut deploy = started(DeployPlan { steps: vec![100], ..DeployPlan::default() });
     deploy.plan.stop_first = true;
     let end = |reply| {
         Site { interval: 1.0, scanned: reply == Reply::Success, ..QUIET }.deploy(&deploy, 1, 0.0, |_| reply)
@@ -132,7 +132,7 @@ fn a_version_that_runs_alone_is_rolled_back_if_most_requests_fail() {
 
 #[test]
 fn a_quiet_service_rolls_back_a_version_that_fails_half_of_the_posts() {
-    let deploy = started(Plan::default());
+    let deploy = started(DeployPlan::default());
     let [_, rolled_back, _] =
         ends("half of the posts", 1_000, |seed| steady(&deploy, seed, (10, 10), |_| [[0.0; 2], [0.0, 0.5]]));
     assert!(rolled_back > 950);
@@ -140,13 +140,13 @@ fn a_quiet_service_rolls_back_a_version_that_fails_half_of_the_posts() {
 
 #[test]
 fn a_version_that_fails_everything_is_found_within_five_requests() {
-    let end = steady(&started(Plan::default()), 0, (10, 1), |_| [[0.0; 2], [1.0; 2]]);
+    let end = steady(&started(DeployPlan::default()), 0, (10, 1), |_| [[0.0; 2], [1.0; 2]]);
     assert!(matches!(end, End::RolledBack(..=5)), "{end:?}");
 }
 
 #[test]
 fn a_version_that_fails_three_in_ten_posts_is_found_within_fifteen_failures() {
-    let deploy = started(Plan::default());
+    let deploy = started(DeployPlan::default());
     for seed in 0..500 {
         let end = steady(&deploy, seed, (20, 1), |_| [[0.0; 2], [0.0, 0.3]]);
         assert!(matches!(end, End::RolledBack(..=15)), "seed {seed}: {end:?}");
@@ -155,7 +155,7 @@ fn a_version_that_fails_three_in_ten_posts_is_found_within_fifteen_failures() {
 
 #[test]
 fn an_outage_of_both_versions_is_not_blamed_on_the_release() {
-    let deploy = started(Plan::default());
+    let deploy = started(DeployPlan::default());
     for share in [0.2, 0.5, 1.0] {
         // The outage begins at each look in turn, and so in every stage.
         let outage = |seed: u64, length: u64| {
@@ -171,7 +171,7 @@ fn an_outage_of_both_versions_is_not_blamed_on_the_release() {
 
 #[test]
 fn a_version_that_breaks_only_under_the_full_load_is_found() {
-    let deploy = started(Plan::default());
+    let deploy = started(DeployPlan::default());
     for new in [[0.3, 0.0], [0.0, 0.3], [0.3, 0.3]] {
         let shares = |looks: u32| [[0.0; 2], if looks >= 130 { new } else { [0.0; 2] }];
         assert!(matches!(steady(&deploy, 1, (50, 1), shares), End::RolledBack(_)), "{new:?}");
@@ -187,9 +187,9 @@ fn the_margin_and_the_latency_limit_decide() {
     };
     let findings = |counts: Measured, deploy: &Deploy| (counts.proof(deploy, 0), counts.doubt(deploy));
     assert!(counts.proof(&started(plan()), 0).is_some());
-    assert_eq!(findings(counts, &started(Plan { max_errors_ppm: 50_000, ..plan() })), (None, None));
+    assert_eq!(findings(counts, &started(DeployPlan { max_errors_ppm: 50_000, ..plan() })), (None, None));
 
-    let limited = started(Plan { max_latency_ms: 500, ..plan() });
+    let limited = started(DeployPlan { max_latency_ms: 500, ..plan() });
     let timed = |deploy: &Deploy, slow: u64| {
         let mut counts = Counts { safe: tally(0, 200), ..Counts::default() };
         counts.latency.record(Duration::from_millis(400), 200 - slow);

@@ -8,8 +8,8 @@ use super::{
     *,
 };
 
-fn ignoring(plan: Plan) -> Plan {
-    Plan { ignores_lost: true, ..plan }
+fn ignoring(plan: DeployPlan) -> DeployPlan {
+    DeployPlan { ignores_lost: true, ..plan }
 }
 
 impl World {
@@ -41,7 +41,7 @@ fn result_and_placement_name_the_kept_copies() {
         assert!(world.has_note("a keeps 1 old copy of v1 running for edge"), "{:?}", world.latest().notes);
         world.change_leader();
         world.pass(LOST_AFTER);
-        let placement = world.driver.placements((&world.catalog, &world.tracker), None, "").next().unwrap();
+        let placement = world.engine.placements((&world.catalog, &world.tracker), None, "").next().unwrap();
         assert_eq!((&*placement.kept, &*placement.problem), ("1 old copy of v1 running for edge", ""));
     }
 }
@@ -60,7 +60,7 @@ fn only_a_rollback_or_the_flag_goes_ahead_without_any_balancer() {
 
 #[test]
 fn copies_that_cannot_be_kept_are_not_replaced() {
-    let stop_first = || Plan { stop_first: true, ..plan() };
+    let stop_first = || DeployPlan { stop_first: true, ..plan() };
     let mut world = World::supervised(&["a"], &profile());
     world.add_silent_edge();
     world.pass(LOST_AFTER);
@@ -83,7 +83,7 @@ fn copies_that_cannot_be_kept_are_not_replaced() {
 
 #[test]
 fn deploy_ends_unchanged_if_the_balancer_was_cut_off_just_before() {
-    for (plan, is_connected) in [(Plan { stop_first: true, ..plan() }, true), (plan(), false)] {
+    for (plan, is_connected) in [(DeployPlan { stop_first: true, ..plan() }, true), (plan(), false)] {
         let mut world = World::supervised(&["a"], &profile());
         world.add_silent_edge();
         world.is_connected = is_connected;

@@ -9,7 +9,7 @@ use super::{supervisor::profile, *};
 const SECOND: Duration = Duration::from_secs(1);
 pub(super) const ROLL_BACK: Request = Request::RollBack { id: 0, to: None };
 
-pub(super) fn deploy(version: &str, plan: Plan) -> Request {
+pub(super) fn deploy(version: &str, plan: DeployPlan) -> Request {
     Request::Deploy { version: version.to_owned(), plan, request_id: String::new(), queued_ms: None }
 }
 
@@ -39,7 +39,7 @@ impl World {
     }
 
     fn placements(&self) -> Vec<String> {
-        let all = self.driver.placements((&self.catalog, &self.tracker), None, "");
+        let all = self.engine.placements((&self.catalog, &self.tracker), None, "");
         all.map(|it| format!("{} {}/{} {}", it.host, it.ready, it.copies, it.problem).trim().to_owned())
             .collect()
     }
@@ -101,7 +101,7 @@ fn a_command_that_fails_vanishes_or_outlasts_its_deploy() {
     let mut world = World::supervised(&["a", "b"], &Profile { before_deploy: true, ..profile() });
     world.host("a").fails = vec!["migrate v2"];
     assert_eq!(world.fails(deploy("v2", plan()), "a: exited with 3"), "a migrate v2");
-    assert_eq!(world.driver.output(&web()).unwrap().text, "KeyError");
+    assert_eq!(world.engine.output(&web()).unwrap().text, "KeyError");
     assert!(!world.catalog.to_chunks().concat().windows(8).any(|bytes| bytes == b"KeyError"));
 
     world.host("a").hangs = vec!["migrate v3"];
@@ -124,7 +124,7 @@ fn a_host_does_not_begin_the_command_of_a_deploy_that_was_rolled_back() {
     let mut world = World::supervised(&["a"], &Profile { before_deploy: true, ..profile() });
     world.deploy("v2", plan()).unwrap();
     world.tick();
-    assert!(world.catalog.versions(&web()).control.duty.is_some());
+    assert!(world.catalog.versions(&web()).orders.assigned.is_some());
     assert_eq!(world.fails(ROLL_BACK, "requested by ops"), "");
     world.succeeds(deploy("v3", plan()));
 }
@@ -143,7 +143,7 @@ fn with_placements_a_deploy_succeeds_only_if_the_version_serves() {
 
     world.shut_down("a", false);
     world.fails(deploy("v3", plan()), "no supervisor reports from a");
-    let brief = Plan { start_timeout_ms: 5_000, ..plan() };
+    let brief = DeployPlan { start_timeout_ms: 5_000, ..plan() };
     world.fails(deploy("v4", brief), "waited 5 s for a host to run v4: no supervisor reports from a");
     world.boot("b", &profile());
     world.pass(15 * SECOND);
@@ -203,7 +203,7 @@ fn a_rollback_takes_back_the_copies_that_drain_or_stand_by() {
     assert_eq!(ServiceDeploys::read(&world.catalog, &web(), 2).deploys[1].stage().phase, Phase::Done);
 
     world.host("a").hangs.clear();
-    let standby = deploy("v2", Plan { standby_ms: 10_000, ..plan() });
+    let standby = deploy("v2", DeployPlan { standby_ms: 10_000, ..plan() });
     assert!(world.request(standby.clone()).unwrap_err().contains("lb is too old for --standby"));
     world.features.push("standby".to_owned());
     world.tick();
@@ -219,7 +219,7 @@ fn a_rollback_takes_back_the_copies_that_drain_or_stand_by() {
 #[test]
 fn stop_first_holds_the_requests_while_no_copy_runs() {
     let mut world = World::supervised(&["a", "b"], &profile());
-    let stop_first = |version| deploy(version, Plan { stop_first: true, ..plan() });
+    let stop_first = |version| deploy(version, DeployPlan { stop_first: true, ..plan() });
     assert_eq!(
         world.succeeds(stop_first("v2")),
         "pause, a stop v1, b stop v1, a start v2, b start v2, resume"
@@ -336,7 +336,9 @@ fn the_rollback_of_a_moved_tag_covers_failed_attempts_and_passes_a_failing_host(
 #[test]
 fn workers_are_deployed_from_their_reports() {
     let mut world = World::supervised(&["a"], &Profile { worker: true, copies: 2, ..profile() });
-    assert!(world.deploy("v2", Plan { standby_ms: 1, ..plan() }).unwrap_err().contains("keep taking jobs"));
+    assert!(
+        world.deploy("v2", DeployPlan { standby_ms: 1, ..plan() }).unwrap_err().contains("keep taking jobs")
+    );
     assert_eq!(world.succeeds(deploy("v2", plan())), "a start v2, a start v2, a stop v1, a stop v1");
     world.deploy("v3", plan()).unwrap();
     world.reach(Phase::Steps, 100);
@@ -389,7 +391,7 @@ fn a_placement_ends_on_request_or_after_an_hour_unless_it_is_installed() {
     assert_eq!(restored.placements(&web()).count(), 3);
     world.pass(200 * SECOND);
     assert_eq!(world.placements(), expected[1..]);
-    let rest = world.driver.placements((&world.catalog, &world.tracker), None, "web\thung");
+    let rest = world.engine.placements((&world.catalog, &world.tracker), None, "web\thung");
     assert_eq!(rest.map(|it| it.host).collect::<Vec<_>>(), ["installed"]);
 }
 
@@ -399,9 +401,9 @@ fn queued_deploys_start_in_the_order_in_which_they_began_to_wait() {
     let waits = |world: &mut World, version: &str, waited_ms| {
         let (version, request_id) = (version.to_owned(), version.to_owned());
         let request = Request::Deploy { version, plan: plan(), request_id, queued_ms: Some(waited_ms) };
-        world.driver.queue((&world.catalog, &world.tracker), &web(), &request).unwrap().is_some()
+        world.engine.queue((&world.catalog, &world.tracker), &web(), &request).unwrap().is_some()
     };
-    world.deploy("v2", Plan { hold_ms: 0, ..plan() }).unwrap();
+    world.deploy("v2", DeployPlan { hold_ms: 0, ..plan() }).unwrap();
     assert!(waits(&mut world, "v4", 0) && waits(&mut world, "v3", 60_000) && !waits(&mut world, "v2", 0));
     world.reach(Phase::Done, 100);
     assert!(waits(&mut world, "v4", 0) && !waits(&mut world, "v3", 0));
@@ -412,7 +414,7 @@ fn queued_deploys_start_in_the_order_in_which_they_began_to_wait() {
 #[test]
 fn an_older_host_is_named_and_an_older_cluster_gets_nothing_new() {
     let mut world = World::new(&["old"]);
-    for request in [restart(), deploy("v2", Plan { stop_first: true, ..plan() })] {
+    for request in [restart(), deploy("v2", DeployPlan { stop_first: true, ..plan() })] {
         assert!(world.request(request).unwrap_err().starts_with("the supervisor on old is too old"));
     }
     let mut world = World::at_level(4, &[]);

@@ -8,7 +8,7 @@ use super::*;
 #[derive(Default)]
 pub(super) struct Supervisor {
     id: String,
-    pub plan: plan::Plan,
+    pub plan: plan::HostPlan,
     pending: Vec<Action>,
     versions: BTreeMap<u64, String>,
     /// The actions that fail, and those that do not end, as in [`World::events`] without the host.
@@ -37,7 +37,8 @@ impl World {
 
     /// Starts a supervisor, in place of the one that the host had.
     pub(super) fn boot(&mut self, name: &'static str, profile: &Profile) {
-        let plan = plan::Plan::new(Settings { profile: profile.clone(), restarts: true }, &profile.version);
+        let plan =
+            plan::HostPlan::new(Settings { profile: profile.clone(), restarts: true }, &profile.version);
         self.supervisors
             .insert(name, Supervisor { id: format!("{name}{}", self.seq), plan, ..Supervisor::default() });
     }

@@ -4,19 +4,19 @@ use flux_records::follow::Checks;
 use proto::registry::v1 as pb;
 use registry_catalog::{Invalid, ServiceName};
 use registry_deploys::engine::{
-    Deploy, DeployKind, DeployOutcome, HostState, HostStatus, Phase, Plan, Progress, Routing, ServiceDeploys,
-    Stage,
+    Deploy, DeployKind, DeployOutcome, DeployPlan, HostState, HostStatus, Phase, Progress, Routing,
+    ServiceDeploys, Stage,
 };
 
 /// A margin of 100 points, which no version can exceed.
 const PPM_MAX: u32 = 1_000_000;
 
-pub(super) fn plan(request: &pb::StartDeployRequest) -> Result<Plan, Invalid> {
-    let default = Plan::default();
+pub(super) fn plan(request: &pb::StartDeployRequest) -> Result<DeployPlan, Invalid> {
+    let default = DeployPlan::default();
     if let Some(ppm) = request.max_errors_ppm.filter(|ppm| *ppm > PPM_MAX) {
         return Err(Invalid::new("max_errors_ppm", format!("is {ppm}; the maximum is {PPM_MAX}")));
     }
-    let plan = Plan {
+    let plan = DeployPlan {
         steps: if request.steps.is_empty() { default.steps } else { request.steps.clone() },
         hold_ms: request.hold_ms.unwrap_or(default.hold_ms),
         max_errors_ppm: request.max_errors_ppm.unwrap_or(default.max_errors_ppm),
@@ -52,7 +52,7 @@ pub(super) fn service_deploys(
     let mut entry = pb::ServiceDeploys::default();
     (entry.service, entry.current_version) = (service.to_string(), versions.current);
     entry.previous_version = versions.previous;
-    entry.standby_version = versions.control.standby().unwrap_or_default().to_owned();
+    entry.standby_version = versions.orders.standby().unwrap_or_default().to_owned();
     let output = progress.as_mut().and_then(|it| it.output.take());
     entry.deploys = deploys.into_iter().map(|from| deploy(&service, from, progress.take())).collect();
     if let Some(output) = output

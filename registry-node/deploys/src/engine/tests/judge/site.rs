@@ -8,7 +8,7 @@ use crate::{
     engine::{
         judge::{KINDS, Measured, OTHER, SAFE, WarmUp},
         record::{Deploy, Stage},
-        run::hold::{Hold, Verdict},
+        running::hold::{Hold, Verdict},
     },
     traffic::{Counts, Tally},
 };

@@ -1,0 +1,202 @@
+//! The roster and acknowledgements, on any node.
+//!
+//! A participant belongs to the identity that joined it, because an acknowledgement lets a deploy stop an instance.
+
+use registry_catalog::{
+    ANONYMOUS, Catalog, Command, Effect, LEVEL_4, LEVEL_5, Outcome, PARTICIPANTS_MAX, ROOT, Role, ServiceName,
+};
+use registry_deploys::barriers::{Acknowledgement, Extension, ParticipantStatus, Receipt};
+use tokio::time::Instant;
+
+use crate::{
+    access::{self, Need},
+    consensus,
+    leader::{Call, Response},
+    registry::{Answer, Caller, Consistency, Core, Error, Histories, Registry, unexpected},
+};
+
+const BALANCE: &[Role] = &[Role::Balance];
+const LEAVE: &[Role] = &[Role::Balance, Role::Operate];
+
+/// How a participant relates to the caller.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ownership {
+    /// It is not on the roster.
+    Absent,
+    /// The caller joined it.
+    Own,
+    /// It joined without a token, so any caller with `balance` may act for it.
+    Unowned,
+    /// Its token has been revoked or has expired, so another may join it again.
+    Abandoned,
+    /// Another identity joined it.
+    Foreign,
+}
+
+impl Ownership {
+    /// Returns whether a command must fail if another identity owns the participant when it is applied.
+    fn needs_guard(self) -> bool {
+        !matches!(self, Ownership::Unowned | Ownership::Abandoned)
+    }
+}
+
+impl Registry {
+    /// Adds a participant to the roster. It must then use a catalog at the header's revision or later.
+    pub async fn join(
+        &self,
+        id: String,
+        name: String,
+        service: Option<ServiceName>,
+        caller: Caller,
+    ) -> Result<Answer<()>, Error> {
+        let core = self.authorize("join", Need::OneOf(BALANCE, service.as_ref()))?;
+        core.require_deploys().await?;
+        let (ownership, former) = self.current_ownership(core, &id).await?;
+        self.may_act("join", &id, ownership, former.as_ref())?;
+        let guarded = ownership.needs_guard().then(|| id.clone());
+        let (command, caller) = (Command::Join { id, name, service }, Caller { repeats: true, ..caller });
+        match self.propose_for(core, command, caller, guarded).await? {
+            Effect { revision, outcome: Outcome::Joined } => Ok(core.answer_at(revision, ())),
+            _ => {
+                let what = format!(
+                    "participants: the roster holds at most {PARTICIPANTS_MAX}; remove unused ones with `registryctl \
+                     balancers remove`"
+                );
+                Err(consensus::Error::Overloaded { what }.into())
+            }
+        }
+    }
+
+    /// Removes a participant and returns whether it was on the roster. An operator may remove that of another identity.
+    pub async fn leave(&self, id: String, caller: Caller) -> Result<Answer<bool>, Error> {
+        let core = self.authorize("leave", Need::OneOf(LEAVE, None))?;
+        core.require_deploys().await?;
+        let mut guarded = None;
+        if !self.identity().allows_all(Role::Operate) {
+            let (ownership, service) = self.current_ownership(core, &id).await?;
+            if !service.as_ref().is_some_and(|service| self.identity().allows(Role::Operate, service)) {
+                match ownership {
+                    Ownership::Absent => {}
+                    _ if self.identity().meets(Need::Any(Role::Balance)) => {
+                        self.may_act("leave", &id, ownership, service.as_ref())?;
+                    }
+                    _ => return Err(self.lacks("leave", Need::OneOf(&[Role::Operate], service.as_ref()))),
+                }
+                guarded = ownership.needs_guard().then(|| id.clone());
+            }
+        }
+        let Effect { revision, outcome } =
+            self.propose_for(core, Command::Leave { id }, caller, guarded).await?;
+        Ok(core.answer_at(revision, outcome == Outcome::Left { found: true }))
+    }
+
+    /// Passes a participant's state to the leader. The state of another cluster only shows that the participant is
+    /// alive.
+    pub async fn acknowledge(
+        &self,
+        cluster_id: &str,
+        ack: Acknowledgement,
+    ) -> Result<Answer<Receipt>, Error> {
+        self.report(cluster_id, ack, None, &Histories::default()).await
+    }
+
+    /// Like [`Registry::acknowledge`], and passes on `extension` if the cluster is at feature level 4. A revision
+    /// whose position in `histories` is lost confirms nothing.
+    pub async fn report(
+        &self,
+        cluster_id: &str,
+        mut ack: Acknowledgement,
+        mut extension: Option<Extension>,
+        histories: &Histories,
+    ) -> Result<Answer<Receipt>, Error> {
+        let core = self.authorize("acknowledge", Need::Any(Role::Balance))?;
+        core.require_deploys().await?;
+        if self.identity().is_authenticated() {
+            let (mut ownership, mut service) =
+                core.watchable.read(|catalog| self.ownership(catalog, &ack.id));
+            if !matches!(ownership, Ownership::Own | Ownership::Unowned) {
+                (ownership, service) = self.current_ownership(core, &ack.id).await?;
+            }
+            self.may_act("acknowledge", &ack.id, ownership, service.as_ref())?;
+            if matches!(ownership, Ownership::Absent | Ownership::Abandoned) {
+                return Ok(core.answer(Receipt::NotJoined));
+            }
+        }
+        if *cluster_id != *core.consensus.cluster_id() {
+            (ack.revision, ack.settings_revision) = (0, 0);
+        }
+        Box::pin(self.discount_lost(core, &mut ack, extension.as_mut(), histories)).await?;
+        let level = core.watchable.read(Catalog::feature_level);
+        let traffic = extension.as_ref().and_then(|extension| extension.traffic.as_ref());
+        let observations = traffic.map(|batch| batch.observations()).unwrap_or_default();
+        let call = match extension.filter(|_| level >= LEVEL_4) {
+            Some(extension) if level >= LEVEL_5 && !observations.is_empty() => {
+                Call::ObservedReport(ack, Box::new(extension), observations)
+            }
+            Some(extension) => Call::Report(ack, Box::new(extension)),
+            None => Call::Acknowledge(ack),
+        };
+        match core.ask_leader(call, Instant::now(), &mut false).await? {
+            (revision, Response::Receipt(receipt)) => Ok(core.answer_at(revision, receipt)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Lists the roster as the leader sees it. The header has the leader's revision.
+    pub async fn participants(&self) -> Result<Answer<Vec<ParticipantStatus>>, Error> {
+        let core = self.authorize("list_participants", Need::read(None))?;
+        core.require_deploys().await?;
+        match core.ask_leader(Call::ListParticipants, Instant::now(), &mut false).await? {
+            (revision, Response::Participants(mut participants)) => {
+                participants.retain(|participant| self.may_see_participant(participant.service.as_ref()));
+                Ok(core.answer_at(revision, participants))
+            }
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Returns whether the caller may see a participant of `service`. Every reader sees those of all services.
+    pub(in crate::registry) fn may_see_participant(&self, service: Option<&ServiceName>) -> bool {
+        self.identity().meets(Need::read(service))
+    }
+
+    /// Fails unless the caller may act for a participant that is on the roster for `service`.
+    fn may_act(
+        &self,
+        operation: &str,
+        id: &str,
+        ownership: Ownership,
+        service: Option<&ServiceName>,
+    ) -> Result<(), Error> {
+        match ownership {
+            Ownership::Foreign => Err(self.not_owner(operation, id)),
+            _ => self.require(operation, Need::OneOf(BALANCE, service)),
+        }
+    }
+
+    /// Catches up with the leader, unless authentication is off, and returns a participant's ownership and service.
+    async fn current_ownership(
+        &self,
+        core: &Core,
+        id: &str,
+    ) -> Result<(Ownership, Option<ServiceName>), Error> {
+        if !self.identity().is_authenticated() {
+            return Ok((Ownership::Unowned, None));
+        }
+        core.fresh(Consistency::Linearizable, 0).await?;
+        Ok(core.watchable.read(|catalog| self.ownership(catalog, id)))
+    }
+
+    fn ownership(&self, catalog: &Catalog, id: &str) -> (Ownership, Option<ServiceName>) {
+        let Some(participant) = catalog.roster().get(id) else { return (Ownership::Absent, None) };
+        let is_valid =
+            |name| catalog.tokens().get(name).is_some_and(|token| !token.is_expired(access::now_ms()));
+        let ownership = match participant.owner.as_str() {
+            owner if owner == self.identity().name() => Ownership::Own,
+            "" | ANONYMOUS => Ownership::Unowned,
+            owner if owner == ROOT || is_valid(owner) => Ownership::Foreign,
+            _ => Ownership::Abandoned,
+        };
+        (ownership, participant.service.clone())
+    }
+}

@@ -1,0 +1,69 @@
+//! Lets a drain, a maintenance or a deregistration reach an instance that balancers serve although its lease has expired.
+//!
+//! The catalog has no record of such an instance. It is therefore registered once more, out of rotation, from what a
+//! balancer reports. Every balancer then drops it as it does any other instance, and the call proceeds as usual.
+
+use std::{sync::Arc, time::Duration};
+
+use registry_catalog::{Command, InstanceId, LEVEL_8, Outcome, Role, ServiceName, Spec, Status};
+
+use crate::{
+    access::Need,
+    leader::{RolloutCall, RolloutResponse},
+    registry::{Caller, Error, Registry, unexpected},
+};
+
+/// The lease of the new record, which nothing renews. It outlasts a drain with the default deadline.
+const TTL: Duration = Duration::from_secs(35);
+
+impl Registry {
+    /// If balancers serve the expired instance `id`, registers it with `status` and changes a given `reg_rev` to the new
+    /// record's. The caller needs one of `roles` for its service.
+    pub(in crate::registry) async fn recall_expired(
+        &self,
+        (operation, roles): (&'static str, &'static [Role]),
+        id: &InstanceId,
+        reg_rev: &mut Option<u64>,
+        status: Status,
+        caller: &Caller,
+    ) -> Result<(), Error> {
+        let core = self.authorize(operation, Need::OneOf(roles, None))?;
+        let may_be_served = core.watchable.read(|catalog| {
+            catalog.get(id).is_none()
+                && catalog.feature_level() >= LEVEL_8
+                && catalog.roster().iter().len() > 0
+        });
+        if !may_be_served || status == Status::Up {
+            return Ok(());
+        }
+        let call = RolloutCall::Expired(id.clone());
+        let (_, RolloutResponse::Expired(found)) =
+            Box::pin(core.ask_rollout(call, Duration::ZERO, &mut false)).await?
+        else {
+            return Err(unexpected());
+        };
+        let Some(expired) = found.filter(|it| reg_rev.is_none_or(|named| named == it.reg_rev)) else {
+            return Ok(());
+        };
+        let service = ServiceName::new(&expired.service)?;
+        self.require(operation, Need::OneOf(roles, Some(&service)))?;
+        let limits = core.limits.spec();
+        let spec = Spec {
+            status,
+            ttl_ms: TTL.min(limits.ttl_max).max(limits.ttl_min).as_millis() as u32,
+            weight: expired.weight,
+            version: expired.version.into(),
+            ..Spec::new(id.clone(), service, expired.url)
+        };
+        spec.validate(&limits)?;
+        let why = format!("{operation} of an expired instance that balancers still served");
+        let caller = Caller { by: caller.by.clone(), why, origin: None, repeats: true };
+        let command = Command::Register { spec: Arc::new(spec), expected: Some(0) };
+        // A refusal means that the instance has registered again.
+        if let Outcome::Registered(record) = Box::pin(self.propose(core, command, caller)).await?.outcome {
+            // A retry finds no expired instance, and must still build the same command.
+            *reg_rev = reg_rev.and(Some(record.reg_rev));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,373 @@
+//! The leader's view of one running deploy, and its choice of the next transition.
+
+mod evidence;
+mod finish;
+pub(super) mod hold;
+mod restart;
+mod start;
+mod view;
+
+use std::time::Duration;
+
+use flux_records::level_5;
+use registry_catalog::{LEVEL_5, deploys::Phase};
+use serde::{Deserialize, Serialize};
+
+pub(super) use self::view::DeployView;
+use self::{
+    evidence::Evidence,
+    hold::{Hold, Verdict},
+    view::{BARRIER_MAX, Decision, time_out},
+};
+use super::{
+    followers::repeated_restarts,
+    hosts::any_healthy,
+    record::{Deploy, DeployKind, HostState, HostStatus, LIST_MAX, clip},
+    transitions::ServiceDeploys,
+};
+use crate::{
+    barriers::{Barrier, Readiness, State},
+    traffic::{Sample, Tally},
+};
+
+/// The least interval between two changes of the reason for which a deploy waits.
+const REASON_INTERVAL: Duration = Duration::from_secs(5);
+/// The maximum number of hosts in a [`Progress`].
+const HOSTS_SHOWN_MAX: usize = 100;
+
+/// What only the leader knows about a running deploy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The deploy.
+    pub id: u64,
+    /// The number of its stages, of which this describes the last.
+    pub stages: usize,
+    /// What it is waiting for, or empty during a hold.
+    pub waiting_for: String,
+    /// What is left of the current hold.
+    pub hold_left: Duration,
+    /// The old version's requests in this stage.
+    pub old: Tally,
+    /// The new version's requests in this stage.
+    pub new: Tally,
+    /// The hosts, those that need attention first.
+    pub hosts: Vec<HostStatus>,
+    /// The output of the service's last failure, which may be that of an earlier deploy.
+    #[serde(default, with = "level_5")]
+    pub output: Option<Output>,
+}
+
+/// The last lines of a copy or a command that has failed. Only the leader's memory has them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Output {
+    /// The deploy.
+    pub deploy_id: u64,
+    /// The host.
+    pub host: String,
+    /// The lines.
+    pub text: String,
+}
+
+/// The memory of one deploy. A new leader starts with an empty one, and so repeats the barrier and the hold.
+#[derive(Debug, Default)]
+pub(super) struct RunningDeploy {
+    pub progress: Progress,
+    /// When the current stage began.
+    began: Duration,
+    /// The settings revision that has the stage's shares, and when the balancers had confirmed it.
+    barrier: u64,
+    confirmed: Option<Duration>,
+    /// When an instance of the new version was last healthy.
+    last_healthy: Duration,
+    /// When the deploy last was not waiting for a host after its hold.
+    last_unblocked: Duration,
+    evidence: Evidence,
+    /// See [`Hold::inherited`].
+    inherited: [bool; 2],
+    /// The calls that the balancers have cut.
+    cut: u64,
+    /// The revision of the assignments, and when the leader first saw it.
+    ordered: (u64, Duration),
+    /// When the reason for a wait was last stored.
+    explained: Duration,
+    /// Notes for the next transition.
+    notes: Vec<String>,
+}
+
+impl RunningDeploy {
+    /// Looks at the running deploy of `rows`, and applies the next transition to them. Returns its name, if there is one.
+    /// `unfit` is the reason why the balancers cannot honour a deploy, if they cannot.
+    pub fn step(
+        &mut self,
+        rows: &ServiceDeploys,
+        view: &DeployView<'_>,
+        samples: &[Sample],
+        unfit: Option<String>,
+    ) -> Option<(&'static str, ServiceDeploys)> {
+        let deploy = rows.running()?;
+        if (self.progress.id, self.progress.stages) != (deploy.id, deploy.stages.len()) {
+            self.begin_stage(deploy, view);
+        }
+        let revision = view.fleet.catalog.versions_revision(&rows.service);
+        if self.ordered.0 != revision {
+            self.ordered = (revision, view.now);
+        }
+        self.cut +=
+            samples.iter().filter_map(|it| it.counts.observations.as_ref()).map(|it| it.cut).sum::<u64>();
+        let mut hosts: Vec<HostStatus> = if deploy.kind == DeployKind::Version {
+            let vanished = self.evidence.update(deploy, view.hosts, samples, view.now);
+            vanished.into_iter().for_each(|note| self.note(note));
+            view.hosts.values().map(|host| host.status(deploy)).collect()
+        } else {
+            restart::hosts(rows, deploy, view.fleet)
+        };
+        for (name, _) in view.fleet.missing().into_iter().take(HOSTS_SHOWN_MAX) {
+            if hosts.iter().all(|host| host.name != name) {
+                let (name, detail) = (name.to_owned(), "it does not report".to_owned());
+                hosts.push(HostStatus { name, follows: true, state: HostState::Vanished, detail });
+            }
+        }
+        hosts.sort_by(|a, b| (a.state, &a.name).cmp(&(b.state, &b.name)));
+        let decided = match (deploy.kind, deploy.outcome) {
+            (DeployKind::Version, None) => self.decide(rows, deploy, view, unfit),
+            (DeployKind::Version, Some(_)) => self.wind_down(rows, deploy, view),
+            (_, None) => restart::next(rows, deploy, view.fleet, self.began)
+                .or_else(|what| time_out(deploy, view.now - self.ordered.1, what)),
+            (_, Some(_)) => Ok(Decision::End),
+        };
+        hosts.truncate(HOSTS_SHOWN_MAX);
+        (self.progress.old, self.progress.new) = self.evidence.whole().totals();
+        (self.progress.hosts, self.progress.waiting_for) =
+            (hosts, clip(decided.as_ref().err().cloned().unwrap_or_default()));
+        Some(self.apply(decided.ok()?, rows.clone(), view))
+    }
+
+    fn begin_stage(&mut self, deploy: &Deploy, view: &DeployView<'_>) {
+        if self.progress.id != deploy.id {
+            *self = RunningDeploy::default();
+        }
+        self.progress = Progress { id: deploy.id, stages: deploy.stages.len(), ..Progress::default() };
+        (self.began, self.last_healthy, self.confirmed) = (view.now, view.now, None);
+        self.last_unblocked = view.now;
+        self.inherited = deploy.findings.doubted;
+        self.barrier = view.fleet.catalog.settings().revision();
+        self.evidence.restart(view.now);
+    }
+
+    /// Copies the counts of the current stage and the notes into `deploy`, before a transition ends the stage.
+    pub fn close_stage(&self, deploy: &mut Deploy) {
+        if (self.progress.id, self.progress.stages) == (deploy.id, deploy.stages.len()) {
+            self.evidence.whole().close_stage(deploy);
+            self.notes.iter().for_each(|note| deploy.note(note.clone()));
+        }
+    }
+
+    fn note(&mut self, text: String) {
+        if self.notes.len() < LIST_MAX && !self.notes.contains(&text) {
+            self.notes.push(text);
+        }
+    }
+
+    fn apply(
+        &self,
+        next: Decision,
+        mut rows: ServiceDeploys,
+        view: &DeployView<'_>,
+    ) -> (&'static str, ServiceDeploys) {
+        if matches!(next, Decision::Advance | Decision::RollBack(_) | Decision::End) {
+            self.close_stage(rows.latest());
+        }
+        let name = match next {
+            Decision::StartCopies(first) => {
+                let name = if first.is_some() { "start_first_host" } else { "start_copies" };
+                (rows.versions.has_candidate, rows.versions.orders.first) = (true, first);
+                name
+            }
+            Decision::StopCopies => {
+                (rows.versions.has_candidate, rows.versions.orders.first) = (false, None);
+                "stop_copies"
+            }
+            Decision::Order(name, orders) => {
+                rows.versions.orders = *orders;
+                name
+            }
+            Decision::Replaced => {
+                rows.versions.orders.assigned = None;
+                rows.latest().replaced += 1;
+                "end_task"
+            }
+            Decision::Advance => {
+                rows.advance(view.at_ms);
+                "advance"
+            }
+            Decision::RecordDoubt(kind) => {
+                rows.latest().findings.doubted[kind] = true;
+                "record_doubt"
+            }
+            Decision::AwaitPromotion(reason) => {
+                let deploy = rows.latest();
+                (deploy.awaits_promotion, deploy.reason) = (true, reason);
+                "await_promotion"
+            }
+            Decision::RollBack(reason) => {
+                rows.roll_back(reason, view.at_ms);
+                "roll_back"
+            }
+            Decision::End => {
+                if self.cut > 0 {
+                    let calls = if self.cut == 1 { "call" } else { "calls" };
+                    rows.latest().note(format!(
+                        "the balancers cut {} {calls} in flight (streamDrainTimeout)",
+                        self.cut
+                    ));
+                }
+                finish::summarise(&mut rows, view, &self.progress.hosts);
+                rows.end(view.fleet.catalog, view.at_ms);
+                "end"
+            }
+        };
+        (name, rows)
+    }
+
+    /// Returns the next transition of an undecided deploy, or what it waits for.
+    fn decide(
+        &mut self,
+        rows: &ServiceDeploys,
+        deploy: &Deploy,
+        view: &DeployView<'_>,
+        unfit: Option<String>,
+    ) -> Result<Decision, String> {
+        let worse = self.evidence.proof(deploy).filter(|_| deploy.undoes == 0);
+        // A return to an earlier version goes ahead on the hosts that can.
+        let failure = || {
+            let failed = self.evidence.failed_host(deploy, view.hosts, view.now);
+            failed
+                .or_else(|| repeated_restarts(view.fleet.followers, deploy.id, view.now))
+                .filter(|_| deploy.undoes == 0)
+        };
+        // Once the old version has stopped, a rollback no longer helps a lost balancer.
+        let lost =
+            || view.fleet.objection(deploy, &[State::Lost]).filter(|_| !rows.versions.orders.stops_old);
+        // A crash also fails requests, but its report says more.
+        if let Some(reason) = unfit.or_else(failure).or(worse).or_else(lost) {
+            return Ok(Decision::RollBack(reason));
+        }
+        let held = match self.confirm(view) {
+            Ok(held) => held,
+            Err(waiting) if view.now >= self.began + BARRIER_MAX => {
+                return Ok(Decision::RollBack(format!("the balancers did not apply the shares: {waiting}")));
+            }
+            Err(waiting) => return Err(waiting),
+        };
+        if deploy.stage().phase == Phase::Starting {
+            let waited = held.min(view.now - self.ordered.1);
+            return start::next(rows, deploy, view, (self.began, waited))
+                .or_else(|what| time_out(deploy, waited, what));
+        }
+        if rows.versions.orders.paused && rows.versions.orders.deploy_owns_pause() {
+            return Ok(Decision::order("resume", rows, |it| it.paused = false));
+        }
+        // A new leader knows nothing about a worker until it reports.
+        if let Some(host) = view.fleet.unheard_since(Duration::ZERO).filter(|_| deploy.workers) {
+            self.last_healthy = view.now;
+            return Err(format!("{host} to report"));
+        }
+        self.hold(deploy, view, held)
+    }
+
+    /// Returns for how long the balancers have had the shares of this stage, or which of them is awaited.
+    fn confirm(&mut self, view: &DeployView<'_>) -> Result<Duration, String> {
+        if self.confirmed.is_none() {
+            let goal = Barrier::Settings { revision: self.barrier }.goal(view.fleet.catalog, &mut None);
+            let verdict =
+                goal.map(|goal| view.fleet.tracker.verdict(&goal, view.instant)).unwrap_or_default();
+            if !verdict.holds {
+                let names =
+                    verdict.unconfirmed.iter().take(3).map(|it| format!("{} ({})", it.name, it.reason));
+                return Err(clip(names.collect::<Vec<_>>().join(", ")));
+            }
+            for lost in verdict.lost {
+                self.note(format!("did not wait for {}, which is unreachable", lost.name));
+            }
+        }
+        Ok(view.now - *self.confirmed.get_or_insert(view.now))
+    }
+
+    /// Decides whether the trial or a step is over. `held` is the time since its barrier.
+    fn hold(&mut self, deploy: &Deploy, view: &DeployView<'_>, held: Duration) -> Result<Decision, String> {
+        let (plan, stage, to) = (&deploy.plan, deploy.stage(), &deploy.to);
+        let present = || view.hosts.values().filter(|host| !host.is_absent());
+        if !present().any(|host| any_healthy(&host.new)) {
+            let lasted = view.now - self.last_healthy;
+            let has_fallback =
+                deploy.is_direct() || present().any(|host| host.old.contains(&Readiness::Ready));
+            if lasted >= evidence::DOWN_MAX && has_fallback {
+                return Ok(Decision::RollBack(format!("no instance of {to} is ready any more")));
+            }
+            return time_out(deploy, lasted, format!("a ready instance of {to}"));
+        }
+        self.last_healthy = view.now;
+        // Only the time spent waiting for hosts counts towards their timeout.
+        let blocked_since = std::mem::replace(&mut self.last_unblocked, view.now);
+        if deploy.undoes > 0 {
+            return Ok(Decision::Advance);
+        }
+        let hold =
+            if deploy.skips_holds { Duration::ZERO } else { Duration::from_millis(plan.hold_ms.into()) };
+        self.progress.hold_left = hold.saturating_sub(held);
+        let Some(overtime) = held.checked_sub(hold) else { return Err(String::new()) };
+        if let Some(host) = self.evidence.doubtful_host(deploy, view.hosts) {
+            self.last_unblocked = blocked_since;
+            return time_out(deploy, view.now - blocked_since, format!("{to} on {host}"));
+        }
+        if !deploy.skips_holds {
+            let is_fresh =
+                |reason: &String| *reason == deploy.reason || view.now < self.explained + REASON_INTERVAL;
+            let (measured, warm_up) = (&self.evidence.with_pending(), &self.evidence.warm_up);
+            let hold = Hold { deploy, measured, warm_up, inherited: self.inherited, now: view.now, overtime };
+            let doubt = hold.doubt();
+            if let Some(doubt) = doubt.as_ref().filter(|it| !deploy.findings.doubted[it.kind])
+                && view.fleet.catalog.feature_level() >= LEVEL_5
+            {
+                return Ok(Decision::RecordDoubt(doubt.kind));
+            }
+            match hold.decide(doubt) {
+                Verdict::Pass => {}
+                Verdict::Extend(what) => return Err(what),
+                Verdict::Await(reason) if deploy.awaits_promotion && is_fresh(&reason) => {
+                    return Err("a promotion or a rollback".to_owned());
+                }
+                Verdict::Await(reason) => {
+                    self.explained = view.now;
+                    return Ok(Decision::AwaitPromotion(reason));
+                }
+            }
+        }
+        // A follower that has joined late must not be left with the old version alone.
+        let late = present().find(|host| host.follower.is_some() && host.is_awaited(deploy));
+        let Some(host) = late.filter(|_| (stage.phase, stage.share) == (Phase::Steps, 100)) else {
+            return Ok(Decision::Advance);
+        };
+        self.last_unblocked = blocked_since;
+        time_out(deploy, view.now - blocked_since, format!("{to} on {}", host.name))
+    }
+
+    /// Returns the next transition of a decided deploy, or what it waits for.
+    fn wind_down(
+        &mut self,
+        rows: &ServiceDeploys,
+        deploy: &Deploy,
+        view: &DeployView<'_>,
+    ) -> Result<Decision, String> {
+        let lasted = view.now - self.began;
+        match self.confirm(view) {
+            Err(waiting) if lasted < BARRIER_MAX => return Err(waiting),
+            Err(waiting) => {
+                self.note(format!("the balancers did not confirm the last shares: {waiting}"));
+                self.confirmed = Some(view.now);
+            }
+            Ok(_) => {}
+        }
+        finish::next(rows, deploy, view, view.now - self.ordered.1)
+    }
+}

@@ -1,0 +1,186 @@
+//! The counts and the failures of a deploy by host, so that a host that dies is not taken for a bad release.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use registry_catalog::{InstanceId, Status};
+
+use crate::{
+    barriers::Readiness,
+    engine::{
+        followers::CopyState,
+        hosts::{HostKey, HostView, Hosts, any_healthy},
+        judge::{Measured, WarmUp},
+        record::{Deploy, clip},
+    },
+    traffic::Sample,
+};
+
+/// How long a new copy may be unhealthy beside a healthy old one. If their host has died, the balancers find out about
+/// both within this time.
+pub(super) const DOWN_MAX: Duration = Duration::from_secs(5);
+/// A long stage is also judged in periods of this length, so that its good start cannot hide a later failure.
+const PERIOD: Duration = Duration::from_secs(30);
+
+/// The evidence of the current stage.
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    hosts: BTreeMap<HostKey, HostEvidence>,
+    /// The number of periods that have ended, and when the current one began.
+    period: (u32, Duration),
+    pub warm_up: WarmUp,
+}
+
+#[derive(Debug, Default)]
+struct HostEvidence {
+    name: String,
+    /// Counts with their time of arrival, until the follower has outlived them.
+    pending: VecDeque<(Duration, Measured)>,
+    whole: Measured,
+    period: Measured,
+    /// Whether the host has had a ready copy of the old and of the new version.
+    had_old: bool,
+    had_new: bool,
+    /// Since when only its old copy is healthy.
+    down_since: Option<Duration>,
+}
+
+impl Evidence {
+    /// Begins a stage.
+    pub fn restart(&mut self, now: Duration) {
+        self.period = (0, now);
+        for host in self.hosts.values_mut() {
+            (host.whole, host.period) = Default::default();
+        }
+    }
+
+    /// Adds new samples and follows the hosts. Returns a note for each host that has vanished.
+    pub fn update(
+        &mut self,
+        deploy: &Deploy,
+        hosts: &Hosts<'_>,
+        samples: &[Sample],
+        now: Duration,
+    ) -> Vec<String> {
+        if now >= self.period.1 + PERIOD {
+            self.period = (self.period.0 + 1, now);
+            self.hosts.values_mut().for_each(|host| host.period = Measured::default());
+        }
+        let mut counts = BTreeMap::<&InstanceId, Measured>::new();
+        for sample in samples {
+            *counts.entry(&sample.instance).or_default() +=
+                Measured::of(deploy, &sample.version, &sample.counts);
+        }
+        let mut vanished = Vec::new();
+        self.hosts.retain(|key, known| {
+            let host = hosts.get(key);
+            let is_gone = match key {
+                HostKey::Follower(_) => host.is_none_or(HostView::is_absent),
+                HostKey::Address(_) => {
+                    known.had_old
+                        && host.is_none_or(|host| !any_healthy(&host.old) && !any_healthy(&host.new))
+                }
+            };
+            let was_stopped = host.and_then(|host| host.follower).is_some_and(|it| it.report.leaving);
+            // Other tools stop the losing version of a decided deploy.
+            if is_gone && !was_stopped && (deploy.outcome.is_none() || matches!(key, HostKey::Follower(_))) {
+                vanished.push(format!("{} vanished, and was not waited for", known.name));
+            }
+            !is_gone
+        });
+        for (key, host) in hosts.iter().filter(|(_, host)| !host.is_absent()) {
+            let new = || HostEvidence { name: clip(host.name.to_owned()), ..HostEvidence::default() };
+            if host.follower.is_some()
+                || any_healthy(&host.old)
+                || any_healthy(&host.new)
+                || self.hosts.contains_key(key)
+            {
+                let known = self.hosts.entry(key.clone()).or_insert_with(new);
+                for id in host.records.iter().map(|record| &record.spec.id) {
+                    let arrived = counts.get(id).map(|measured| self.warm_up.excuse(id, *measured, now));
+                    known.pending.extend(arrived.map(|measured| (now, measured)));
+                }
+                known.follow(deploy, host, now);
+            }
+        }
+        vanished
+    }
+
+    fn sum(&self, part: impl Fn(&HostEvidence) -> Measured) -> Measured {
+        let mut sum = Measured::default();
+        self.hosts.values().for_each(|host| sum += part(host));
+        sum
+    }
+
+    /// Returns the counts of this stage.
+    pub fn whole(&self) -> Measured {
+        self.sum(|host| host.whole)
+    }
+
+    /// Like [`Evidence::whole`], with the counts that are not believed yet.
+    pub fn with_pending(&self) -> Measured {
+        let mut sum = self.whole();
+        self.hosts.values().flat_map(|host| &host.pending).for_each(|(_, measured)| sum += *measured);
+        sum
+    }
+
+    /// Returns the evidence if the whole stage, or its current period, shows that the new version is worse.
+    pub fn proof(&self, deploy: &Deploy) -> Option<String> {
+        let period = Some(self.period.0).filter(|period| *period > 0);
+        self.whole().proof(deploy, 0).or_else(|| self.sum(|host| host.period).proof(deploy, period?))
+    }
+
+    /// Returns the evidence if a copy of the new version has failed on a host that is alive.
+    pub fn failed_host(&self, deploy: &Deploy, hosts: &Hosts<'_>, now: Duration) -> Option<String> {
+        self.hosts.iter().find_map(|(key, known)| {
+            let (host, name, to) = (hosts.get(key)?, &known.name, &deploy.to);
+            if let Some(detail) = host.follower.and_then(|follower| follower.failure(deploy.id, to)) {
+                return Some(format!(
+                    "{name}: {}",
+                    if detail.is_empty() { "the new copy failed" } else { detail }
+                ));
+            }
+            let since = known.down_since.filter(|since| now >= *since + DOWN_MAX)?;
+            let why = host.new.iter().find_map(Readiness::reason).unwrap_or("it is no longer registered");
+            let is_alive = host.follower.is_none_or(|follower| follower.outlived(since));
+            is_alive.then(|| format!("{name}: {to} stopped being ready: {why}"))
+        })
+    }
+
+    /// Returns a host whose new copy is down or has failed, while it is not yet known whether the host is alive.
+    pub fn doubtful_host(&self, deploy: &Deploy, hosts: &Hosts<'_>) -> Option<&str> {
+        let has_failed = |key: &HostKey| {
+            let follower = hosts.get(key).and_then(|host| host.follower);
+            follower.is_some_and(|it| {
+                it.report.deploy_id == deploy.id && it.copy(&deploy.to, CopyState::Failed).is_some()
+            })
+        };
+        let mut all = self.hosts.iter();
+        all.find(|(key, known)| known.down_since.is_some() || has_failed(key)).map(|(_, known)| &*known.name)
+    }
+}
+
+impl HostEvidence {
+    fn follow(&mut self, deploy: &Deploy, host: &HostView<'_>, now: Duration) {
+        let is_believed =
+            |(arrived, _): &mut (Duration, Measured)| host.follower.is_none_or(|it| it.outlived(*arrived));
+        while let Some((_, measured)) = self.pending.pop_front_if(is_believed) {
+            self.whole += measured;
+            self.period += measured;
+        }
+        let old_is_ready = host.old.contains(&Readiness::Ready);
+        let reports_ready = host.follower.is_some_and(|follower| {
+            follower.report.deploy_id == deploy.id && follower.copy(&deploy.to, CopyState::Ready).is_some()
+        });
+        self.had_old |= old_is_ready;
+        self.had_new |= host.new.contains(&Readiness::Ready) || reports_ready;
+        // An instance that is draining or in maintenance was taken out on purpose.
+        let is_taken_out =
+            host.records.iter().any(|it| it.spec.version == deploy.to && it.spec.status != Status::Up);
+        self.had_new &= !is_taken_out;
+        let is_down = self.had_new && old_is_ready && !any_healthy(&host.new);
+        self.down_since = is_down.then(|| self.down_since.unwrap_or(now));
+    }
+}

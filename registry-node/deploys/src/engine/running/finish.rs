@@ -1,0 +1,174 @@
+//! The end of a decided deploy: stops the losing version, and collects what the result must name.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use failpoints::Bug;
+use flux_records::follow::{CopyState, TaskKind};
+use registry_catalog::deploys::DeployOutcome;
+
+use super::view::{BARRIER_MAX, Decision, DeployView, name_hosts};
+use crate::{
+    barriers::Readiness,
+    engine::{
+        followers::{Follower, restarted},
+        record::{Deploy, DeployKind, HostState, HostStatus, LIST_MAX},
+        transitions::ServiceDeploys,
+    },
+};
+
+/// Returns the next transition, or what the deploy waits for. `waited` is the time since the hosts' last order.
+pub(super) fn next(
+    rows: &ServiceDeploys,
+    deploy: &Deploy,
+    view: &DeployView<'_>,
+    waited: Duration,
+) -> Result<Decision, String> {
+    let (fleet, orders, timeout) = (view.fleet, &rows.versions.orders, deploy.plan.start_timeout());
+    if rows.versions.has_candidate {
+        if orders.paused && waited < BARRIER_MAX {
+            fleet.confirm_pause(view.instant)?;
+        }
+        return Ok(Decision::StopCopies);
+    }
+    if let Some(host) = fleet.unheard_since(Duration::ZERO).filter(|_| !failpoints::is(Bug::DeployEndsEarly))
+    {
+        return Err(format!("{host} to report"));
+    }
+    let may_wait = waited < timeout + fleet.catalog.settings().min_drain(&rows.service) + BARRIER_MAX;
+    if let Some(hosts) = stopping(deploy, view).filter(|_| !failpoints::is(Bug::DeployEndsEarly))
+        && may_wait
+    {
+        return Err(format!("{} to stop on {hosts}", deploy.loser().unwrap_or_default()));
+    }
+    if orders.stops_old {
+        return Ok(Decision::order("start_old", rows, |it| it.stops_old = false));
+    }
+    if orders.deploy_owns_pause() && deploy.outcome == Some(DeployOutcome::RolledBack) {
+        let from = &deploy.from;
+        let has = |follower: &Follower, state| follower.copy(from, state).is_some();
+        let mut serving =
+            view.hosts.values().filter(|host| !host.is_absent() && host.old.contains(&Readiness::Ready));
+        if orders.paused && serving.any(|host| host.follower.is_some_and(|it| has(it, CopyState::Ready))) {
+            return Ok(Decision::order("resume", rows, |it| it.paused = false));
+        }
+        let starting = fleet.following().filter(|it| {
+            !has(it, CopyState::Ready)
+                && (has(it, CopyState::Starting) || !has(it, CopyState::Failed))
+                && !it.awaits_first_start()
+        });
+        if let Some(hosts) = name_hosts(starting.map(|it| &*it.report.host)).filter(|_| waited < timeout) {
+            return Err(format!("{from} to start again on {hosts}"));
+        }
+    }
+    // Held requests must not wait for a lease.
+    if let Some(id) = left_behind(deploy, view).filter(|_| may_wait && !orders.paused) {
+        return Err(format!("the lease of {id}, which has stopped, to expire"));
+    }
+    Ok(Decision::End)
+}
+
+/// Returns an instance of the losing version that its follower has stopped, but has failed to deregister.
+fn left_behind<'a>(deploy: &Deploy, view: &DeployView<'a>) -> Option<&'a str> {
+    let loser = deploy.loser()?;
+    let has_stopped = |follower: &Follower| {
+        follower.report.copies.iter().all(|it| it.version != loser || it.state == CopyState::Failed)
+    };
+    let hosts =
+        view.hosts.values().filter(|host| !host.is_absent() && host.follower.is_some_and(has_stopped));
+    let record = hosts.flat_map(|host| &host.records).find(|record| record.spec.version == loser)?;
+    Some(record.spec.id.as_str())
+}
+
+/// Names the followers that still run the losing version.
+fn stopping(deploy: &Deploy, view: &DeployView<'_>) -> Option<String> {
+    let followers = view.hosts.values().filter(|host| host.follower.is_some());
+    name_hosts(
+        followers.filter(|host| host.status(deploy).state == HostState::Stopping).map(|host| host.name),
+    )
+}
+
+/// Stores in the latest deploy of `rows` what its result must name.
+pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts: &[HostStatus]) {
+    let (fleet, orders, deploy) = (view.fleet, rows.versions.orders.clone(), rows.latest());
+    deploy.hosts = hosts.iter().take(LIST_MAX).cloned().collect();
+    let is_named =
+        |host: &&str| deploy.notes.iter().any(|note| note.starts_with(&format!("{host} vanished")));
+    if let Some(hosts) = name_hosts(fleet.missing().into_iter().map(|it| it.0).filter(|it| !is_named(it))) {
+        deploy.note(format!("missed {hosts}, whose supervisor is stopped or unreachable"));
+    }
+    fleet.note_unreplaced(deploy);
+    if let Some(assigned) = &orders.assigned {
+        let what =
+            if assigned.task.kind == TaskKind::BeforeDeploy { "--before-deploy" } else { "the restart" };
+        deploy.note(format!(
+            "{what} is still running on {}, and no deploy starts until it ends",
+            assigned.host
+        ));
+    }
+    if deploy.kind == DeployKind::Version {
+        summarise_versions(deploy, view);
+    } else if deploy.outcome == Some(DeployOutcome::RolledBack) && deploy.replaced > 0 {
+        let done = hosts.iter().filter(|host| host.state == HostState::Done).map(|host| &*host.name);
+        if let Some(hosts) = name_hosts(done) {
+            deploy.note(match (deploy.kind, deploy.undoes) {
+                (DeployKind::Refresh, 0) => {
+                    format!("the new image stays on {hosts} until the next `registryctl rollback`")
+                }
+                (DeployKind::Refresh, _) => format!("the earlier image runs on {hosts}"),
+                _ => format!("the new copies stay on {hosts}"),
+            });
+        }
+    }
+    let mut notes = BTreeMap::<&str, Vec<&str>>::new();
+    for follower in fleet.followers.values().filter(|it| it.report.deploy_id == deploy.id) {
+        for note in &follower.report.state.notes {
+            notes.entry(note).or_default().push(&follower.report.host);
+        }
+    }
+    for (note, mut hosts) in notes {
+        hosts.sort_unstable();
+        hosts.dedup();
+        deploy.note(format!("{}: {note}", name_hosts(hosts).unwrap_or_default()));
+    }
+    let outdated = fleet.following().filter(|it| it.report.profile.is_none());
+    if let Some(hosts) = name_hosts(outdated.map(|it| &*it.report.host))
+        && deploy.kind != DeployKind::Version
+    {
+        deploy.note(format!("missed {hosts}, whose registryctl is too old to replace its copies"));
+    }
+}
+
+fn summarise_versions(deploy: &mut Deploy, view: &DeployView<'_>) {
+    let (fleet, winner) = (view.fleet, deploy.winner().to_owned());
+    let loser = deploy.loser().unwrap_or_default().to_owned();
+    if let Some(hosts) = stopping(deploy, view) {
+        deploy.note(format!("{loser} has not stopped on {hosts}"));
+    }
+    for follower in fleet.following() {
+        if let Some(copy) = follower.copy(&winner, CopyState::Failed) {
+            deploy.note(format!("{} cannot run {winner}: {}", follower.report.host, copy.detail));
+        }
+    }
+    if deploy.outcome == Some(DeployOutcome::Promoted) {
+        let out = view.hosts.values().filter(|host| !host.is_absent() && host.is_taken_out(&winner));
+        if let Some(hosts) = name_hosts(out.map(|host| host.name)) {
+            deploy.note(format!("{winner} stays drained or in maintenance on {hosts}"));
+        }
+        let restarted = restarted(fleet.followers, deploy.id, view.now);
+        if let Some(hosts) = name_hosts(restarted.iter().map(|it| &*it.report.host)) {
+            deploy.note(format!("the supervisor restarted on {hosts} during the deploy"));
+        }
+    }
+    let others = view.hosts.values().filter(|host| host.follower.is_none()).flat_map(|host| &host.records);
+    let losing = others.filter(|record| record.spec.version == loser);
+    let mut ids: Vec<_> = losing.map(|record| record.spec.id.to_string()).collect();
+    if ids.len() > LIST_MAX {
+        deploy.note(format!("{} more instances must be stopped", ids.len() - LIST_MAX));
+        ids.truncate(LIST_MAX);
+    }
+    deploy.to_stop = ids;
+    let channels = fleet.tracker.channels(fleet.service);
+    if !channels.is_empty() && deploy.undoes == 0 {
+        deploy.note(format!("the requests of SDK channels were not judged: {}", channels.join(", ")));
+    }
+}

@@ -1,0 +1,210 @@
+//! The start phase: `--before-deploy`, the steps of `--stop-first`, the first host, and then the others.
+//!
+//! Each function returns the next transition, or what the deploy waits for.
+
+use std::time::Duration;
+
+use flux_records::follow::{CopyState, TaskKind, TaskState};
+use registry_catalog::deploys::{AssignedTask, StartStep};
+
+use super::view::{Decision, DeployView, name_hosts, with_detail};
+use crate::{
+    barriers::Readiness,
+    engine::{
+        fleet::Fleet,
+        followers::Follower,
+        hosts::{HostKey, HostView, any_healthy},
+        record::{Deploy, HostState},
+        transitions::ServiceDeploys,
+    },
+};
+
+/// After this long, a return to an earlier version no longer waits for the hosts that it can do without.
+const STRAGGLERS_MAX: Duration = Duration::from_secs(60);
+
+/// `began` is when the leader first saw the phase, and `waited` the time since the hosts' last order.
+pub(super) fn next(
+    rows: &ServiceDeploys,
+    deploy: &Deploy,
+    view: &DeployView<'_>,
+    (began, waited): (Duration, Duration),
+) -> Result<Decision, String> {
+    let (fleet, orders, to) = (view.fleet, &rows.versions.orders, &deploy.to);
+    if let Some(host) = fleet.unheard_since(began).filter(|_| fleet.has_orders()) {
+        return Err(format!("{host} to report"));
+    }
+    if !rows.versions.has_candidate {
+        return if fleet.has_orders() {
+            prepare(rows, deploy, view)
+        } else {
+            Ok(Decision::StartCopies(None))
+        };
+    }
+    if let Some(first) = &orders.first {
+        let host = view.hosts.get(&HostKey::Follower(first.clone())).filter(|host| !host.is_absent());
+        let Some(status) = host.map(|host| host.status(deploy)) else { return Ok(Decision::StopCopies) };
+        return match status.state {
+            HostState::Ready => Ok(Decision::StartCopies(None)),
+            _ => Err(with_detail(format!("{to} on {}", status.name), &status.detail)),
+        };
+    }
+    // A return goes ahead without the hosts that cannot run the earlier version.
+    let is_excused = |host: &&HostView<'_>| deploy.undoes > 0 && host.failure(deploy).is_some();
+    let awaited: Vec<_> =
+        view.hosts.values().filter(|host| host.is_awaited(deploy) && !is_excused(host)).collect();
+    let shortage = shortage(deploy, view);
+    if let Some(hosts) = name_hosts(awaited.iter().map(|host| host.name)) {
+        let patience = STRAGGLERS_MAX.min(deploy.plan.start_timeout());
+        if deploy.undoes == 0 || shortage.is_some() || waited < patience {
+            return Err(with_detail(format!("{to} on {hosts}"), &awaited[0].status(deploy).detail));
+        }
+    }
+    let Some(shortage) = shortage else { return Ok(Decision::Advance) };
+    let is_unsure = present(view).flat_map(|host| &host.new).any(|it| matches!(it, Readiness::Unsure(_)));
+    match present(view).find_map(|host| host.failure(deploy)).filter(|_| !is_unsure) {
+        Some(failure) if present(view).all(|host| host.new.is_empty()) => Ok(Decision::RollBack(failure)),
+        Some(failure) => Ok(Decision::RollBack(format!("{failure}; it needs {shortage}"))),
+        None => Err(shortage),
+    }
+}
+
+fn present<'a>(view: &DeployView<'a>) -> impl Iterator<Item = &'a HostView<'a>> + use<'a> {
+    view.hosts.values().filter(|host| !host.is_absent())
+}
+
+/// Takes the steps that come before any copy starts.
+fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>) -> Result<Decision, String> {
+    let (fleet, orders, to) = (view.fleet, &rows.versions.orders, &deploy.to);
+    if let Some(assigned) = &orders.assigned {
+        let failure = match assigned.task.kind {
+            TaskKind::Prepare => await_preparation(deploy, fleet, assigned)?,
+            _ => await_command(fleet, assigned)?,
+        };
+        return Ok(failure
+            .map_or_else(|| Decision::order("end_task", rows, |it| it.assigned = None), Decision::RollBack));
+    }
+    let assign = |name, step, kind, follower: Option<&Follower>| {
+        let assigned = fleet.assign_task(kind, to, follower, deploy.id);
+        Ok(Decision::order(name, rows, |it| (it.step, it.assigned) = (step, Some(assigned))))
+    };
+    if orders.step == StartStep::None && deploy.undoes == 0 {
+        if let Some(follower) = choose(deploy, view, |it| it.has(|profile| profile.before_deploy)) {
+            return assign("before_deploy", StartStep::BeforeDeploy, TaskKind::BeforeDeploy, Some(follower));
+        }
+        if let Some((host, _)) = fleet.missing().into_iter().find(|it| it.1.before_deploy && !it.1.fixed) {
+            return Err(format!(
+                "{host}, which has --before-deploy: start it, or run `registryctl uninstall {} --host {host}`",
+                rows.service
+            ));
+        }
+    }
+    let Some(first) = choose(deploy, view, |_| true) else {
+        // Other tools start the instances, or a host has yet to return.
+        return shortage(deploy, view).map_or(Ok(Decision::StartCopies(None)), Err);
+    };
+    match orders.step {
+        _ if !deploy.plan.stop_first => {}
+        StartStep::None | StartStep::BeforeDeploy => {
+            return assign("prepare", StartStep::Prepare, TaskKind::Prepare, None);
+        }
+        StartStep::Prepare => {
+            return Ok(Decision::order("pause", rows, |it| {
+                (it.step, it.paused) = (StartStep::Pause, !deploy.workers)
+            }));
+        }
+        StartStep::Pause => {
+            if orders.paused {
+                fleet.confirm_pause(view.instant)?;
+            }
+            return Ok(Decision::order("stop_old", rows, |it| {
+                (it.step, it.stops_old) = (StartStep::Stop, true)
+            }));
+        }
+        StartStep::Stop => {
+            let has_copy = |it: &Follower| {
+                !it.awaits_first_start()
+                    && it.report.copies.iter().any(|copy| copy.state != CopyState::Failed)
+            };
+            let running = present(view).filter(|host| host.is_behind || host.follower.is_some_and(has_copy));
+            if let Some(hosts) = name_hosts(running.map(|host| host.name)) {
+                return Err(format!("{} to stop on {hosts}", deploy.from));
+            }
+        }
+    }
+    Ok(Decision::StartCopies((deploy.undoes == 0).then(|| first.report.id.clone())))
+}
+
+/// Chooses a follower to go first. One with a working old copy can compare the versions.
+fn choose<'a>(
+    deploy: &Deploy,
+    view: &DeployView<'a>,
+    fits: impl Fn(&Follower) -> bool,
+) -> Option<&'a Follower> {
+    let rank = |host: &HostView<'a>, it: &Follower| {
+        let lacks_old = it.copy(&deploy.from, CopyState::Ready).is_none();
+        (lacks_old, !any_healthy(&host.old), it.report.profile.is_none(), host.name)
+    };
+    let fitting = present(view).filter_map(|host| Some((host, host.follower.filter(|it| fits(it))?)));
+    fitting.min_by_key(|(host, follower)| rank(host, follower)).map(|it| it.1)
+}
+
+/// Waits for `--before-deploy`, and returns its failure.
+fn await_command(fleet: Fleet<'_>, assigned: &AssignedTask) -> Result<Option<String>, String> {
+    let host = &assigned.host;
+    match fleet.progress(assigned).map_or((TaskState::Running, ""), |it| (it.state, &*it.detail)) {
+        (TaskState::Done | TaskState::Unchanged, _) => Ok(None),
+        (TaskState::Failed, detail) => Ok(Some(format!("{host}: {detail}"))),
+        (TaskState::Running, _) if fleet.is_abandoned(assigned) => {
+            Ok(Some(format!("{host} vanished during --before-deploy, whose outcome is unknown")))
+        }
+        (TaskState::Running, detail) => Err(with_detail(format!("--before-deploy on {host}"), detail)),
+    }
+}
+
+/// Waits until every host is ready to stop its old copies, and returns a failure that ends the deploy.
+fn await_preparation(
+    deploy: &Deploy,
+    fleet: Fleet<'_>,
+    assigned: &AssignedTask,
+) -> Result<Option<String>, String> {
+    let (mut failure, mut pending, mut able) = (None, Vec::new(), 0_u32);
+    for follower in fleet.following() {
+        let host = follower.report.host.as_str();
+        match follower.task(assigned.task.id).filter(|it| it.state != TaskState::Running) {
+            Some(task) if task.state == TaskState::Failed => {
+                failure = Some(format!("{host}: {}", task.detail))
+            }
+            Some(_) => able = able.saturating_add(follower.wanted_copies()),
+            None => pending.push(host),
+        }
+    }
+    match name_hosts(pending) {
+        _ if deploy.undoes == 0 && failure.is_some() => Ok(failure),
+        Some(hosts) => Err(format!("{hosts} to prepare {}", deploy.to)),
+        None => Ok(failure.filter(|_| able < fleet.catalog.settings().min_ready(fleet.service).max(1))),
+    }
+}
+
+/// Describes the ready copies that the new version lacks.
+fn shortage(deploy: &Deploy, view: &DeployView<'_>) -> Option<String> {
+    let (fleet, to) = (view.fleet, &deploy.to);
+    let ready = present(view).flat_map(|host| &host.new).filter(|it| **it == Readiness::Ready).count();
+    let before = |host: &HostView<'_>| match host.follower {
+        // The old copies are gone. A host that has failed would have had its full number.
+        Some(it) if deploy.plan.stop_first && host.failure(deploy).is_some() => it.wanted_copies() as usize,
+        _ if deploy.plan.stop_first => host.new.len(),
+        _ => host.old.len(),
+    };
+    let old: usize = present(view).map(before).sum();
+    match old.min(fleet.catalog.settings().min_ready(fleet.service) as usize).max(1) {
+        needed if ready >= needed => None,
+        1 if present(view).all(|host| host.follower.is_none() && host.new.is_empty()) => {
+            Some(match name_hosts(fleet.missing().into_iter().map(|it| it.0)) {
+                Some(hosts) => format!("a host to run {to}: no supervisor reports from {hosts}"),
+                None => format!("an instance of {to} to register: no host runs `registryctl run --follow`"),
+            })
+        }
+        1 => Some(format!("an instance of {to} to register and become ready")),
+        needed => Some(format!("{needed} ready instances of {to} (minReady), of which there are {ready}")),
+    }
+}

@@ -1,0 +1,74 @@
+//! What a decision about a running deploy depends on, and what it can decide.
+
+use std::time::{Duration, Instant};
+
+use registry_catalog::deploys::ServiceOrders;
+
+use crate::engine::{fleet::Fleet, hosts::Hosts, record::Deploy, transitions::ServiceDeploys};
+
+/// How long a barrier may take. It is far longer than it takes to declare a silent balancer lost.
+pub(super) const BARRIER_MAX: Duration = Duration::from_secs(120);
+
+/// Everything that a decision depends on, apart from the counts.
+pub(in crate::engine) struct DeployView<'a> {
+    pub fleet: Fleet<'a>,
+    pub hosts: &'a Hosts<'a>,
+    /// The engine's clock, the tracker's, and Unix milliseconds.
+    pub now: Duration,
+    pub instant: Instant,
+    pub at_ms: u64,
+}
+
+/// The next transition.
+pub(super) enum Decision {
+    /// Tell this follower, or all, to start the new version.
+    StartCopies(Option<String>),
+    StopCopies,
+    /// Change what the hosts are told. The text names the transition.
+    Order(&'static str, Box<ServiceOrders>),
+    /// A restart's host has replaced its copies.
+    Replaced,
+    Advance,
+    /// Store that this kind of request is in doubt, for the next leader.
+    RecordDoubt(usize),
+    AwaitPromotion(String),
+    RollBack(String),
+    End,
+}
+
+impl Decision {
+    pub fn order(
+        name: &'static str,
+        rows: &ServiceDeploys,
+        change: impl FnOnce(&mut ServiceOrders),
+    ) -> Decision {
+        let mut orders = rows.versions.orders.clone();
+        change(&mut orders);
+        Decision::Order(name, Box::new(orders))
+    }
+}
+
+/// Waits for `what` until the start timeout, and then rolls back.
+pub(super) fn time_out(deploy: &Deploy, waited: Duration, what: String) -> Result<Decision, String> {
+    let limit = deploy.plan.start_timeout();
+    if waited < limit {
+        Err(what)
+    } else {
+        Ok(Decision::RollBack(format!("waited {} s for {what}", limit.as_secs())))
+    }
+}
+
+/// Names the first three hosts, if there are any.
+pub(super) fn name_hosts<'a>(hosts: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    let mut hosts = hosts.into_iter().peekable();
+    hosts.peek()?;
+    let first = hosts.by_ref().take(3).collect::<Vec<_>>().join(", ");
+    Some(match hosts.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    })
+}
+
+pub(super) fn with_detail(text: String, detail: &str) -> String {
+    if detail.is_empty() { text } else { format!("{text} ({detail})") }
+}

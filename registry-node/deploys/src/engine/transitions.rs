@@ -1,0 +1,324 @@
+//! The transitions of a service's deploys. Each changes a copy of the rows, and [`ServiceDeploys::writes`] turns the
+//! difference into one conditional command. A refusal is a message for the user.
+
+mod start;
+mod undo;
+
+use std::sync::Arc;
+
+use flux_records::{follow::Checks, level_5};
+use registry_catalog::{
+    Catalog, LEVEL_5, Provenance, ServiceName,
+    deploys::{DeployOutcome, Phase, Routing, Standby, Versions, decode, encode},
+    tables::{KEY_SEPARATOR, RowWrite, Table},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    fleet::Fleet,
+    record::{Deploy, DeployKind, DeployPlan, HISTORY_MAX, Stage, clip, encode_deploy},
+};
+
+/// What a user asks of a service's deploys. Each is safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// Starts a deploy.
+    Deploy {
+        /// The new version.
+        version: String,
+        /// A validated plan.
+        plan: DeployPlan,
+        /// The client's key for retries, or empty.
+        request_id: String,
+        /// If it queues behind a running deploy, how long it has waited.
+        #[serde(default, with = "level_5")]
+        queued_ms: Option<u32>,
+    },
+    /// Skips the remaining holds of a deploy.
+    Promote {
+        /// The deploy, or 0 for the latest.
+        id: u64,
+    },
+    /// Ends a running deploy, or else returns to the version that it replaced.
+    RollBack {
+        /// The deploy to undo, or 0 for the latest.
+        id: u64,
+        /// An earlier version to return to instead.
+        to: Option<String>,
+    },
+    /// Replaces the copies host by host. Needs feature level 5.
+    Restart {
+        /// Its checks and its timeout apply.
+        plan: DeployPlan,
+        /// The client's key for retries, or empty.
+        request_id: String,
+        /// If it queues behind a running deploy, how long it has waited.
+        queued_ms: Option<u32>,
+    },
+}
+
+impl Request {
+    /// Returns the key and the time waited so far, if the request queues.
+    pub(super) fn ticket(&self) -> Option<(&str, u32)> {
+        match self {
+            Request::Deploy { request_id, queued_ms, .. }
+            | Request::Restart { request_id, queued_ms, .. } => Some((request_id, (*queued_ms)?)),
+            Request::Promote { .. } | Request::RollBack { .. } => None,
+        }
+    }
+
+    /// Returns what the request needs feature level 5 for.
+    pub fn level_5_feature(&self) -> Option<&'static str> {
+        match self {
+            Request::Restart { .. } => Some("restart"),
+            Request::Deploy { queued_ms: Some(_), .. } => Some("--queue"),
+            Request::Deploy { plan, .. } if plan.allow_status_change => Some("--allow-status-change"),
+            Request::Deploy { plan, .. } if plan.checks != Checks::Default => Some("--check"),
+            Request::Deploy { plan, .. } => plan.level_5_flag(),
+            Request::Promote { .. } | Request::RollBack { .. } => None,
+        }
+    }
+}
+
+/// The rows of one service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceDeploys {
+    /// The service.
+    pub service: ServiceName,
+    /// Its versions.
+    pub versions: Versions,
+    /// Its deploys, newest first.
+    pub deploys: Vec<Deploy>,
+}
+
+impl ServiceDeploys {
+    /// Reads the versions of a service and up to `limit` of its newest deploys. Transitions need all of them.
+    pub fn read(catalog: &Catalog, service: &ServiceName, limit: usize) -> ServiceDeploys {
+        let (versions, rows) = (catalog.versions(service), catalog.table(Table::Deploys));
+        let read = |id| {
+            rows.get(&key(service, id)).and_then(|row| decode::<Deploy>(&row.value, catalog.feature_level()))
+        };
+        let deploys = (1..=versions.latest).rev().take(limit.min(HISTORY_MAX)).map_while(read);
+        let deploys = deploys.take_while(|deploy| !deploy.stages.is_empty()).collect();
+        ServiceDeploys { service: service.clone(), versions, deploys }
+    }
+
+    /// Returns the writes that store these rows. They fail if the service's rows are no longer those of `catalog`.
+    pub fn writes(&self, catalog: &Catalog) -> Vec<RowWrite> {
+        let put = |key: String, value: Vec<u8>| {
+            let mod_rev = catalog.table(Table::Deploys).get(&key).map_or(0, |row| row.mod_rev);
+            RowWrite::put(key, value).expecting(mod_rev)
+        };
+        let level = catalog.feature_level();
+        let store =
+            |deploy: &Deploy| put(key(&self.service, deploy.id), encode_deploy(deploy.clone(), level));
+        let mut writes = vec![put(self.service.to_string(), encode(&self.versions, level))];
+        // A rollback may end one deploy and start the next.
+        let running = catalog.versions(&self.service).running.map(|routing| routing.id);
+        writes.extend(self.deploys.get(1).filter(|ended| Some(ended.id) == running).map(store));
+        if let Some(latest) = self.deploys.first() {
+            writes.push(store(latest));
+            let forgotten = latest.id.checked_sub(HISTORY_MAX as u64).filter(|id| *id > 0);
+            writes.extend(forgotten.map(|id| RowWrite::delete(key(&self.service, id))));
+        }
+        writes
+    }
+
+    /// Returns the deploy that has not ended.
+    pub fn running(&self) -> Option<&Deploy> {
+        self.deploys.first().filter(|latest| latest.stage().phase != Phase::Done)
+    }
+
+    /// Applies a request, and returns the id of the deploy that it concerns, or 0 if there is none.
+    pub(super) fn request(
+        &mut self,
+        fleet: Fleet<'_>,
+        request: &Request,
+        cause: &Provenance,
+    ) -> Result<u64, String> {
+        if let Some(deploy) = self.answer(fleet, request) {
+            return Ok(deploy.id);
+        }
+        match request {
+            Request::Deploy { version, plan, request_id, .. } => {
+                let deploy = self.draft(version, plan.clone(), cause);
+                self.start(fleet, Deploy { request_id: request_id.clone(), ..deploy })
+            }
+            Request::Restart { plan, request_id, .. } => {
+                let deploy = self.draft(&self.versions.current, plan.clone(), cause);
+                self.restart(fleet, Deploy { request_id: request_id.clone(), ..deploy })
+            }
+            Request::Promote { id } => self.promote(*id, cause),
+            Request::RollBack { id, to: None } => self.undo(fleet, *id, cause),
+            Request::RollBack { id, to: Some(version) } => self.return_to(fleet, *id, version, cause),
+        }
+    }
+
+    /// Returns the deploy that already does what a request to start one asks for.
+    pub(super) fn answer(&self, fleet: Fleet<'_>, request: &Request) -> Option<&Deploy> {
+        let (Request::Deploy { request_id, .. } | Request::Restart { request_id, .. }) = request else {
+            return None;
+        };
+        let earlier = self.deploys.iter().find(|it| !request_id.is_empty() && it.request_id == *request_id);
+        let Request::Deploy { version, queued_ms, .. } = request else { return earlier };
+        // A tag may have moved since the running deploy pulled it.
+        let needs_own = queued_ms.is_some() && fleet.profiles().iter().any(|profile| profile.image);
+        let is_revert = |it: &Deploy| it.kind == DeployKind::Refresh && it.undoes > 0;
+        let is_same = |it: &&Deploy| {
+            it.to == *version && !is_revert(it) && it.outcome != Some(DeployOutcome::RolledBack)
+        };
+        earlier.or(self.running().filter(|it| is_same(it) && it.kind != DeployKind::Restart && !needs_own))
+    }
+
+    fn find(&self, id: u64) -> Result<&Deploy, String> {
+        let service = &self.service;
+        self.deploys.iter().find(|deploy| id == 0 || deploy.id == id).ok_or_else(|| match id {
+            0 => {
+                format!("{service} has had no deploy: start one with `registryctl deploy {service} VERSION`")
+            }
+            _ => format!("{service} has no deploy {id}: `registryctl deploys {service}` lists its deploys"),
+        })
+    }
+
+    fn record(&mut self, version: &str) {
+        if self.versions.current != version {
+            self.versions.previous = std::mem::replace(&mut self.versions.current, version.to_owned());
+        }
+    }
+
+    fn promote(&mut self, id: u64, cause: &Provenance) -> Result<u64, String> {
+        let Deploy { id, outcome, skips_holds, to, reason, kind, .. } = self.find(id)?.clone();
+        if outcome == Some(DeployOutcome::RolledBack) {
+            return Err(format!("deploy {id} of {}, to {to}, was rolled back: {reason}", self.service));
+        }
+        if outcome.is_none() && !skips_holds && kind == DeployKind::Version {
+            let deploy = self.latest();
+            (deploy.skips_holds, deploy.awaits_promotion) = (true, false);
+            deploy.reason.clear();
+            deploy.note(format!("promoted by {}", actor(cause)));
+        }
+        Ok(id)
+    }
+
+    /// Returns the latest deploy, which must exist.
+    pub(super) fn latest(&mut self) -> &mut Deploy {
+        self.deploys.first_mut().expect("the service has a deploy")
+    }
+
+    /// Begins the next stage of an undecided deploy. After the last step, it records the new version.
+    pub(super) fn advance(&mut self, at_ms: u64) {
+        let deploy = self.latest();
+        let (current, steps) = (deploy.stage(), &deploy.plan.steps);
+        let first = steps.first().copied().unwrap_or(100);
+        let (phase, share) = match current.phase {
+            _ if deploy.kind != DeployKind::Version => (Phase::Finishing, 100),
+            Phase::Steps if current.share >= 100 => (Phase::Finishing, 100),
+            _ if deploy.skips_holds || deploy.is_direct() => (Phase::Steps, 100),
+            Phase::Starting => (Phase::Trial, first),
+            Phase::Trial => (Phase::Steps, first),
+            _ => (Phase::Steps, steps.iter().copied().find(|step| *step > current.share).unwrap_or(100)),
+        };
+        deploy.stages.push(stage(phase, share, at_ms));
+        deploy.awaits_promotion = false;
+        deploy.reason.clear();
+        deploy.outcome = (phase == Phase::Finishing).then_some(DeployOutcome::Promoted);
+        if phase == Phase::Finishing && deploy.kind == DeployKind::Version {
+            let (from, to, standby_ms) = (deploy.from.clone(), deploy.to.clone(), deploy.plan.standby_ms);
+            self.record(&to);
+            self.versions.has_candidate = false;
+            let orders = &mut self.versions.orders;
+            (orders.stops_old, orders.prepared) = (false, Some(to));
+            if standby_ms > 0 {
+                orders.standby = Some(Standby { version: from, duration_ms: Some(standby_ms) });
+            }
+        }
+        self.update_routing();
+    }
+
+    /// Gives all requests back to the old version. The followers keep the new one until the balancers have confirmed.
+    pub(super) fn roll_back(&mut self, reason: String, at_ms: u64) {
+        roll_back(self.latest(), reason, at_ms);
+        let has_requests = !self.latest().workers;
+        let orders = &mut self.versions.orders;
+        orders.paused |= orders.stops_old && has_requests;
+        self.update_routing();
+    }
+
+    /// Ends a decided deploy. It keeps the shares while its losing version has instances.
+    pub(super) fn end(&mut self, catalog: &Catalog, at_ms: u64) {
+        let deploy = self.latest();
+        deploy.stages.push(stage(Phase::Done, deploy.stage().share, at_ms));
+        let had_two = deploy.kind == DeployKind::Version && !deploy.from.is_empty();
+        let loser = deploy.loser().filter(|_| had_two).map(str::to_owned).zip(deploy.outcome);
+        self.versions.orders.end_deploy();
+        self.versions.losers.extend(loser);
+        self.forget_losers(catalog);
+        self.update_routing();
+    }
+
+    /// Forgets the losing versions that have no instances.
+    pub(super) fn forget_losers(&mut self, catalog: &Catalog) {
+        let service = &self.service;
+        self.versions
+            .losers
+            .retain(|(loser, _)| catalog.members(service).any(|it| it.spec.version == *loser));
+        let Versions { losers, orders, .. } = &mut self.versions;
+        orders.standby.take_if(|standby| losers.iter().all(|(loser, _)| *loser != standby.version));
+    }
+
+    fn update_routing(&mut self) {
+        self.versions.orders.restarting = self.running().is_some_and(|it| it.kind != DeployKind::Version);
+        self.versions.running = self.running().filter(|it| it.kind == DeployKind::Version).map(|deploy| {
+            let Stage { phase, share, .. } = deploy.stage();
+            let DeployPlan { pin, allow_status_change, stop_first, .. } = deploy.plan;
+            let (old, new) = (deploy.from.clone(), deploy.to.clone());
+            Routing { id: deploy.id, old, new, phase, share, pin, allow_status_change, stop_first }
+        });
+    }
+}
+
+/// Returns a row as a backup stores it. A deploy that is undecided rolls back after a restore, which may be much later.
+pub fn for_backup(key: &str, row: &Arc<[u8]>) -> Arc<[u8]> {
+    let changed = if key.contains(KEY_SEPARATOR) {
+        decode::<Deploy>(row, LEVEL_5).filter(|deploy| deploy.outcome.is_none()).and_then(|mut deploy| {
+            let at_ms = deploy.stages.last()?.at_ms;
+            roll_back(
+                &mut deploy,
+                "it was still running when the registry's backup was taken".to_owned(),
+                at_ms,
+            );
+            Some(encode_deploy(deploy, LEVEL_5))
+        })
+    } else {
+        decode::<Versions>(row, LEVEL_5).map(|mut versions| {
+            if let Some(routing) =
+                versions.running.as_mut().filter(|routing| routing.phase != Phase::Finishing)
+            {
+                (routing.phase, routing.share, versions.has_candidate) = (Phase::RollingBack, 0, false);
+            }
+            // A restore must not run a task again, hold requests or stop copies.
+            versions.orders.end_deploy();
+            (versions.orders.assigned, versions.orders.paused) = (None, false);
+            encode(&versions, LEVEL_5)
+        })
+    };
+    changed.map_or_else(|| row.clone(), Arc::from)
+}
+
+fn roll_back(deploy: &mut Deploy, reason: String, at_ms: u64) {
+    (deploy.outcome, deploy.awaits_promotion) = (Some(DeployOutcome::RolledBack), false);
+    deploy.reason = reason;
+    deploy.stages.push(stage(Phase::RollingBack, 0, at_ms));
+}
+
+fn stage(phase: Phase, share: u32, at_ms: u64) -> Stage {
+    Stage { phase, share, at_ms, old: Default::default(), new: Default::default() }
+}
+
+fn key(service: &ServiceName, id: u64) -> String {
+    format!("{service}{KEY_SEPARATOR}{id}")
+}
+
+fn actor(cause: &Provenance) -> String {
+    clip(if cause.why.is_empty() { cause.by.to_string() } else { format!("{}: {}", cause.by, cause.why) })
+}

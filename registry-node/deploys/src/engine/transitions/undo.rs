@@ -1,0 +1,156 @@
+//! Rolls back a running deploy, or returns to an earlier version.
+
+use std::collections::BTreeSet;
+
+use registry_catalog::{Provenance, deploys::DeployOutcome};
+
+use super::{ServiceDeploys, actor};
+use crate::engine::{
+    fleet::Fleet,
+    record::{Deploy, DeployKind, DeployPlan},
+};
+
+/// Starts the reason of a deploy that a user has rolled back.
+const REQUESTED: &str = "requested by";
+
+impl ServiceDeploys {
+    /// Returns the deploy that a rollback of `id` means. It looks past the restarts that have left the release as it was.
+    fn subject(&self, id: u64) -> Result<&Deploy, String> {
+        let (service, id) = (&self.service, self.find(id)?.id);
+        let is_passed = |it: &Deploy| match it.kind {
+            DeployKind::Version => false,
+            // Repeating the rollback that ended a restart must change nothing.
+            DeployKind::Restart => it.outcome.is_some() && !it.reason.starts_with(REQUESTED),
+            DeployKind::Refresh => it.outcome == Some(DeployOutcome::Promoted) && it.replaced == 0,
+        };
+        let found = self.deploys.iter().find(|it| it.id <= id && !is_passed(it));
+        found.ok_or_else(|| match self.versions.previous.as_str() {
+            "" => format!("{service} has had no other version, so there is none to return to"),
+            previous => format!(
+                "the last deploys of {service} were restarts: name the version, as in --to {previous}"
+            ),
+        })
+    }
+
+    pub(super) fn undo(&mut self, fleet: Fleet<'_>, id: u64, cause: &Provenance) -> Result<u64, String> {
+        let deploy = self.subject(id)?.clone();
+        if let Some(later) = self.deploys.iter().find(|later| later.undoes == deploy.id) {
+            return Ok(later.id);
+        }
+        let is_refresh = deploy.kind == DeployKind::Refresh;
+        match (deploy.undoes > 0, deploy.outcome) {
+            (false, Some(_)) if is_refresh && deploy.replaced > 0 => self.revert(fleet, &deploy, cause),
+            (true, Some(DeployOutcome::RolledBack)) if is_refresh => self.revert(fleet, &deploy, cause),
+            // The return to the earlier version has failed, so try it again.
+            (true, Some(DeployOutcome::RolledBack)) => self.start_return(fleet, &deploy, &deploy.to, cause),
+            (true, _) | (false, Some(DeployOutcome::RolledBack)) => Ok(deploy.id),
+            (false, None) => {
+                self.roll_back(format!("{REQUESTED} {}", actor(cause)), cause.at_ms);
+                Ok(deploy.id)
+            }
+            (false, Some(DeployOutcome::Promoted)) if deploy.from.is_empty() => Err(format!(
+                "{} had no version before {}, so there is none to return to",
+                self.service, deploy.to
+            )),
+            (false, Some(DeployOutcome::Promoted)) => self.start_return(fleet, &deploy, &deploy.from, cause),
+        }
+    }
+
+    /// Starts a return to the images that `undone` has replaced under the same tag.
+    fn revert(&mut self, fleet: Fleet<'_>, undone: &Deploy, cause: &Provenance) -> Result<u64, String> {
+        if self.subject(0)?.id != undone.id {
+            return Err(self.superseded(undone));
+        }
+        self.require_idle(fleet)?;
+        let plan = DeployPlan { start_timeout_ms: undone.plan.start_timeout_ms, ..DeployPlan::default() };
+        let mut deploy =
+            Deploy { kind: DeployKind::Refresh, undoes: undone.id, ..self.draft(&undone.to, plan, cause) };
+        deploy
+            .note("the next restart or deploy pulls the tag again, so move it back or push a fix".to_owned());
+        Ok(self.add(deploy))
+    }
+
+    /// Returns the first deploy that a return from `undone` reverts. Failed attempts before it may have reached some hosts.
+    pub(in crate::engine) fn first_reverted(&self, undone: u64) -> u64 {
+        let earlier = self.deploys.iter().filter(|it| it.id <= undone && it.kind != DeployKind::Restart);
+        let mut earlier = earlier.skip_while(|it| it.undoes > 0 || it.replaced == 0);
+        let last = earlier.next();
+        let attempts = earlier.take_while(|it| {
+            it.kind == DeployKind::Refresh && it.undoes == 0 && it.outcome == Some(DeployOutcome::RolledBack)
+        });
+        attempts.last().or(last).map_or(undone, |it| it.id)
+    }
+
+    fn superseded(&self, undone: &Deploy) -> String {
+        let (service, latest) = (&self.service, self.versions.latest);
+        format!("deploy {} of {service} cannot be undone, because deploy {latest} followed it", undone.id)
+    }
+
+    pub(super) fn return_to(
+        &mut self,
+        fleet: Fleet<'_>,
+        id: u64,
+        version: &str,
+        cause: &Provenance,
+    ) -> Result<u64, String> {
+        let (deploy, latest) = (self.find(id)?.clone(), self.find(0)?.clone());
+        if latest.undoes > 0 && latest.to == version && latest.outcome != Some(DeployOutcome::RolledBack) {
+            return Ok(latest.id);
+        }
+        if self.running().is_some() && latest.id == deploy.id && latest.from == version {
+            if latest.outcome.is_none() {
+                self.roll_back(format!("{REQUESTED} {}", actor(cause)), cause.at_ms);
+            }
+            if latest.outcome != Some(DeployOutcome::Promoted) {
+                return Ok(latest.id);
+            }
+        }
+        let promoted = self.deploys.iter().filter(|it| it.outcome == Some(DeployOutcome::Promoted));
+        let known = promoted.map(|it| &*it.to).chain(self.deploys.iter().map(|it| &*it.from));
+        let known: BTreeSet<&str> =
+            known.chain([&*self.versions.previous]).filter(|version| !version.is_empty()).collect();
+        if !known.contains(version) {
+            let (service, names) = (&self.service, known.into_iter().collect::<Vec<_>>().join(", "));
+            return Err(format!(
+                "{version} is not an earlier version of {service} ({names}): deploy it with `registryctl deploy {service} \
+                 {version}`"
+            ));
+        }
+        self.start_return(fleet, &deploy, version, cause)
+    }
+
+    fn start_return(
+        &mut self,
+        fleet: Fleet<'_>,
+        undone: &Deploy,
+        version: &str,
+        cause: &Provenance,
+    ) -> Result<u64, String> {
+        if self.deploys.iter().any(|later| later.id > undone.id && later.kind == DeployKind::Version) {
+            return Err(self.superseded(undone));
+        }
+        // Copies that drain or are on standby have no share, so the followers can take them back without a barrier.
+        let mut has_copies = self.versions.orders.standby() == Some(version);
+        if self.running().is_some_and(|running| running.outcome == Some(DeployOutcome::Promoted)) {
+            has_copies |= self.latest().from == version;
+            self.latest().note(format!("a rollback by {} followed before it had finished", actor(cause)));
+            self.end(fleet.catalog, cause.at_ms);
+        }
+        if self.running().is_some_and(|running| running.outcome.is_some()) {
+            let service = &self.service;
+            return Err(format!(
+                "deploy {} of {service} is stopping its losing version: roll back once `registryctl deploys {service} \
+                 --wait` returns",
+                undone.id
+            ));
+        }
+        let plan = DeployPlan { steps: vec![100], hold_ms: 0, pin: false, ..DeployPlan::default() };
+        let last = self.deploys.iter().find(|it| it.kind == DeployKind::Version);
+        let stop_first = last.is_some_and(|it| it.plan.stop_first);
+        let plan = DeployPlan { start_timeout_ms: undone.plan.start_timeout_ms, stop_first, ..plan };
+        let deploy = self.draft(version, plan, cause);
+        let id = self.start(fleet, Deploy { undoes: undone.id, skips_holds: true, ..deploy })?;
+        self.versions.has_candidate = has_copies && self.running().is_some_and(|it| !it.plan.stop_first);
+        Ok(id)
+    }
+}
