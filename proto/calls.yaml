@@ -363,6 +363,14 @@ Rollouts.RollBackDeploy:
   rest:
     POST /v1/services/{service}/rollback: { id: rollBackDeploy, summary: Roll back a deploy, errors: [409] }
 
+DeployCommands.AbortCommand:
+  label: abort_command
+  grant: deploy
+  limit: none
+  sdk: { label: deploys, retry: safe }
+  rest:
+    POST /v1/services/{service}/abort-command: { id: abortCommand, summary: Stop the command before a deploy, errors: [409] }
+
 Rollouts.ListDeploys:
   label: list_deploys
   grant: visible

@@ -27,6 +27,7 @@ document:
     - { name: Routes, description: The routes of services. }
     - { name: Tables, description: Replicated records and the reports of balancers. }
     - { name: Rollouts, description: Deploys of a version. }
+    - { name: DeployCommands, description: The commands that run before a deploy. }
     - { name: Placements, description: The hosts that should run each service. }
     - { name: Logs, description: The output of programs. }
     - { name: Pauses, description: Holding or refusing the requests of a service. }
@@ -146,6 +147,8 @@ fields:
   PromoteDeployRequest.service: *name
   RollBackDeployRequest.service: *name
   RestartServiceRequest.service: *name
+  RestartServiceRequest.hold_ms: *day
+  AbortCommandRequest.service: *name
   RemovePlacementRequest.service: *name
   RemovePlacementRequest.host: *name
   StartDeployRequest.standby_ms: *day
@@ -201,6 +204,8 @@ fields:
   RollBackDeployRequest.why: *short
   RestartServiceRequest.by: *short
   RestartServiceRequest.why: *short
+  AbortCommandRequest.by: *short
+  AbortCommandRequest.why: *short
   RemovePlacementRequest.by: *short
   RemovePlacementRequest.why: *short
   RegisterRequest.why: *short

@@ -42,6 +42,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::pool::{AllowedNetworks, Entry, HealthStatus, PendingQueue, UpstreamTls};
+use crate::refusals::Refusals;
 use crate::report::Report;
 use crate::route::Routes;
 use crate::table::Table;
@@ -273,6 +274,11 @@ impl Control {
     /// Returns the handle with which an upgrade saves the catalog.
     pub fn save_requests(&self) -> SaveRequests {
         self.save_requests.0.clone()
+    }
+
+    /// Returns where the workers count the requests that they refuse.
+    pub fn refusals(&self) -> Arc<Refusals> {
+        self.notes.refusals.clone()
     }
 
     /// Returns this balancer's handle on the roster, with which it leaves.

@@ -47,8 +47,9 @@ mod policy_digests;
 pub mod pool;
 mod preflight;
 mod priority;
-mod reload;
 #[doc(hidden)]
+pub mod refusals;
+mod reload;
 pub mod report;
 #[doc(hidden)]
 pub mod route;

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use flux_records::PauseOwner;
+
 use crate::cidr::AddressRange;
 
 /// The services that are paused or stopped, by name.
@@ -17,12 +19,21 @@ pub struct Pause {
     /// The paths at which the service's instances are checked. The balancer answers them itself, so that a balancer in
     /// front of it does not take it out of rotation.
     pub health_paths: BTreeSet<String>,
+    /// Who resumes the service.
+    pub owner: PauseOwner,
+    /// Whether internal calls pass, because the checks of a deploy's new copy may be waiting for them.
+    pub passes_calls: bool,
 }
 
 /// A row of the table.
 pub type Mode = flux_records::Pause<AddressRange>;
 
 impl Pause {
+    /// Whether a request of `client` passes. `is_internal` is set for one on an internal listener.
+    pub fn passes(&self, client: Option<IpAddr>, is_internal: bool) -> bool {
+        is_internal && self.passes_calls || self.exempts(client)
+    }
+
     /// Whether the requests of `client` pass.
     pub fn exempts(&self, client: Option<IpAddr>) -> bool {
         match (&self.mode, client) {

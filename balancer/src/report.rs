@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 use crate::attempts::AttemptCounters;
 use crate::pool::Endpoint;
+use crate::refusals::Refusals;
 
 /// The capacity of the channel. With this many reports pending, the control task has enough evidence.
 const QUEUED_MAX: usize = 1024;
@@ -65,6 +66,8 @@ pub struct Reporter {
     dropped: prometheus::IntCounter,
     /// The counts for the registry, which must be exact and so bypass the channel.
     pub attempts: Arc<AttemptCounters>,
+    /// The same for the requests that have reached no endpoint.
+    pub refusals: Arc<Refusals>,
 }
 
 impl Reporter {
@@ -79,5 +82,5 @@ impl Reporter {
 /// Creates the channel. `dropped` counts the reports that did not fit.
 pub fn channel(dropped: prometheus::IntCounter) -> (Reporter, mpsc::Receiver<Report>) {
     let (sender, receiver) = mpsc::channel(QUEUED_MAX);
-    (Reporter { sender, dropped, attempts: Arc::default() }, receiver)
+    (Reporter { sender, dropped, attempts: Arc::default(), refusals: Arc::default() }, receiver)
 }

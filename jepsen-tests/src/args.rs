@@ -150,9 +150,6 @@ pub struct SiteArgs {
     /// The `cluster` executable to test, such as that of a release. Default: this build's.
     #[arg(long, value_name = "BINARY")]
     pub cluster: Option<PathBuf>,
-    /// Count the known faults of the product as violations.
-    #[arg(long)]
-    pub strict: bool,
     /// Output directory, which is kept. With --seeds, it has a directory for each seed. Default: a temporary directory
     /// that is kept only if the run fails.
     #[arg(long)]

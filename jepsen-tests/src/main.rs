@@ -137,7 +137,7 @@ fn site_command(args: &SiteArgs, argv: Vec<String>) -> anyhow::Result<bool> {
                 &format!("--seed={seed}"),
                 &format!("--time-limit-s={}", args.time_limit_s),
             ]);
-            command.arg("--cluster").arg(&exe).args(args.strict.then_some("--strict"));
+            command.arg("--cluster").arg(&exe);
             match &args.dir {
                 Some(dir) => command.arg("--dir").arg(dir.join(format!("seed-{seed}"))),
                 None => command.arg(format!("--tries={}", args.tries)),
@@ -156,7 +156,6 @@ fn site_command(args: &SiteArgs, argv: Vec<String>) -> anyhow::Result<bool> {
             seed: args.seed,
             time_limit: Duration::from_secs(args.time_limit_s),
             exe: exe.clone(),
-            is_strict: args.strict,
             dir: dir.to_owned(),
             git: git_commit(),
             argv: argv.clone(),

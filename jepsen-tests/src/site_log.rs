@@ -30,8 +30,6 @@ pub(crate) const REQUEST_TIMEOUT: u64 = 20 * SECOND;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SiteLog {
     pub layout: Layout,
-    /// Whether the expected failures count as violations.
-    pub is_strict: bool,
     /// From the first request until the last fault has ended. The site was healthy at its start.
     pub turmoil: Range<u64>,
     /// In the order in which they began.

@@ -125,6 +125,7 @@ fn record(instance: &flux_client::Instance) -> Record {
         probe_scheme: check.scheme,
         probe_timeout: check.timeout,
         probe_statuses: check.statuses,
+        is_being_checked: instance.metadata.contains_key(flux_records::CHECKING_KEY),
         is_consul_check: instance.registered_through() == Some("consul") && !instance.health_path.is_empty(),
         protocol: if is_grpc { Some(Protocol::H2c) } else { protocol },
         intent: match instance.status {

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_client::internal::OVERLOAD_NOTICE_SUFFIX;
 use flux_client::tables::{Problem, ProblemKind};
-use flux_records::{ExpiredInstance, KEY_SEPARATOR};
+use flux_records::{ExpiredInstance, KEY_SEPARATOR, OVERLOAD_NOTICE_SUFFIX, REFUSED_NOTICE_SUFFIX};
 use tracing::{info, warn};
 
 use super::record::Record;
 use crate::pool::Endpoint;
+use crate::refusals::Refusals;
 use crate::table::Table;
 
 /// The most notes, and the most expired instances, that the registry gets. It lists no more instances.
@@ -47,6 +47,10 @@ pub struct Notes {
     /// When each instance was last avoided.
     avoided: BTreeMap<Arc<str>, Instant>,
     overloads: BTreeMap<Arc<str>, Overload>,
+    /// The requests that were refused for any reason since the last update.
+    pub refusals: Arc<Refusals>,
+    /// Their totals by service, each with the time of its last refusal.
+    refused: BTreeMap<String, (u64, Instant)>,
     /// The notes as of the last update, by key.
     notes: BTreeMap<String, String>,
 }
@@ -55,8 +59,17 @@ impl Notes {
     /// Logs what has changed.
     pub fn update(&mut self, findings: Findings, table: &Table, now: Instant) {
         let key = |endpoint: &Endpoint| format!("{}{KEY_SEPARATOR}{}", endpoint.service, endpoint.id);
-        let mut notes = BTreeMap::new();
-        for (endpoint, why) in findings.avoided.into_iter().take(NOTES_MAX) {
+        for (service, count) in self.refusals.take() {
+            let total = self.refused.entry(service).or_insert((0, now));
+            *total = (total.0 + count, now);
+        }
+        self.refused.retain(|_, (_, seen)| now < *seen + QUIET);
+        let totals = self
+            .refused
+            .iter()
+            .map(|(service, (count, _))| (format!("{service}{REFUSED_NOTICE_SUFFIX}"), count.to_string()));
+        let mut notes: BTreeMap<String, String> = totals.take(NOTES_MAX / 2).collect();
+        for (endpoint, why) in findings.avoided.into_iter().take(NOTES_MAX - notes.len()) {
             if self.avoided.insert(endpoint.id.clone(), now).is_none() {
                 warn!(service = %endpoint.service, instance = %endpoint.id, %why, "avoiding an instance");
             }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use flux_client::tables::{Problem, ProblemKind, Table, TableUpdate};
+use flux_records::PauseOwner;
 use tracing::{info, warn};
 
 use super::state::State;
@@ -45,7 +46,7 @@ impl PauseTracker {
     /// Applies the rows from the cache on disk.
     pub fn restore(&mut self, rows: Rows, state: &mut State) {
         for (service, row) in &rows {
-            state.set_pause(service, Some(mode(service, row)));
+            state.set_pause(service, Some((mode(service, row), PauseOwner::of(row.as_bytes()))));
         }
         self.rows = rows;
     }
@@ -81,8 +82,12 @@ impl PauseTracker {
                 );
                 self.lost.insert(service.clone(), Instant::now() + LOST_PAUSE_MAX);
             } else {
-                let mode = row.as_deref().map(|row| mode(&service, row));
-                info!(service, "{}", mode.as_ref().map_or("resumed".to_owned(), Mode::to_string));
+                let mode = row.as_deref().map(|row| (mode(&service, row), PauseOwner::of(row.as_bytes())));
+                info!(
+                    service,
+                    "{}",
+                    mode.as_ref().map_or("resumed".to_owned(), |(mode, _)| mode.to_string())
+                );
                 state.set_pause(&service, mode);
                 self.lost.remove(&service);
             }

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flux_records::PauseOwner;
+
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Policy};
 use super::record::{Deploys, PreviousTraffic, Traffic};
@@ -145,25 +147,28 @@ impl Pools {
     }
 
     /// Pauses or stops `service`, or resumes it if `mode` is `None`.
-    pub fn set_pause(&mut self, service: &str, mode: Option<Mode>) {
+    pub fn set_pause(&mut self, service: &str, mode: Option<(Mode, PauseOwner)>) {
         let pauses = Arc::make_mut(&mut self.table.pauses);
         let health_paths = pauses.remove(service).map(|pause| pause.health_paths).unwrap_or_default();
-        if let Some(mode) = mode {
-            pauses.insert(service.into(), Pause { mode, health_paths });
+        if let Some((mode, owner)) = mode {
+            pauses.insert(service.into(), Pause { mode, health_paths, owner, passes_calls: false });
         }
         self.touched.insert(service.into());
         self.is_current = false;
     }
 
-    /// Adds the health paths of the touched services to their pauses. A path outlasts its instances, which may all be
-    /// stopped during a pause.
-    fn note_health_paths(&mut self, endpoints: &EndpointSet, policy: &Policy) {
+    /// Adds the health paths of the touched services to their pauses, and decides whether internal calls pass. A path outlasts
+    /// its instances, which may all be stopped during a pause.
+    fn update_pauses(&mut self, endpoints: &EndpointSet, policy: &Policy) {
         for service in &self.touched {
             if !self.table.pauses.contains_key(service) {
                 continue;
             }
             let Some(pause) = Arc::make_mut(&mut self.table.pauses).get_mut(service) else { continue };
+            pause.passes_calls = false;
             for member in endpoints.matching(&Selector::of(service.clone())) {
+                pause.passes_calls |=
+                    pause.owner == PauseOwner::Deploy && member.record.is_being_checked && member.is_up();
                 pause.health_paths.extend(health_path(member, policy).map(|path| format!("/{path}")));
             }
         }
@@ -190,7 +195,7 @@ impl Pools {
 
     /// Returns the table at `revision`, rebuilding only the pools that have changed.
     pub fn table(&mut self, endpoints: &EndpointSet, policy: &Policy, revision: u64) -> Table {
-        self.note_health_paths(endpoints, policy);
+        self.update_pauses(endpoints, policy);
         let (touched, all_routes) = (std::mem::take(&mut self.touched), self.table.routes.clone());
         let plain = |selector: &Selector, before: Option<&Pool>| {
             let is_wanted = |member: &&EndpointState| {

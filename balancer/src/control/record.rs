@@ -75,6 +75,9 @@ pub struct Record {
     /// redirects and drains the instance if they end in a failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_consul_check: bool,
+    /// Whether its supervisor has registered it before the end of a deploy's checks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_being_checked: bool,
     /// The upstream protocol, if the instance specifies one. Older balancers accept neither null nor `grpc` here, so
     /// `None` is omitted, and `grpc` is stored as [`Protocol::H2c`] with [`Probe::Grpc`].
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -53,6 +53,8 @@ pub struct RequestContext {
     pub affinity: Affinity,
     /// Present if the route leads to a service that is being deployed.
     pub deploy: Option<Box<DeployState>>,
+    /// Whether it has come through an internal listener.
+    pub is_internal: bool,
     /// Whether the strategy `adaptive` has repeated the request.
     pub is_repeated: bool,
     /// Present once forward authentication has admitted the request.
@@ -89,7 +91,9 @@ impl RequestContext {
             Some(authority) => local.table.routes.find_internal(authority, request.path()),
             None => Err(MatchError::None),
         };
-        RequestContext::on_route(worker, local, found, request, client)
+        let mut context = RequestContext::on_route(worker, local, found, request, client);
+        context.is_internal = true;
+        context
     }
 
     /// Starts measuring `request`, for which the route has been looked up in `local`.
@@ -134,6 +138,7 @@ impl RequestContext {
             target_draw,
             metrics,
             affinity,
+            is_internal: false,
             is_repeated: false,
             identity: None,
             coding: Coding::Unaffected,
@@ -366,6 +371,11 @@ impl RequestContext {
     /// Records and counts that the balancer rejects the request.
     pub fn reject(&mut self, reason: Reason) {
         self.worker.count_rejection(reason);
+        if matches!(reason, Reason::Paused | Reason::Full | Reason::Waited | Reason::NoEndpoint) {
+            self.service()
+                .into_iter()
+                .for_each(|service| self.worker.local_metrics.reporter.refusals.count(service));
+        }
         self.set_reason(reason);
     }
 }

@@ -30,9 +30,9 @@ const MAINTENANCE: &str = "This service is down for maintenance.";
 
 /// How a wait ends.
 pub enum Verdict {
-    /// The service takes requests again.
-    Resumed,
-    /// The service is stopped, but not for the client with this address.
+    /// The service takes requests again. It was paused with this limit on the wait.
+    Resumed(Duration),
+    /// The service is paused or stopped, but not for this request, whose client has this address.
     Exempt(Option<IpAddr>),
     /// The request ends with this reply, and is counted as refused if there is a reason.
     Reply(Option<Reason>, LocalReply),
@@ -42,15 +42,15 @@ pub enum Verdict {
 
 /// Whether a request of `client` may use the slot that it has taken at `endpoint`.
 #[inline]
-pub fn admits(worker: &Worker, endpoint: &Endpoint, client: Option<IpAddr>) -> bool {
-    !endpoint.is_paused() || is_exempt(worker, &endpoint.service, client)
+pub fn admits(worker: &Worker, endpoint: &Endpoint, client: Option<IpAddr>, is_internal: bool) -> bool {
+    !endpoint.is_paused() || is_exempt(worker, &endpoint.service, client, is_internal)
 }
 
 #[cold]
-fn is_exempt(worker: &Worker, service: &str, client: Option<IpAddr>) -> bool {
+fn is_exempt(worker: &Worker, service: &str, client: Option<IpAddr>, is_internal: bool) -> bool {
     // Either a stricter pause counts the slot, or its table is visible here.
     fence(Ordering::SeqCst);
-    worker.table.latest().table.pauses.get(service).is_some_and(|pause| pause.exempts(client))
+    worker.table.latest().table.pauses.get(service).is_some_and(|pause| pause.passes(client, is_internal))
 }
 
 /// Waits until `service` resumes. `probed_path` is the path of a request that may be a health check.
@@ -62,15 +62,18 @@ pub async fn wait(
 ) -> Verdict {
     let (worker, since) = (context.worker.clone(), Instant::now());
     let (timer, mut place) = (worker.deadlines.add(), None::<Place>);
+    let (is_internal, mut max_hold) = (context.is_internal, Duration::ZERO);
     let verdict = poll_fn(|cx| {
         loop {
             if poll_client_left(cx).is_ready() {
                 return Poll::Ready(Verdict::ClientLeft);
             }
             let latest = worker.table.latest();
-            let Some(pause) = latest.table.pauses.get(service) else { return Poll::Ready(Verdict::Resumed) };
-            let max_hold = match &pause.mode {
-                _ if pause.exempts(client) => return Poll::Ready(Verdict::Exempt(client)),
+            let Some(pause) = latest.table.pauses.get(service) else {
+                return Poll::Ready(Verdict::Resumed(max_hold));
+            };
+            max_hold = match &pause.mode {
+                _ if pause.passes(client, is_internal) => return Poll::Ready(Verdict::Exempt(client)),
                 _ if probed_path.is_some_and(|path| pause.health_paths.contains(path)) => {
                     return Poll::Ready(Verdict::Reply(None, LocalReply::plain(StatusCode::OK, "OK")));
                 }
@@ -86,7 +89,7 @@ pub async fn wait(
         }
     })
     .await;
-    if matches!(verdict, Verdict::Resumed) {
+    if matches!(verdict, Verdict::Resumed(_)) {
         let release_at = worker.last_release.get().max(Instant::now()) + RELEASE_GAP;
         worker.last_release.set(release_at);
         tokio::time::sleep_until(release_at.into()).await;
@@ -107,16 +110,21 @@ fn stopped(message: &str) -> Verdict {
     Verdict::Reply(Some(Reason::Stopped), reply)
 }
 
+/// Returns how many requests may be held: half as many as there may be connections. Other services need the rest.
+pub fn held_max(worker: &Worker) -> usize {
+    worker.limits.connections_max.div_ceil(2)
+}
+
 /// Counts a request as held until it is dropped.
 struct Place(IntGauge);
 
 impl Place {
-    /// Returns `None` if half as many requests are held as there may be connections. Other services need the rest.
+    /// Returns `None` if [`held_max`] requests are held.
     fn take(worker: &Worker) -> Option<Place> {
         let held = &worker.metrics.held;
         held.inc();
         let place = Place(held.clone());
-        (held.get() <= worker.limits.connections_max.div_ceil(2) as i64).then_some(place)
+        (held.get() <= held_max(worker) as i64).then_some(place)
     }
 }
 

@@ -47,6 +47,8 @@ pub struct UpstreamSelector {
     queued: Option<QueueEntry>,
     /// The client's address, once a stopped service has let it pass.
     exempt_client: Option<IpAddr>,
+    /// Set if a pause has held the request. It may then wait for a slot until this time.
+    held_until: Option<Instant>,
 }
 
 /// A request's position in the pending queue.
@@ -76,6 +78,7 @@ impl UpstreamSelector {
             tried: Vec::new(),
             queued: None,
             exempt_client: None,
+            held_until: None,
         }
     }
 
@@ -96,7 +99,10 @@ impl UpstreamSelector {
     pub fn after_pause(&mut self, context: &mut RequestContext, verdict: Verdict) -> Option<Selection> {
         match verdict {
             // The endpoints that failed before the pause may be the ones that it has repaired.
-            Verdict::Resumed => self.tried.clear(),
+            Verdict::Resumed(max_hold) => {
+                self.tried.clear();
+                self.held_until = Some(Instant::now() + max_hold);
+            }
             Verdict::Exempt(client) => self.exempt_client = client,
             Verdict::Reply(reason, reply) => {
                 reason.into_iter().for_each(|reason| context.reject(reason));
@@ -114,7 +120,7 @@ impl UpstreamSelector {
         let (routes, latest) = (&context.local.table.routes, context.worker.table.latest());
         let pauses = &latest.table.pauses;
         let holds = |service: &&Arc<str>| {
-            pauses.get(*service).is_some_and(|pause| !pause.exempts(self.exempt_client))
+            pauses.get(*service).is_some_and(|pause| !pause.passes(self.exempt_client, context.is_internal))
         };
         let mut targets =
             context.route().targets(context.target_draw).take(if has_no_endpoint { usize::MAX } else { 1 });
@@ -226,7 +232,14 @@ impl UpstreamSelector {
             return hold(context, service);
         }
         match picked {
-            Ok(in_flight) if !pause::admits(&context.worker, in_flight.endpoint(), self.exempt_client) => {
+            Ok(in_flight)
+                if !pause::admits(
+                    &context.worker,
+                    in_flight.endpoint(),
+                    self.exempt_client,
+                    context.is_internal,
+                ) =>
+            {
                 hold(context, in_flight.endpoint().service.clone())
             }
             Ok(in_flight) => {
@@ -246,14 +259,18 @@ impl UpstreamSelector {
         // Free the slot of a failed attempt before waiting.
         drop(context.metrics.end_attempt());
         let (worker, queue) = (&context.worker, context.route().load_balancing.queue);
-        let Ok(ticket) = worker.pending_queue.enqueue(pick::queue_key(context), &self.tried, queue.size)
-        else {
+        let (key, now) = (pick::queue_key(context), Instant::now());
+        // The queue's limits are for overload. They apply again once the requests that a pause has held are served.
+        let backlog_end = self.held_until.max(worker.pending_queue.backlog_end(key)).filter(|end| now < *end);
+        let size = if backlog_end.is_some() { queue.size.max(pause::held_max(worker)) } else { queue.size };
+        let Ok(ticket) = worker.pending_queue.enqueue(key, &self.tried, size) else {
             pick::count_refusal(context);
             return unavailable(context, Reason::Full, ALL_BUSY);
         };
         let (timer, gauge) = (worker.deadlines.add(), worker.metrics.waiting.clone());
         gauge.inc();
-        let expires = context.clamp_to_deadline(Instant::now() + queue.timeout);
+        backlog_end.into_iter().for_each(|end| ticket.extend_backlog(end));
+        let expires = context.clamp_to_deadline(backlog_end.unwrap_or(now).max(now + queue.timeout));
         self.queued = Some(QueueEntry { ticket, timer, expires, polled: false, gauge });
         Selection::Queued
     }

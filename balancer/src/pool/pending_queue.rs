@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
+use std::time::Instant;
 
 /// The queues of waiting requests, one per pool.
 #[derive(Debug, Default)]
@@ -26,6 +27,8 @@ struct Queues {
     next: u64,
     /// Waiters by pool, then by order of arrival.
     pools: BTreeMap<u64, BTreeMap<u64, Waiter>>,
+    /// The pools whose queue has not been empty since a pause released its requests, each with the end of their wait.
+    backlogs: BTreeMap<u64, Instant>,
 }
 
 #[derive(Debug)]
@@ -59,6 +62,11 @@ impl PendingQueue {
     pub fn has_waiters(&self, pool: u64) -> bool {
         let waits = |queue: &BTreeMap<u64, Waiter>| queue.values().any(Waiter::accepts_any);
         self.waiting() > 0 && self.queues().pools.get(&pool).is_some_and(waits)
+    }
+
+    /// Returns until when the requests of `pool` may wait, if they are behind those that a pause has held.
+    pub fn backlog_end(&self, pool: u64) -> Option<Instant> {
+        self.queues().backlogs.get(&pool).copied()
     }
 
     /// Queues a request for an endpoint of `pool` that is not in `tried`. Fails if `size` requests are already waiting.
@@ -163,6 +171,11 @@ impl QueueTicket {
         }
     }
 
+    /// Sets [`PendingQueue::backlog_end`] for its pool, until the queue is empty.
+    pub fn extend_backlog(&self, end: Instant) {
+        self.pending_queue.queues().backlogs.insert(self.pool, end);
+    }
+
     /// Whether no earlier waiter in the queue can use every endpoint.
     pub fn is_first(&self) -> bool {
         let queues = self.pending_queue.queues();
@@ -178,6 +191,7 @@ impl Drop for QueueTicket {
             queue.remove(&self.number);
             if queue.is_empty() {
                 queues.pools.remove(&self.pool);
+                queues.backlogs.remove(&self.pool);
             }
         }
         drop(queues);

@@ -217,7 +217,7 @@ fn build_control(
     common: &Common,
     tasks: &Tasks,
 ) -> anyhow::Result<(Control, Reporter)> {
-    let (reporter, reports) = report::channel(common.metrics.reports_dropped.clone());
+    let (mut reporter, reports) = report::channel(common.metrics.reports_dropped.clone());
     let client = config
         .registry_client()
         .metrics(common.metrics.registry())
@@ -252,6 +252,7 @@ fn build_control(
             control.resets(),
         )));
     }
+    reporter.refusals = control.refusals();
     Ok((control, reporter))
 }
 

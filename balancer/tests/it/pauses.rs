@@ -95,6 +95,40 @@ async fn pause_waits_for_requests_and_holds_new_ones_across_a_replacement() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn held_requests_and_those_behind_them_wait_for_a_slot_beyond_the_limits_of_the_queue() {
+    let (registry, backend, lb) = system("maxRequestsPerEndpoint: 1\nqueue: {size: 2, timeout: 50ms}").await;
+    set(&registry, "web", paused(60_000)).await;
+    let mut requests = vec![tokio::spawn(client::get(lb.http, "/held"))];
+    wait_for_held(&lb, 1).await;
+    set(&registry, "web", None).await;
+    eventually("the slot is taken", async || backend.requests() == 1).await;
+    assert_eq!(site::get(&lb, "/", &[]).await.status, 503);
+    let is_counted = async || {
+        registry
+            .tables()
+            .report()
+            .problems
+            .iter()
+            .any(|(key, text)| key.1 == "web\t\trefused" && text.ends_with('1'))
+    };
+    eventually("the refusal is reported", is_counted).await;
+
+    set(&registry, "web", paused(60_000)).await;
+    requests.extend((0..5).map(|_| tokio::spawn(client::get(lb.http, "/"))));
+    wait_for_held(&lb, 5).await;
+    set(&registry, "web", None).await;
+    let waiting = async || lb.metric("balancer_requests_waiting").await;
+    eventually("the held requests are queued", async || waiting().await == 5.0).await;
+    requests.push(tokio::spawn(client::get(lb.http, "/")));
+    eventually("a new request is queued behind them", async || waiting().await == 6.0).await;
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    backend.release();
+    for request in requests {
+        assert_eq!(request.await.unwrap().unwrap().status, 200);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn held_requests_are_limited_in_time_and_number_and_leave_with_their_client() {
     let (registry, backend, lb) = system("maxConnections: 4").await;
     set(&registry, "web", paused(100)).await;

@@ -107,7 +107,7 @@ class Cluster:
 
     def restart(self) -> None:
         before = [programs(host, "web") for host in self.hosts]
-        self.first.run("registryctl restart web")
+        self.first.run("registryctl restart web --hold 1s")
         for host, old in zip(self.hosts, before, strict=True):
             assert len(now := programs(host, "web")) == 1 and now != old, (old, now)
 
@@ -154,6 +154,23 @@ class Cluster:
         self.repeat_upgrade(self.second, flags)
         assert not self.is_paused("tagged")
 
+    def upgrade_to_a_program_that_rejects_the_flags(self) -> None:
+        supervisor, file = self.second.unit("flux-run@web", "MainPID"), self.second.root / "etc/flux/services/web.env"
+        text = file.read_text()
+        file.write_text(text.replace("--follow", "--follow --removed-flag"))
+        install_package_again(self.second)
+        assert "flux-run@web.service keeps running under the old program" in failure(self.second, UPGRADE)
+        assert self.second.unit("flux-run@web", "MainPID") == supervisor
+        file.write_text(text)
+        self.repeat_upgrade(self.second)
+
+    def upgrade_with_a_node_that_keeps_crashing(self) -> None:
+        drop_ins = "/run/systemd/system/flux-registry.service.d"
+        self.first.run(f"mkdir -p {drop_ins}; printf '[Service]\\nExecStartPre=false\\nRestartSec=1\\n' >{drop_ins}/fault.conf")
+        self.first.run("systemctl daemon-reload; systemctl restart flux-registry || true")
+        assert "flux-registry.service keeps crashing" in failure(self.first, UPGRADE)
+        self.first.run(f"rm -r {drop_ins}; systemctl daemon-reload; systemctl restart flux-registry")
+
 
 def main(base: str, work: str, packages: str) -> None:
     (Path(work) / "ssh").mkdir()
@@ -164,6 +181,8 @@ def main(base: str, work: str, packages: str) -> None:
         cluster.step(cluster.restart_a_unit, "web")
         cluster.step(cluster.kill_upgrade_after_the_node, "web")
         cluster.step(cluster.kill_upgrade_after_the_balancer, "web")
+        cluster.step(cluster.upgrade_to_a_program_that_rejects_the_flags, "web")
+        cluster.step(cluster.upgrade_with_a_node_that_keeps_crashing, "web")
         install_without_handover(cluster.second, "solo")
         cluster.step(cluster.kill_upgrade_of_an_only_copy, "solo")
         for host in cluster.hosts:

@@ -72,14 +72,14 @@ def variables(host: Host) -> None:
         (f"echo KEY=two >web.env; {command}", "two,"),
         (f"""echo "OWN='a b' \\"c\\" d\\\\e #f " >>/etc/flux/services/web.env; {command}""", "two,a bcde #f"),
         (f"sed -i /^OWN/d /etc/flux/services/web.env; {command}", "two,"),
-        ("echo OWN=new >>/etc/flux/services/web.env; registryctl restart web", "two,new"),
-        ("systemctl reload flux-run@web; sed -i /^OWN/d /etc/flux/services/web.env; registryctl restart web", "two,"),
-        (f"echo KEY=three >>{copy}; registryctl restart web", "three,"),
+        ("echo OWN=new >>/etc/flux/services/web.env; registryctl restart web --hold 0s", "two,new"),
+        ("systemctl reload flux-run@web; sed -i /^OWN/d /etc/flux/services/web.env; registryctl restart web --hold 0s", "two,"),
+        (f"echo KEY=three >>{copy}; registryctl restart web --hold 0s", "three,"),
         (f"echo KEY=four >>{copy}; registryctl deploy web v2 --steps 100 --hold 1s", "four,"),
     ]:
         host.run(script)
         assert get(host, "web", "/variables") == expected == host.run("""registryctl exec web -- sh -c 'echo "$KEY,$OWN"'""")
-    output = failure(host, f"echo hunter2 >>{copy}; registryctl restart web")
+    output = failure(host, f"echo hunter2 >>{copy}; registryctl restart web --hold 0s")
     assert f"{copy}: line 5" in output and "hunter2" not in output + host.output("journalctl"), output
     assert (get(host, "web", "/variables"), host.unit("flux-run@web", "MainPID")) == ("four,", supervisor)
     host.run(f"sed -i /hunter2/d {copy}")
@@ -119,7 +119,7 @@ def later_releases(host: Host) -> None:
     assert "Permission denied" in failure(host, "registryctl exec web -- touch server")
     assert host.run(f"registryctl exec web -- python3 -c '{PREPARE}'; ls /srv/app/v4").split() == ["0", "server"]
     host.run("registryctl exec web --version v4 -- touch tmp/pid")
-    output = host.run("systemctl stop flux-prepare.socket; registryctl restart web 2>&1; systemctl start flux-prepare.socket")
+    output = host.run("systemctl stop flux-prepare.socket; registryctl restart web --hold 0s 2>&1; systemctl start flux-prepare.socket")
     assert "flux-prepare.socket failed" in output, output
 
 

@@ -92,7 +92,7 @@ def keeps_writes(host: Host, port: int, *actions: str | Callable[[], None]) -> l
 
 def replacements(service: str) -> list[str]:
     deploy = block("sh", "registryctl deploy").replace("cache", service)
-    return [f"registryctl restart {service}", f"systemctl restart flux-run@{service}", deploy]
+    return [f"registryctl restart {service} --hold 1s", f"systemctl restart flux-run@{service}", deploy]
 
 
 def volumes(host: Host) -> None:

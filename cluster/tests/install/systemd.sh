@@ -11,12 +11,13 @@ set -euo pipefail
 scripts=(
     operations.py
     state.py
+    replacements.py
 )
 
 packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY [SCRIPT...]}")
 (($# == 1)) || scripts=("${@:2}")
 cd "$(dirname "$0")"
-../../../.ci/need /usr/sbin/dockerd:docker.io redis-server:redis-server
+../../../.ci/need /usr/sbin/dockerd:docker.io redis-server:redis-server busybox:busybox-static
 base=$(./base.sh)
 
 work=$(mktemp -d)

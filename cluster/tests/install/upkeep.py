@@ -159,7 +159,7 @@ class Cluster:
             assert self.b.unit("flux-registry", "ActiveState") == "active"
             kill_and_repeat(self.b, "registryctl recover --yes", "recover-confirmed", "recover-rewritten", "recover-elected")
             self.await_health(12, 14)
-            self.b.run("registryctl restart web")
+            self.b.run("registryctl restart web --hold 1s")
 
         under_load(self.d, url(14), recover)
 

@@ -18,7 +18,7 @@ impl DeployOptions {
         self
     }
 
-    /// Sets the duration of the trial and of each step. The default is 20 s.
+    /// Sets the duration of the trial and of each step. The default is 20 s, or 10 s for a restart.
     pub fn hold(mut self, hold: Duration) -> DeployOptions {
         self.0.hold_ms = Some(millis(hold));
         self

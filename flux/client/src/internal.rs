@@ -65,7 +65,3 @@ pub async fn fetch(client: &Client, path: &str) -> Result<Bytes, Error> {
 pub async fn fetch_anonymously(client: &Client, path: &str) -> Result<Bytes, Error> {
     client.dispatcher.fetch(path, &Bearer::default()).await
 }
-
-/// Follows the name of a service in a balancer's notice that it keeps refusing the service's requests at their limit. The
-/// notice is in [`Table::INSTANCE_NOTES`](crate::tables::Table::INSTANCE_NOTES).
-pub const OVERLOAD_NOTICE_SUFFIX: &str = "\t\toverloaded";

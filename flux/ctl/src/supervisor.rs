@@ -67,20 +67,21 @@ use tokio::sync::mpsc;
 
 pub(crate) use self::calls::make_internal;
 pub(crate) use self::capture::Secrets;
+pub(crate) use self::checks::Responses;
 pub(crate) use self::container::{Containers, SharedVolume, Words, engine_of, shared_volumes, volume_prefix};
 pub(crate) use self::control::{ask_for_handover, ignore_lost_balancers};
 pub(crate) use self::exec::exec;
 use self::family::Family;
 pub(crate) use self::family::take_over_process;
 pub(crate) use self::flags::{HELP, Run};
-pub(crate) use self::handover::{BUSY, check as check_handover};
+pub(crate) use self::handover::{Refusal as HandoverRefusal, check as check_handover};
 pub(crate) use self::host_address::{
     ADDRESS_VARIABLE, Named, host_name, is_own, is_private, local_host, missing, named,
 };
 use self::inheritance::{Inheritance, Process};
 pub(crate) use self::lock::{LOCK_HELP, Lock, lock};
 use self::readiness::Readiness;
-pub(crate) use self::readiness::{FAILED, NOT_READY};
+pub(crate) use self::readiness::UnitStatus;
 pub(crate) use self::reload::{Reload, reload};
 use self::signals::Signals;
 pub(crate) use self::variables::Variables;

@@ -36,6 +36,8 @@ pub enum Action {
     Resume(u64),
     /// Stop a drained copy although a balancer has not seen its drain. It answers `HostPlan::kept`.
     Release(u64),
+    /// Stop the command of `--before-deploy`. Its work then fails.
+    AbortCommand,
     /// The reload has ended, with this result.
     Reloaded(Result<(), String>),
     /// Stop all copies, and exit with the code of this copy or work.
@@ -62,12 +64,12 @@ pub enum Cause {
     Deploy,
     /// It is an earlier version.
     Rollback,
-    /// The registry has asked for new copies of the running version.
-    Restart,
-    /// SIGHUP or `registryctl reload` has.
+    /// SIGHUP or `registryctl reload` has asked for new copies.
     Reload,
-    /// This deploy is one of the running version, whose tag may have moved.
-    Refresh(u64),
+    /// This deploy is a restart, or one of the running version. The image's tag may have moved.
+    Renewal(u64),
+    /// The host has missed such a deploy, or runs another image than the recorded one.
+    CatchUp,
     /// A rollback asks for the image that this deploy or a later one has replaced under the same tag.
     Revert(u64),
 }
@@ -81,6 +83,8 @@ pub struct Start {
     pub release: u64,
     /// The version of that release.
     pub version: String,
+    /// The generation of a renewal that tries the copy, which its instance must name. Otherwise 0.
+    pub generation: u64,
     /// Which of the `--copies` it is, from 0. It replaces the copies that have the same number.
     pub slot: u32,
     /// How long it may take.
@@ -101,12 +105,16 @@ pub enum Role {
 }
 
 /// How a new copy is compared with an old one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
     /// What to request.
     pub checks: Checks,
     /// Whether the new copy may respond with 400 to 499.
     pub allow_status_change: bool,
+    /// Whether the balancers hold the service's requests, including those that a check causes.
+    pub is_paused: bool,
+    /// Whether a failed check counts although the responses of the old copy have been lost.
+    pub needs_baseline: bool,
 }
 
 /// Why a copy or some work has failed.

@@ -2,13 +2,13 @@
 
 use std::time::Instant;
 
+use flux_records::follow::Orders;
 use flux_records::follow::{
-    CopyReport,
-    CopyState::{Failed, Ready, Starting, Stopping},
+    CopyState::{Ready, Starting, Stopping},
     Profile,
 };
 
-use super::{Action, Cause, Comparison, HostPlan, Keeping, Load, PlannedCopy, Role, Start, Work};
+use super::{Action, Comparison, HostPlan, Keeping, PlannedCopy, Role, Start};
 
 /// A release that should run, and how its copies start.
 pub(super) struct Goal {
@@ -22,7 +22,7 @@ pub(super) struct Goal {
 
 impl HostPlan {
     pub(super) fn reconcile(&mut self, now: Instant) {
-        if self.awaits_changeover() {
+        if self.awaits_pause_for_wanted() {
             return;
         }
         self.choose_candidate();
@@ -50,42 +50,9 @@ impl HostPlan {
         }
     }
 
-    /// Finds or adds the release of the assignment's candidate.
-    fn choose_candidate(&mut self) {
-        let is_due = self.candidate.is_none() && self.rejected.is_none() && !self.is_busy();
-        let Some(version) = self.assignment.candidate.clone().filter(|_| is_due) else { return };
-        if let Some(reason) = self.objection(&version) {
-            self.rejected = Some(CopyReport::new(&version, Failed).detail(reason));
-            return;
-        }
-        let is_wanted = self.version() == version;
-        // A registry that was rolled back may repeat the deploy that has started these copies.
-        let is_repeated = |id: &u64| self.releases[id].needed_in == Some(self.assignment.deploy_id);
-        let remaining =
-            self.remaining(&version).filter(|id| self.orders.is_rollback || is_wanted || is_repeated(id));
-        let release = remaining.unwrap_or_else(|| self.release_for_deploy(&version));
-        if is_wanted {
-            self.want(release);
-        }
-        self.candidate = Some(release);
-    }
-
-    /// Returns why this host cannot try `version` in this deploy.
-    fn objection(&self, version: &str) -> Option<String> {
-        let Profile { before_deploy, stop_first, worker, .. } = *self.profile();
-        let flags =
-            [(before_deploy, "--before-deploy"), (stop_first, "--stop-first"), (worker, "--port none")];
-        if self.assignment.orders.is_none() {
-            let (_, flag) = flags.into_iter().find(|(is_given, _)| *is_given)?;
-            return Some(format!("a deploy with {flag} needs feature level 5; upgrade the registry's nodes"));
-        }
-        (stop_first && !self.orders.stops_old && self.old_copy().is_some() && self.version() != version)
-            .then(|| "it has --stop-first, but the deploy began without it; deploy again".to_owned())
-    }
-
     fn candidate_goal(&self) -> Option<Goal> {
         Some(Goal {
-            release: self.candidate?,
+            release: self.candidate.filter(|_| !self.makes_own_room())?,
             copies: self.profile().copies,
             role: Role::Replacement,
             comparison: self.comparison(),
@@ -95,8 +62,7 @@ impl HostPlan {
 
     /// Stops the copies that neither belong to the releases in `kept` nor stand in for them.
     fn stop_others(&mut self, kept: [Option<u64>; 2], stops_old: bool) {
-        let makes_room =
-            stops_old || self.profile().stop_first && self.wanted.is_some_and(|id| self.is_loaded(id));
+        let makes_room = stops_old || self.wanted_needs_room();
         let is_serving = self.serving().is_some();
         for at in 0..self.copies.len() {
             let copy = &self.copies[at];
@@ -150,45 +116,27 @@ impl HostPlan {
             can_resume: false,
             keeping: Keeping::NotAsked,
         });
-        let (version, comparison) = (self.releases[&release].version.clone(), goal.comparison.clone());
-        self.actions.push(Action::Start(Start { id, release, version, slot, role, comparison }));
-    }
-
-    /// Has a release loaded if that is due, and returns whether it is loaded.
-    pub(super) fn load(&mut self, release: u64) -> bool {
-        let deploy_id = self.assignment.deploy_id;
-        let found = self.release_mut(release);
-        found.needed_in.get_or_insert(deploy_id);
-        if found.load != Load::Due {
-            return found.load != Load::Running;
-        }
-        found.load = Load::Running;
-        let (version, work) = (found.version.clone(), Work::Load(found.cause));
-        self.actions.push(Action::Work { release, version, work });
-        false
-    }
-
-    pub(super) fn is_loaded(&self, release: u64) -> bool {
-        matches!(self.releases[&release].load, Load::Done { .. })
-    }
-
-    /// Takes the release that an earlier step of this deploy has loaded, or adds a new one.
-    pub(super) fn release_for_deploy(&mut self, version: &str) -> u64 {
-        let cause = if self.orders.is_rollback { Cause::Rollback } else { Cause::Deploy };
-        let prepared = self.prepared.take();
-        self.if_version(prepared, version).unwrap_or_else(|| self.add_release(version, cause))
-    }
-
-    /// Returns the latest release of `version` that has served, and has a copy that can serve again.
-    pub(super) fn remaining(&self, version: &str) -> Option<u64> {
-        let usable = self.copies.iter().filter(|it| !it.is_on_trial && (it.is_healthy() || it.can_resume));
-        usable.filter_map(|copy| self.if_version(Some(copy.release), version)).max()
+        let Orders { is_paused, checks_first, .. } = self.orders;
+        let comparison =
+            goal.comparison.clone().map(|it| Comparison { is_paused, needs_baseline: checks_first, ..it });
+        let version = self.releases[&release].version.clone();
+        let generation = self
+            .orders
+            .next
+            .as_ref()
+            .filter(|_| self.candidate == Some(release))
+            .map_or(0, |it| it.generation);
+        self.actions.push(Action::Start(Start { id, release, version, generation, slot, role, comparison }));
     }
 
     /// Returns the checks of the running deploy or restart.
     pub(super) fn comparison(&self) -> Option<Comparison> {
         let (checks, allow_status_change) = (self.orders.checks.clone(), self.orders.allow_status_change);
-        (!self.orders.is_rollback).then_some(Comparison { checks, allow_status_change })
+        (!self.orders.is_rollback).then_some(Comparison {
+            checks,
+            allow_status_change,
+            ..Comparison::default()
+        })
     }
 
     /// Returns whether `release` has as many ready copies as `profile` asks for.
@@ -209,6 +157,7 @@ impl HostPlan {
     }
 
     fn is_standby(&self, copy: &PlannedCopy) -> bool {
-        self.orders.standby.as_ref() == Some(&self.releases[&copy.release].version)
+        let release = &self.releases[&copy.release];
+        !release.is_superseded && self.orders.standby.as_ref() == Some(&release.version)
     }
 }

@@ -41,7 +41,15 @@ impl HostPlan {
                 can_resume: false,
                 keeping: Keeping::NotAsked,
             });
-            starts.push(Start { id, release, version, slot, role: Role::First, comparison: None });
+            starts.push(Start {
+                id,
+                release,
+                version,
+                generation: 0,
+                slot,
+                role: Role::First,
+                comparison: None,
+            });
         }
         starts
     }

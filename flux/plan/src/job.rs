@@ -3,10 +3,13 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use flux_records::follow::{Checks, Task, TaskKind, TaskReport, TaskState};
+use flux_records::follow::{Task, TaskKind, TaskReport, TaskState};
 
 use super::copies::Goal;
-use super::{Action, Cause, Comparison, Failure, HostPlan, Load, PlannedCopy, Role, Settings, Work};
+use super::{Action, Cause, Comparison, Failure, HostPlan, PlannedCopy, Role, Settings, Work};
+
+/// How long the ready copies of a reload must keep running before they replace the old ones.
+pub const RELOAD_HOLD: Duration = Duration::from_secs(5);
 
 /// How long the old copies wait for the balancers to hold the requests. They then stop anyway, after a drain.
 const PAUSE_WAIT: Duration = Duration::from_secs(20);
@@ -19,7 +22,7 @@ pub(super) struct Job {
     pub wants_pause: bool,
     /// When the current step stops waiting.
     pub deadline: Option<Instant>,
-    origin: Origin,
+    pub origin: Origin,
     /// What applies once the release is the wanted one.
     settings: Settings,
     comparison: Option<Comparison>,
@@ -27,22 +30,27 @@ pub(super) struct Job {
     steps: VecDeque<Step>,
     /// Whether the supervisor is doing the work of the current step.
     is_working: bool,
+    /// Whether it has been told to stop that work.
+    is_aborted: bool,
     /// Whether it goes ahead although balancers are lost.
     ignores_lost: bool,
     outcome: (TaskState, String),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
+pub(super) enum Origin {
     Reload,
     FirstStart,
+    /// A task of a deploy.
     Deploy,
+    /// The candidate of a restart, on a host whose copies cannot overlap.
+    Candidate,
     /// The wanted release has changed outside a deploy, and cannot run beside the copies that serve.
     Changeover,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
+pub(super) enum Step {
     Load,
     /// End the job if the wanted release serves the same image.
     CompareImage,
@@ -54,8 +62,14 @@ enum Step {
     Pause,
     /// Run the release on trial until its copies are ready.
     Try,
+    /// Keep it on trial for [`RELOAD_HOLD`].
+    Hold,
+    /// Keep it on trial until the registry promotes or withdraws it.
+    AwaitVerdict,
     /// Make it the wanted one.
     Commit,
+    /// Have the balancers hold the requests, because the wanted release must start in place of other copies.
+    PauseForWanted,
     /// Wait until the wanted release serves again.
     Restore,
     /// Wait until the copies that have lost have ended, or are kept.
@@ -63,24 +77,35 @@ enum Step {
 }
 
 impl Job {
-    fn is_at(&self, step: Step) -> bool {
+    pub fn is_at(&self, step: Step) -> bool {
         self.steps.front() == Some(&step)
+    }
+
+    /// Returns whether it may still fail.
+    pub fn is_open(&self) -> bool {
+        !matches!(self.steps.front(), Some(Step::PauseForWanted | Step::Restore | Step::Settle))
+    }
+
+    fn is_on_trial(&self) -> bool {
+        matches!(self.steps.front(), Some(Step::Try | Step::Hold | Step::AwaitVerdict))
     }
 
     fn next_step(&mut self) {
         self.steps.pop_front();
         (self.is_working, self.deadline) = (false, None);
-        self.wants_pause &= !self.is_at(Step::Settle);
+        self.wants_pause &=
+            !matches!(self.steps.front(), Some(Step::Hold | Step::AwaitVerdict | Step::Settle));
     }
 
-    /// Replaces the remaining steps. `--before-deploy` is never interrupted.
-    fn fail(&mut self, detail: &str) {
+    /// Replaces the remaining steps. It does not interrupt `--before-deploy`.
+    pub fn fail(&mut self, detail: &str) {
         self.outcome = (TaskState::Failed, detail.to_owned());
         if self.is_at(Step::BeforeDeploy) && self.is_working {
             return self.steps.truncate(1);
         }
-        self.steps = match (self.is_at(Step::Try), self.settings.profile.stop_first) {
-            (true, true) => [Step::Restore, Step::Settle].into(),
+        self.steps = match (self.is_on_trial(), self.settings.profile.stop_first) {
+            (true, true) if self.is_at(Step::Try) => [Step::Restore, Step::Settle].into(),
+            (true, true) => [Step::PauseForWanted, Step::Restore, Step::Settle].into(),
             (true, false) => [Step::Settle].into(),
             (false, _) => VecDeque::new(),
         };
@@ -89,17 +114,16 @@ impl Job {
 }
 
 impl HostPlan {
-    /// Returns whether no job is running, and no deploy that this supervisor follows.
+    /// Returns whether no job is running, and no deploy that this supervisor takes part in.
     pub fn can_reload(&self) -> bool {
-        (self.assignment.deploy_id == 0 || self.profile().fixed) && self.job.is_none()
+        self.assignment.deploy_id == 0 && self.job.is_none()
     }
 
     /// Asks for new copies of `version`, if the plan [can](HostPlan::can_reload). Returns their release.
     pub fn reload(&mut self, settings: Settings, version: &str) -> u64 {
         let release = self.add_release(version, Cause::Reload);
         // A reload has no flag that allows a change of status.
-        let comparison = (settings.profile.stop_first || settings.profile.installed)
-            .then_some(Comparison { checks: Checks::Default, allow_status_change: true });
+        let comparison = Some(Comparison { allow_status_change: true, ..Comparison::default() });
         let steps = [&[Step::Load], self.replacement_steps(&settings)].concat();
         self.begin(Origin::Reload, release, steps, settings, comparison);
         if let Some(reason) = self.job.as_ref().and_then(|job| self.objection_to(job)) {
@@ -122,13 +146,13 @@ impl HostPlan {
     fn replacement_steps(&self, settings: &Settings) -> &'static [Step] {
         match (self.is_delayed(), settings.profile.stop_first) {
             (true, _) => &[Step::Commit],
-            (false, true) => &[Step::Prepare, Step::Pause, Step::Try, Step::Commit, Step::Settle],
-            (false, false) => &[Step::Try, Step::Commit, Step::Settle],
+            (false, true) => &[Step::Prepare, Step::Pause, Step::Try, Step::Hold, Step::Commit, Step::Settle],
+            (false, false) => &[Step::Try, Step::Hold, Step::Commit, Step::Settle],
         }
     }
 
     fn begin_task(&mut self, Task { id, kind, version }: Task) {
-        let is_replacement = !matches!(kind, TaskKind::BeforeDeploy | TaskKind::Prepare);
+        let is_replacement = matches!(kind, TaskKind::Restart | TaskKind::Refresh | TaskKind::RefreshFirst);
         let is_own = version.is_empty() || is_replacement || self.profile().fixed;
         let version = if is_own { self.version().to_owned() } else { version };
         let origin = if self.assignment.deploy_id == 0 { Origin::FirstStart } else { Origin::Deploy };
@@ -151,6 +175,7 @@ impl HostPlan {
             TaskKind::BeforeDeploy if origin == Origin::FirstStart => &[Step::BeforeDeploy, Step::Commit],
             TaskKind::BeforeDeploy => &[Step::BeforeDeploy, Step::Keep],
             TaskKind::Prepare => &[Step::Prepare, Step::Keep],
+            TaskKind::Load => &[Step::Keep],
             TaskKind::Restart => &[],
             TaskKind::RefreshFirst if self.profile().before_deploy => {
                 &[Step::CompareImage, Step::BeforeDeploy]
@@ -159,12 +184,7 @@ impl HostPlan {
         });
         let release = if is_replacement {
             steps.extend(self.replacement_steps(&self.settings));
-            let cause = match (kind, self.orders.reverts) {
-                (TaskKind::Restart, _) => Cause::Restart,
-                (_, 0) => Cause::Refresh(self.assignment.deploy_id),
-                (_, deploy) => Cause::Revert(deploy),
-            };
-            self.add_release(&version, cause)
+            self.add_release(&version, self.cause_of_renewal())
         } else if origin == Origin::FirstStart {
             self.add_release(&version, Cause::Start)
         } else {
@@ -173,37 +193,7 @@ impl HostPlan {
         self.begin(origin, release, steps, self.settings.clone(), self.comparison());
     }
 
-    /// Has the requests held before copies make room for the wanted release, if no deploy or job does that. This happens
-    /// after a rollback of the registry, and on a host that has missed a deploy. Returns whether the copies must wait.
-    pub(super) fn awaits_changeover(&mut self) -> bool {
-        if let Some(job) = &self.job {
-            return job.origin == Origin::Changeover && job.is_at(Step::Pause);
-        }
-        let Some(release) = self.wanted.filter(|_| self.serving().is_none()) else { return false };
-        let deploy_id = self.assignment.deploy_id;
-        let makes_room = match self.orders.stops_old {
-            true => deploy_id == 0,
-            false => self.profile().stop_first && self.is_loaded(release),
-        };
-        // The running deploy has its own pause for its candidate.
-        let is_candidate = |copy: &PlannedCopy| {
-            copy.is_on_trial && self.releases[&copy.release].needed_in == Some(deploy_id)
-        };
-        let is_due = makes_room
-            && self.copies.iter().any(|it| it.release != release && it.is_healthy() && !is_candidate(it));
-        if is_due {
-            self.begin(
-                Origin::Changeover,
-                release,
-                vec![Step::Pause, Step::Restore],
-                self.settings.clone(),
-                None,
-            );
-        }
-        is_due
-    }
-
-    fn begin(
+    pub(super) fn begin(
         &mut self,
         origin: Origin,
         release: u64,
@@ -220,8 +210,8 @@ impl HostPlan {
             comparison,
             steps: steps.into(),
             is_working: false,
-            ignores_lost: origin == Origin::Changeover
-                || origin == Origin::Reload && std::mem::take(&mut self.ignores_lost),
+            is_aborted: false,
+            ignores_lost: origin == Origin::Reload && std::mem::take(&mut self.ignores_lost),
             outcome: (TaskState::Done, String::new()),
         });
     }
@@ -245,7 +235,7 @@ impl HostPlan {
                     self.actions.push(Action::Reloaded(Err(why)))
                 }
                 (Origin::Reload, ..) => self.actions.push(Action::Reloaded(Ok(()))),
-                (Origin::Changeover, ..) | (_, _, None) => {}
+                (Origin::Candidate | Origin::Changeover, ..) | (_, _, None) => {}
                 (_, outcome, Some(task)) => (task.state, task.detail) = outcome,
             }
             return true;
@@ -264,8 +254,7 @@ impl HostPlan {
         match step {
             Step::Load => return self.load(release),
             Step::CompareImage => {
-                let is_same = self.releases[&release].load == Load::Done { has_same_image: true };
-                if is_same {
+                if self.has_serving_image(release) {
                     job.outcome.0 = TaskState::Unchanged;
                     job.steps.retain(|step| *step != Step::BeforeDeploy && self.serving().is_none());
                 }
@@ -278,29 +267,40 @@ impl HostPlan {
                         if is_prepare { Work::Prepare(job.comparison.clone()) } else { Work::BeforeDeploy };
                     self.actions.push(Action::Work { release, version, work });
                 }
+                let is_aborted = self.task.as_ref().is_some_and(|task| task.id == self.orders.aborted_task);
+                if step == Step::BeforeDeploy && is_aborted && !std::mem::replace(&mut job.is_aborted, true) {
+                    self.actions.push(Action::AbortCommand);
+                }
                 return false;
             }
-            Step::Keep => self.prepared = Some(release),
-            Step::Pause if self.assignment.orders.is_none() || self.profile().worker => {}
-            Step::Pause => {
-                if let Some(reason) = self.objection_to(job) {
-                    job.fail(&reason);
-                    return true;
+            Step::Keep => {
+                self.prepared = Some(release);
+                if self.orders.next.as_ref().is_some_and(|it| it.generation > 0)
+                    && self.has_serving_image(release)
+                {
+                    job.outcome.0 = TaskState::Unchanged;
                 }
-                // A permission that is there before the request belongs to an earlier job.
-                job.wants_pause |= !self.orders.may_stop;
-                let is_late = now >= *job.deadline.get_or_insert(now + PAUSE_WAIT);
-                if is_late {
-                    self.note(
-                        "stopped its copies although the balancers had not confirmed the pause".to_owned(),
-                    );
-                }
-                return is_late || job.wants_pause && self.orders.may_stop;
             }
+            Step::Pause | Step::PauseForWanted
+                if self.assignment.orders.is_none() || self.profile().worker => {}
+            Step::Pause => {
+                let Some(reason) = self.objection_to(job) else { return self.await_pause(job, now) };
+                self.reject_candidate(release, &Failure::new(&reason));
+                job.fail(&reason);
+            }
+            Step::PauseForWanted if self.serving().is_some() => {}
+            // Without a copy to stop, the wanted ones start at once.
+            Step::PauseForWanted if !self.copies.iter().any(PlannedCopy::is_healthy) => {
+                job.wants_pause = true
+            }
+            Step::PauseForWanted => return self.await_pause(job, now),
             Step::Try => return self.is_ready(release, &job.settings.profile),
+            Step::Hold => return now >= *job.deadline.get_or_insert(now + RELOAD_HOLD),
+            Step::AwaitVerdict => return false,
             Step::Commit if job.origin == Origin::FirstStart && !self.is_delayed() => {}
             Step::Commit => {
                 self.settings = job.settings.clone();
+                self.supersede_others(release);
                 self.want(release);
             }
             Step::Restore => {
@@ -315,9 +315,20 @@ impl HostPlan {
         true
     }
 
+    /// Asks for the requests to be held, and returns whether the copies may stop.
+    fn await_pause(&mut self, job: &mut Job, now: Instant) -> bool {
+        // A permission that is there before the request belongs to an earlier step.
+        job.wants_pause |= !self.orders.may_stop;
+        let is_late = now >= *job.deadline.get_or_insert(now + PAUSE_WAIT);
+        if is_late {
+            self.note("stopped its copies although the balancers had not confirmed the pause".to_owned());
+        }
+        is_late || job.wants_pause && self.orders.may_stop
+    }
+
     pub(super) fn replacement_goal(&self) -> Option<Goal> {
         let job = self.job.as_ref()?;
-        let is_tried = job.is_at(Step::Try) || job.is_at(Step::Commit) && job.steps.contains(&Step::Settle);
+        let is_tried = job.is_on_trial() || job.is_at(Step::Commit) && job.steps.contains(&Step::Settle);
         is_tried.then(|| Goal {
             release: job.release,
             copies: job.settings.profile.copies,
@@ -335,15 +346,14 @@ impl HostPlan {
 
     /// Ends the job if `release` is its own.
     pub(super) fn fail_job(&mut self, release: u64, failure: Failure, now: Instant) {
-        let is_open = |job: &&mut Job| !job.is_at(Step::Restore) && !job.is_at(Step::Settle);
-        let Some(job) = self.job.as_mut().filter(|job| job.release == release).filter(is_open) else {
+        let Some(job) = self.job.as_mut().filter(|job| job.release == release && job.is_open()) else {
             return;
         };
         job.is_working = false;
         job.fail(&failure.detail);
         let origin = job.origin;
         match origin {
-            Origin::Reload | Origin::Changeover => {}
+            Origin::Reload | Origin::Candidate | Origin::Changeover => {}
             // Another host has run the command meanwhile.
             Origin::FirstStart if !self.is_delayed() => {}
             Origin::Deploy => self.output = failure.output,
@@ -370,6 +380,15 @@ impl HostPlan {
     /// Returns whether a job is about to replace the wanted copies.
     pub(super) fn is_replacing(&self) -> bool {
         self.job.as_ref().is_some_and(|job| job.steps.contains(&Step::Try))
+    }
+
+    /// Returns whether the ready copies of a job are about to replace the wanted ones.
+    pub(super) fn is_holding(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.is_at(Step::Hold))
+    }
+
+    pub(super) fn is_reloading(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.origin == Origin::Reload)
     }
 
     /// Returns whether a candidate must wait for a job.

@@ -2,8 +2,10 @@
 //!
 //! A *release* is a version together with the flags, variables and image that were loaded for it. One rule covers a crash,
 //! a deploy, a rollback, a restart, a reload and a host that returns: run the wanted release, run a new one on trial beside
-//! it, and stop every other copy once the wanted ones are ready. `copies` applies that rule. `job` takes a reload or a task
-//! from the registry through its steps. `kept` decides which replaced copies keep running for a lost balancer.
+//! it, and stop every other copy once the wanted ones are ready. `copies` applies that rule, and `releases` decides which
+//! release is wanted and which is the registry's candidate. `job` takes a reload or a task from the registry through its
+//! steps, and `room` has the requests held while copies that cannot overlap change places. `kept` decides which replaced
+//! copies keep running for a lost balancer.
 //!
 //! After each input, and at [`HostPlan::wake_at`], carry out [`HostPlan::actions`] and then send [`HostPlan::report`].
 
@@ -12,13 +14,17 @@ mod copies;
 mod handover;
 mod job;
 mod kept;
+mod releases;
+mod room;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 pub use self::action::{Action, Cause, Comparison, Failure, Role, Settings, Start, Work};
+use flux_records::PinnedImage;
+use flux_records::follow::RESTARTS_PERIOD;
 use flux_records::follow::{
     Assignment, CopyReport,
     CopyState::{self, Failed, Kept, Ready, Starting, Stopping},
@@ -26,8 +32,10 @@ use flux_records::follow::{
 };
 
 use self::job::Job;
+pub use self::job::RELOAD_HOLD;
 pub use self::kept::KEPT_MAX;
 use self::kept::Keeping;
+use self::releases::{Load, Release};
 
 /// The first and the longest pause before a wanted copy is started again. It doubles with each failure, and starts anew
 /// after a copy has been healthy for the longest.
@@ -43,6 +51,8 @@ pub struct HostPlan {
     releases: BTreeMap<u64, Release>,
     /// The release that should serve. `None` until a version is known.
     wanted: Option<u64>,
+    /// The recorded generation. `None` until the registry has named one.
+    generation: Option<u64>,
     /// The release of the assignment's candidate.
     candidate: Option<u64>,
     /// The release that a task of this deploy has loaded for the candidate.
@@ -52,6 +62,8 @@ pub struct HostPlan {
     copies: Vec<PlannedCopy>,
     /// The failures of the wanted release, by slot.
     setbacks: BTreeMap<u32, Setback>,
+    /// When wanted copies that had been healthy have exited, oldest first.
+    crashes: VecDeque<Instant>,
     job: Option<Job>,
     task: Option<TaskReport>,
     /// When the failed `--before-deploy` of the first start may be asked for again.
@@ -66,23 +78,6 @@ pub struct HostPlan {
     exit: Option<u64>,
     actions: Vec<Action>,
     last_id: u64,
-}
-
-struct Release {
-    version: String,
-    cause: Cause,
-    load: Load,
-    /// Whether a copy has been healthy. Until then only one is started, and each attempt loads the release again.
-    has_run: bool,
-    /// The deploy during which it was first needed. `None` until then.
-    needed_in: Option<u64>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Load {
-    Due,
-    Running,
-    Done { has_same_image: bool },
 }
 
 struct PlannedCopy {
@@ -136,40 +131,26 @@ impl HostPlan {
         if assignment.revision < old.revision && self.orders.task.is_none() {
             self.task.take_if(|task| task.state != TaskState::Running);
         }
-        // Only the end of its deploy clears the failure of a candidate, so there is none outside a deploy.
-        if self.profile().fixed || assignment.deploy_id == 0 {
-            self.assignment.candidate = None;
+        if assignment.orders.is_some() {
+            self.follow_generation();
         }
         if !self.profile().fixed && !["", self.version()].contains(&assignment.version.as_str()) {
             self.change_version(&assignment.version);
         }
+        self.assignment.candidate = match assignment.deploy_id {
+            // Only the end of its deploy clears the failure of a candidate, so there is none outside a deploy.
+            0 => None,
+            _ if self.orders.renews => self.wanted.map(|_| self.version().to_owned()),
+            _ => assignment.candidate.clone().filter(|_| !self.profile().fixed),
+        };
         if old.deploy_id != assignment.deploy_id {
             self.abandon_task();
-            (self.candidate, self.prepared, self.rejected) = (None, None, None);
+            (self.prepared, self.rejected) = (None, None);
             (self.notes, self.output) = Default::default();
-        } else if old.candidate != assignment.candidate {
-            self.candidate = None;
         }
-    }
-
-    fn change_version(&mut self, version: &str) {
-        self.abandon_replacement("the service's version has changed");
-        self.rejected.take_if(|rejected| rejected.version == version);
-        let cause = match (self.has_started, self.orders.is_rollback) {
-            (false, _) => Cause::Start,
-            (true, true) => Cause::Rollback,
-            (true, false) => Cause::Deploy,
-        };
-        let known = self.if_version(self.candidate, version).or_else(|| self.remaining(version));
-        let release = known.unwrap_or_else(|| self.add_release(version, cause));
-        self.want(release);
-    }
-
-    fn want(&mut self, release: u64) {
-        self.wanted = Some(release);
-        self.setbacks.clear();
-        for copy in self.copies.iter_mut().filter(|copy| copy.release == release) {
-            (copy.is_on_trial, copy.is_exclusive, self.has_started) = (false, false, true);
+        if old.deploy_id != assignment.deploy_id || old.candidate != self.assignment.candidate {
+            self.candidate = None;
+            self.end_exclusive_trial();
         }
     }
 
@@ -178,6 +159,8 @@ impl HostPlan {
         if let Some(id) = self.exit {
             return vec![Action::Exit(id)];
         }
+        while self.crashes.pop_front_if(|at| now >= *at + RESTARTS_PERIOD).is_some() {}
+        self.follow_image();
         loop {
             self.reconcile(now);
             if !self.advance_job(now) {
@@ -204,6 +187,13 @@ impl HostPlan {
                 (found.load, found.cause) = (Load::Done { has_same_image }, Cause::Start);
             }
             _ => self.finish_work(release),
+        }
+    }
+
+    /// Notes the image that a release has been loaded with.
+    pub fn set_image(&mut self, release: u64, image: Option<PinnedImage>) {
+        if let Some(found) = self.releases.get_mut(&release) {
+            found.image = image;
         }
     }
 
@@ -251,17 +241,23 @@ impl HostPlan {
         if !found.has_run {
             found.load = Load::Due;
         }
-        if self.candidate == Some(release) && self.rejected.is_none() {
-            self.rejected = Some(CopyReport::new(&found.version, Failed).detail(&failure.detail));
-            self.output.clone_from(&failure.output);
-        }
+        self.reject_candidate(release, &failure);
         if self.wanted == Some(release) {
             if healthy_since.is_some_and(|since| now >= since + RETRY_PAUSES.1) {
                 self.setbacks.remove(&slot);
             }
+            self.crashes.extend(healthy_since.map(|_| now));
             self.set_back(id, slot, failure, now);
         } else {
             self.fail_job(release, failure, now);
+        }
+    }
+
+    /// Keeps the first failure of the candidate for the registry, if `release` is the candidate.
+    fn reject_candidate(&mut self, release: u64, failure: &Failure) {
+        if self.candidate == Some(release) && self.rejected.is_none() {
+            self.rejected = Some(self.releases[&release].report(Failed, &failure.detail));
+            self.output.clone_from(&failure.output);
         }
     }
 
@@ -270,7 +266,7 @@ impl HostPlan {
         // An exit would also end a new copy, and a rollback needs the old version.
         let is_needed = self.assignment.deploy_id != 0 || self.is_replacing() || self.has_fallback();
         let retries = self.settings.restarts && (self.was_ready || !failure.is_mistake);
-        if !retries && (self.profile().fixed || !is_needed) {
+        if !retries && !self.is_holding() && (self.profile().fixed || !is_needed) {
             self.exit.get_or_insert(id);
         }
         let pause = self.setbacks.get(&slot).map_or(RETRY_PAUSES.0, |it| RETRY_PAUSES.1.min(it.pause * 2));
@@ -292,9 +288,7 @@ impl HostPlan {
 
     /// Returns what the registry must know.
     pub fn report(&self) -> Report {
-        let entry = |release, state, detail: &str| {
-            CopyReport::new(&self.releases[&release].version, state).detail(detail)
-        };
+        let entry = |release, state, detail: &str| self.releases[&release].report(state, detail);
         let describe = |copy: &PlannedCopy| match copy.kept_for() {
             Some(balancers) => entry(copy.release, Kept, balancers),
             None => entry(copy.release, copy.state, &copy.detail),
@@ -314,6 +308,7 @@ impl HostPlan {
             let starting = self.copies.iter().find(|copy| copy.is_on_trial && copy.state == Starting);
             task.detail = starting.map(|copy| copy.detail.clone()).unwrap_or_default();
         }
+        let image = |release: Option<u64>| self.releases[&release?].image.clone();
         Report {
             copies,
             has_started: self.has_started,
@@ -322,7 +317,16 @@ impl HostPlan {
             notes: self.notes.clone(),
             output: self.output.clone(),
             can_keep: true,
+            can_renew: true,
+            image: image(self.wanted),
+            next_image: image(self.candidate.or(self.prepared)),
+            restarts: self.restarts(),
         }
+    }
+
+    /// Returns how often a wanted copy has exited in the last [`RESTARTS_PERIOD`].
+    pub fn restarts(&self) -> u32 {
+        self.crashes.len() as u32
     }
 
     /// Returns the profile, which a reload changes once its copies are ready.
@@ -364,22 +368,6 @@ impl HostPlan {
     /// Returns whether a release is still needed. Otherwise it can be forgotten, and its work cancelled.
     pub fn uses(&self, release: u64) -> bool {
         self.releases.contains_key(&release)
-    }
-
-    fn add_release(&mut self, version: &str, cause: Cause) -> u64 {
-        self.last_id += 1;
-        let version = version.to_owned();
-        let release = Release { version, cause, load: Load::Due, has_run: false, needed_in: None };
-        self.releases.insert(self.last_id, release);
-        self.last_id
-    }
-
-    fn release_mut(&mut self, id: u64) -> &mut Release {
-        self.releases.get_mut(&id).expect("a release is kept while anything names it")
-    }
-
-    fn if_version(&self, release: Option<u64>, version: &str) -> Option<u64> {
-        release.filter(|id| self.releases[id].version == version)
     }
 
     fn starting(&mut self, id: u64) -> Option<&mut PlannedCopy> {

@@ -1,6 +1,8 @@
 mod kept;
 mod random;
+mod renewals;
 
+use flux_records::ReleaseId;
 use flux_records::follow::{Task, TaskKind};
 
 use super::*;
@@ -88,6 +90,7 @@ impl Host {
                     Action::Resume(id) => format!("resume {}", number(id)),
                     Action::Release(id) => format!("release {}", number(id)),
                     Action::Reloaded(result) => result.map_or("not reloaded", |()| "reloaded").to_owned(),
+                    Action::AbortCommand => "abort".to_owned(),
                     Action::Exit(_) => "exit".to_owned(),
                 });
             }
@@ -247,7 +250,10 @@ fn one_copy_starts_first_and_the_old_ones_stop_when_all_are_ready() {
     let mut host = Host::serving(|_| {});
     host.plan.reload(settings(|it| it.profile.copies = 3), "v1");
     assert_eq!([host.act(), host.ready(2)], ["start 2 v1", "start 3 v1, start 4 v1"]);
-    assert_eq!([host.ready(3), host.ready(4), host.end(1)], ["", "stop 1", "reloaded"]);
+    assert_eq!(
+        [host.ready(3), host.ready(4), host.wait(RELOAD_HOLD), host.end(1)],
+        ["", "", "stop 1", "reloaded"]
+    );
 }
 
 #[test]

@@ -30,8 +30,8 @@ mod verdicts;
 
 pub(crate) use diagnosed::unfounded_problems;
 pub(crate) use settled::{differences, may_be_drained, may_be_paused};
+pub use verdicts::Excuse;
 use verdicts::Verdicts;
-pub use verdicts::{Excuse, Expected};
 
 /// The counts of a site test.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -44,21 +44,16 @@ pub struct Tally {
     pub requests: u64,
     /// The failed requests that do not violate Served.
     pub excused: BTreeMap<Excuse, u64>,
-    /// How often each known fault of the product was seen.
-    pub expected: BTreeMap<Expected, u64>,
     /// The seed, the site, and one line for each command and fault.
     pub story: Vec<String>,
 }
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { commands, succeeded, requests, excused, expected, .. } = self;
+        let Self { commands, succeeded, requests, excused, .. } = self;
         write!(f, "{commands} commands ({succeeded} succeeded), {requests} requests")?;
         if !excused.is_empty() {
             write!(f, ", excused: {excused:?}")?;
-        }
-        if !expected.is_empty() {
-            write!(f, ", expected failures: {expected:?}")?;
         }
         Ok(())
     }
@@ -66,7 +61,7 @@ impl fmt::Display for Tally {
 
 /// The history of such a run contains only faults.
 pub(crate) fn analyze(history: &History, log: &SiteLog) -> Report {
-    let Verdicts { findings, excused, expected, .. } = check(log);
+    let Verdicts { findings, excused } = check(log);
     let mut gates = coverage::missed(history, &[], 0, &CheckedCounts::default());
     gates.extend(missed(log));
     let tally = Tally {
@@ -74,14 +69,13 @@ pub(crate) fn analyze(history: &History, log: &SiteLog) -> Report {
         succeeded: log.commands.iter().filter(|command| command.has_succeeded()).count() as u64,
         requests: log.requests.len() as u64,
         excused,
-        expected,
         story: story(history.header.seed, log),
     };
     Report { site: Some(tally), ..Report::of_faults(history, findings, gates) }
 }
 
 fn check(log: &SiteLog) -> Verdicts {
-    let mut verdicts = Verdicts::new(log.is_strict);
+    let mut verdicts = Verdicts::default();
     let harmed = served::check(log, &mut verdicts);
     settings::check(log, &mut verdicts);
     releases::check(log, &mut verdicts);

@@ -56,8 +56,6 @@ pub struct Settings {
     pub time_limit: Duration,
     /// The `cluster` executable that is tested.
     pub exe: PathBuf,
-    /// Whether the expected failures count as violations.
-    pub is_strict: bool,
     /// An empty or new directory for everything that the run writes.
     pub dir: PathBuf,
     /// The commit of the test itself, for the header.
@@ -81,7 +79,7 @@ async fn run_on(settings: &Settings, plan: &Plan, network: &Network) -> anyhow::
     let history = dir.join(HISTORY);
     anyhow::ensure!(!history.exists(), "{} exists already; choose another directory", history.display());
     let recorder = Recorder::begin(&dir, &header(settings, plan))?;
-    let empty = SiteLog { layout: plan.layout.clone(), is_strict: settings.is_strict, ..SiteLog::default() };
+    let empty = SiteLog { layout: plan.layout.clone(), ..SiteLog::default() };
     let log = Log::new(recorder, empty);
     let stall_detector = StallDetector::begin(&dir, &log.recorder)?;
     let site = Site::new(&dir, &settings.exe, plan, network, log.clone()).await?;

@@ -1,13 +1,17 @@
 //! What the registry and a supervisor tell each other. The registry sends labels and paths, never commands.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
-use crate::{LostBalancers, level_5};
+use crate::{LostBalancers, PinnedImage, ReleaseId, level_5};
 
 /// The maximum number of entries in [`Report::copies`], and of [`Report::notes`].
 pub const ENTRIES_MAX: usize = 8;
 /// The maximum length of a detail, a note and a check's path.
 pub const TEXT_BYTES_MAX: usize = 256;
+/// The period that [`Report::restarts`] covers.
+pub const RESTARTS_PERIOD: Duration = Duration::from_mins(10);
 /// The limits of [`Report::output`].
 const OUTPUT_LINES_MAX: usize = 20;
 const OUTPUT_BYTES_MAX: usize = 8 << 10;
@@ -43,7 +47,7 @@ pub struct Orders {
     pub may_stop: bool,
     /// The candidate is an earlier version. Its remaining copies serve again, and it is neither pulled nor checked.
     pub is_rollback: bool,
-    /// If not 0, a refresh pulls nothing. It returns to the image that this deploy or a later one has replaced.
+    /// If not 0, a renewal pulls no tag. It returns to the image that this deploy or a later one has replaced.
     pub reverts: u64,
     /// A version whose ready copies keep running. None is started.
     pub standby: Option<String>,
@@ -51,10 +55,22 @@ pub struct Orders {
     pub checks: Checks,
     /// Whether a check may get a status from 400 to 499.
     pub allow_status_change: bool,
-    /// A replaced copy keeps running until every balancer has seen its drain. Needs feature level 8, like the field below.
+    /// A replaced copy keeps running until every balancer has seen its drain. Needs feature level 8, like the fields below.
     pub keeps_copies: bool,
     /// The lost balancers, unless the running deploy ignores them.
     pub lost: Option<LostBalancers>,
+    /// The release that goes with the recorded version. A follower whose copies are of an earlier one replaces them.
+    pub recorded: ReleaseId,
+    /// The release of the running deploy. Its generation is 0 unless that is a renewal.
+    pub next: Option<ReleaseId>,
+    /// The candidate is `next`, with the version that the supervisor already runs.
+    pub renews: bool,
+    /// Whether the balancers hold the service's requests for the deploy or for a supervisor.
+    pub is_paused: bool,
+    /// No other host has checked the candidate. A failed check counts, even if the old copy's responses have been lost.
+    pub checks_first: bool,
+    /// The task whose `--before-deploy` must be stopped, or 0.
+    pub aborted_task: u64,
 }
 
 /// The requests by which a host compares a new copy with an old one.
@@ -119,12 +135,14 @@ pub enum TaskKind {
     BeforeDeploy,
     /// Pull the image and take the checks' baseline, because the old copies are about to stop.
     Prepare,
-    /// Replace all copies.
+    /// Replace all copies as a reload does. This and the next two are for clusters with a node or a host of 0.1.3 or earlier.
     Restart,
     /// Pull the image, and replace all copies if its tag has moved.
     Refresh,
     /// The same, and run `--before-deploy` in a new image first.
     RefreshFirst,
+    /// Pull the image, to learn whether its tag has moved. Needs feature level 8.
+    Load,
 }
 
 /// How a supervisor runs its service.
@@ -167,14 +185,23 @@ pub struct Report {
     pub output: String,
     /// Whether it obeys [`Orders::keeps_copies`].
     pub can_keep: bool,
+    /// Whether it obeys [`Orders::recorded`] and the fields after that.
+    pub can_renew: bool,
+    /// The image of the release that should serve.
+    pub image: Option<PinnedImage>,
+    /// The image that it has loaded for the running deploy.
+    pub next_image: Option<PinnedImage>,
+    /// How often a copy that had been healthy has exited in the last [`RESTARTS_PERIOD`].
+    pub restarts: u32,
 }
 
 impl Report {
-    /// Merges the copies that have the same version and state, and applies the limits.
+    /// Merges the copies that have the same release and state, and applies the limits.
     pub fn bounded(mut self) -> Report {
         let mut merged = Vec::<CopyReport>::new();
         for copy in self.copies {
-            match merged.iter_mut().find(|it| it.version == copy.version && it.state == copy.state) {
+            let key = (&copy.version, copy.generation, copy.state);
+            match merged.iter_mut().find(|it| (&it.version, it.generation, it.state) == key) {
                 Some(first) => {
                     first.others = first.others.saturating_add(copy.count());
                     if first.detail.is_empty() {
@@ -220,7 +247,7 @@ pub enum TaskState {
     Running,
     /// It has succeeded.
     Done,
-    /// The image's tag has not moved, so nothing was replaced.
+    /// It has succeeded, and the image is the one that already serves.
     Unchanged,
     /// It has failed.
     Failed,
@@ -256,12 +283,15 @@ pub struct CopyReport {
     /// The number of further copies with this version and state.
     #[serde(default, with = "level_5")]
     pub others: u32,
+    /// The generation of its release, or 0.
+    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    pub generation: u64,
 }
 
 impl CopyReport {
     /// Creates a report without a detail.
     pub fn new(version: &str, state: CopyState) -> CopyReport {
-        CopyReport { version: version.to_owned(), state, detail: String::new(), others: 0 }
+        CopyReport { version: version.to_owned(), state, detail: String::new(), others: 0, generation: 0 }
     }
 
     /// Sets the detail, of which the first 256 bytes are sent.

@@ -18,3 +18,8 @@ where
 {
     if from.is_human_readable() { T::deserialize(from) } else { Ok(T::default()) }
 }
+
+/// For `skip_serializing_if`. A row that does not use a later field then has the bytes that it had before that existed.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

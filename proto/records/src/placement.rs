@@ -59,4 +59,10 @@ pub struct Placement {
     /// Describes the replaced copies that it keeps running for lost balancers, or is empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub kept: String,
+    /// How often its copies have exited and been started again in the last ten minutes.
+    #[serde(default)]
+    pub restarts: u32,
+    /// Whether it still runs the `--before-deploy` of a deploy that was rolled back, which keeps the next from starting.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocks_deploys: bool,
 }

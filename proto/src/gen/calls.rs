@@ -220,6 +220,17 @@ pub static CATALOG_LIST_INSTANCES: Call = Call {
     compresses: true,
 };
 
+/// `DeployCommands.AbortCommand`.
+pub static DEPLOY_COMMANDS_ABORT_COMMAND: Call = Call {
+    grpc: Some("/registry.v1.DeployCommands/AbortCommand"),
+    rest: &[Route { method: "POST", path: "/v1/services/{service}/abort-command" }],
+    label: Some("abort_command"),
+    is_legacy: false,
+    grant: Grant::Deploy,
+    limit: Limit::None,
+    compresses: false,
+};
+
 /// `Deploys.Acknowledge`.
 pub static DEPLOYS_ACKNOWLEDGE: Call = Call {
     grpc: Some("/registry.v1.Deploys/Acknowledge"),
@@ -1144,6 +1155,7 @@ pub static ALL: &[&Call] = &[
     &BACKUPS_REPORT_BACKUP,
     &CATALOG_INSTANCE_HISTORY,
     &CATALOG_LIST_INSTANCES,
+    &DEPLOY_COMMANDS_ABORT_COMMAND,
     &DEPLOYS_ACKNOWLEDGE,
     &DEPLOYS_DRAIN,
     &DEPLOYS_GET_SERVICE_SETTINGS,
@@ -1236,6 +1248,7 @@ pub static SERVICES: &[&str] = &[
     "registry.v1.Auth",
     "registry.v1.Backups",
     "registry.v1.Catalog",
+    "registry.v1.DeployCommands",
     "registry.v1.Deploys",
     "registry.v1.Hosts",
     "registry.v1.Keys",

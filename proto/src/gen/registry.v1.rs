@@ -12352,6 +12352,31 @@ pub mod settings_server {
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AbortCommandRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The command's task, or 0 for the command that is running.
+    #[prost(uint64, tag = "2")]
+    pub task: u64,
+    #[prost(string, tag = "3")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub why: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AbortCommandResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The task of the command if that is still running, or 0.
+    #[prost(uint64, tag = "2")]
+    pub task: u64,
+    /// The host that runs it.
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartDeployRequest {
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
@@ -12578,7 +12603,7 @@ pub struct Deploy {
     pub standby_ms: u32,
     #[prost(bool, tag = "30")]
     pub stop_first: bool,
-    /// Whether it replaces the copies host by host, and keeps the version. ROLLED_BACK then means that it stopped early.
+    /// Whether it replaces the copies and keeps the version, as a restart and the deploy of a moved tag do.
     #[prost(bool, tag = "31")]
     pub restart: bool,
     /// Whether it deployed the running version, and found nothing to replace.
@@ -12790,6 +12815,17 @@ pub struct FollowRequest {
     /// Whether it can keep a replaced copy running for a lost balancer.
     #[prost(bool, tag = "17")]
     pub can_keep: bool,
+    /// Whether it obeys `FollowerOrders.recorded` and the fields after that.
+    #[prost(bool, tag = "18")]
+    pub can_renew: bool,
+    /// The image that should serve, and the one that it has loaded for the running deploy, as in `FollowerRelease`.
+    #[prost(string, tag = "19")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(string, tag = "20")]
+    pub next_image: ::prost::alloc::string::String,
+    /// How often a copy that had been healthy has exited in the last ten minutes.
+    #[prost(uint32, tag = "21")]
+    pub restarts: u32,
 }
 /// How a follower runs its service.
 #[non_exhaustive]
@@ -12851,7 +12887,7 @@ pub mod follower_task_report {
         Unspecified = 0,
         Running = 1,
         Done = 2,
-        /// The image's tag has not moved, so nothing was replaced.
+        /// It has succeeded, and the image is the one that already serves.
         Unchanged = 3,
         Failed = 4,
     }
@@ -12896,6 +12932,9 @@ pub struct FollowerCopy {
     /// The number of further copies with this version and state.
     #[prost(uint32, tag = "4")]
     pub others: u32,
+    /// The generation of its release, or 0.
+    #[prost(uint64, tag = "5")]
+    pub generation: u64,
 }
 /// Nested message and enum types in `FollowerCopy`.
 pub mod follower_copy {
@@ -13001,7 +13040,7 @@ pub struct FollowerOrders {
     pub no_checks: bool,
     #[prost(bool, tag = "9")]
     pub allow_status_change: bool,
-    /// If not 0, a refresh pulls nothing. It returns to the image that this deploy or a later one has replaced.
+    /// If not 0, no tag is pulled. It returns to the image that this deploy or a later one has replaced.
     #[prost(uint64, tag = "10")]
     pub reverts: u64,
     /// A replaced copy keeps running until every balancer has seen its drain. Set from feature level 8 on.
@@ -13013,6 +13052,37 @@ pub struct FollowerOrders {
     /// Whether the service has no other balancer.
     #[prost(bool, tag = "13")]
     pub all_balancers_lost: bool,
+    /// The release that goes with the recorded version. A follower whose copies are of an earlier one replaces them. Set from
+    /// feature level 8 on, like the fields below.
+    #[prost(message, optional, tag = "14")]
+    pub recorded: ::core::option::Option<FollowerRelease>,
+    /// The release of the running deploy. Its generation is 0 unless the deploy keeps the version.
+    #[prost(message, optional, tag = "15")]
+    pub next: ::core::option::Option<FollowerRelease>,
+    /// The candidate is `next`, with the version that the follower already runs. Its instances have the generation in their
+    /// metadata, under `flux-generation`.
+    #[prost(bool, tag = "16")]
+    pub renews: bool,
+    /// Whether the balancers hold the service's requests for the deploy or for a follower.
+    #[prost(bool, tag = "17")]
+    pub is_paused: bool,
+    /// No other host has checked the candidate. A failed check counts, even if the old copy's responses have been lost.
+    #[prost(bool, tag = "18")]
+    pub checks_first: bool,
+    /// The task whose command must be stopped, or 0.
+    #[prost(uint64, tag = "19")]
+    pub aborted_task: u64,
+}
+/// Tells apart the releases that have one version.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowerRelease {
+    /// Increases with each restart, and with each deploy of a moved tag.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// NAME@sha256:DIGEST, if a host has pulled the image from an image registry. Otherwise empty.
+    #[prost(string, tag = "2")]
+    pub image: ::prost::alloc::string::String,
 }
 /// Work that a follower does once.
 #[non_exhaustive]
@@ -13047,12 +13117,14 @@ pub mod follower_task {
         BeforeDeploy = 1,
         /// Pull the image and take the checks' baseline, because the old copies are about to stop.
         Prepare = 2,
-        /// Replace all copies.
+        /// Replace all copies. This and the next two are for clusters with a node or a follower of 0.1.3 or earlier.
         Restart = 3,
         /// Pull the image, and replace all copies if its tag has moved.
         Refresh = 4,
         /// The same, and do BEFORE_DEPLOY in a new image first.
         RefreshFirst = 5,
+        /// Pull the image, to learn whether its tag has moved. Only for a follower with `can_renew`.
+        Load = 6,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -13067,6 +13139,7 @@ pub mod follower_task {
                 Self::Restart => "RESTART",
                 Self::Refresh => "REFRESH",
                 Self::RefreshFirst => "REFRESH_FIRST",
+                Self::Load => "LOAD",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -13078,6 +13151,7 @@ pub mod follower_task {
                 "RESTART" => Some(Self::Restart),
                 "REFRESH" => Some(Self::Refresh),
                 "REFRESH_FIRST" => Some(Self::RefreshFirst),
+                "LOAD" => Some(Self::Load),
                 _ => None,
             }
         }
@@ -13187,7 +13261,7 @@ pub mod rollouts_client {
             self
         }
         /// Starts a deploy and returns at once. If one to this version is running, nothing changes. If the service already runs
-        /// this version, only the containers whose tag has moved are replaced.
+        /// this version, its copies are replaced only if the image's tag has moved.
         pub async fn start_deploy(
             &mut self,
             request: impl tonic::IntoRequest<super::StartDeployRequest>,
@@ -13319,7 +13393,7 @@ pub mod rollouts_server {
     #[async_trait]
     pub trait Rollouts: std::marker::Send + std::marker::Sync + 'static {
         /// Starts a deploy and returns at once. If one to this version is running, nothing changes. If the service already runs
-        /// this version, only the containers whose tag has moved are replaced.
+        /// this version, its copies are replaced only if the image's tag has moved.
         async fn start_deploy(
             &self,
             request: tonic::Request<super::StartDeployRequest>,
@@ -13700,6 +13774,315 @@ pub mod rollouts_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Generated client implementations.
+pub mod deploy_commands_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Controls the commands that followers run before a deploy. Until the cluster is at feature level 8, calls fail with
+    /// FAILED_PRECONDITION, reason UNSUPPORTED.
+    #[derive(Debug, Clone)]
+    pub struct DeployCommandsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl DeployCommandsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> DeployCommandsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DeployCommandsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DeployCommandsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Has a running `--before-deploy` stopped, and rolls its deploy back. It returns at once. Repeat the call with the task of
+        /// the response, until the response has none.
+        pub async fn abort_command(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AbortCommandRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AbortCommandResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.DeployCommands/AbortCommand",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.DeployCommands", "AbortCommand"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod deploy_commands_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with DeployCommandsServer.
+    #[async_trait]
+    pub trait DeployCommands: std::marker::Send + std::marker::Sync + 'static {
+        /// Has a running `--before-deploy` stopped, and rolls its deploy back. It returns at once. Repeat the call with the task of
+        /// the response, until the response has none.
+        async fn abort_command(
+            &self,
+            request: tonic::Request<super::AbortCommandRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AbortCommandResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Controls the commands that followers run before a deploy. Until the cluster is at feature level 8, calls fail with
+    /// FAILED_PRECONDITION, reason UNSUPPORTED.
+    #[derive(Debug)]
+    pub struct DeployCommandsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> DeployCommandsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for DeployCommandsServer<T>
+    where
+        T: DeployCommands,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/registry.v1.DeployCommands/AbortCommand" => {
+                    #[allow(non_camel_case_types)]
+                    struct AbortCommandSvc<T: DeployCommands>(pub Arc<T>);
+                    impl<
+                        T: DeployCommands,
+                    > tonic::server::UnaryService<super::AbortCommandRequest>
+                    for AbortCommandSvc<T> {
+                        type Response = super::AbortCommandResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AbortCommandRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DeployCommands>::abort_command(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AbortCommandSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for DeployCommandsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "registry.v1.DeployCommands";
+    impl<T> tonic::server::NamedService for DeployCommandsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPlacementsRequest {
@@ -13756,6 +14139,12 @@ pub struct Placement {
     /// Describes the replaced copies that it keeps running for lost balancers, or is empty.
     #[prost(string, tag = "10")]
     pub kept: ::prost::alloc::string::String,
+    /// How often its copies have exited and been started again in the last ten minutes.
+    #[prost(uint32, tag = "11")]
+    pub restarts: u32,
+    /// Whether it still runs the command of a deploy that was rolled back, which keeps the next deploy from starting.
+    #[prost(bool, tag = "12")]
+    pub blocks_deploys: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13778,7 +14167,7 @@ pub struct RemovePlacementResponse {
     #[prost(bool, tag = "2")]
     pub found: bool,
 }
-/// The fields are those of `StartDeployRequest`. The timeout applies to each host.
+/// The fields are those of `StartDeployRequest`.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestartServiceRequest {
@@ -13802,6 +14191,9 @@ pub struct RestartServiceRequest {
     pub why: ::prost::alloc::string::String,
     #[prost(bool, tag = "10")]
     pub ignore_lost_balancers: bool,
+    /// How long the new copies must run on the first host, and again on all hosts. The default is 10 s.
+    #[prost(uint32, optional, tag = "11")]
+    pub hold_ms: ::core::option::Option<u32>,
 }
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13974,7 +14366,7 @@ pub mod placements_client {
                 .insert(GrpcMethod::new("registry.v1.Placements", "RemovePlacement"));
             self.inner.unary(req, path, codec).await
         }
-        /// Starts to replace a service's copies host by host, and returns at once. The restart is listed as a deploy.
+        /// Starts to replace a service's copies, first on one host, and returns at once. The restart is listed as a deploy.
         pub async fn restart_service(
             &mut self,
             request: impl tonic::IntoRequest<super::RestartServiceRequest>,
@@ -14053,7 +14445,7 @@ pub mod placements_server {
             tonic::Response<super::RemovePlacementResponse>,
             tonic::Status,
         >;
-        /// Starts to replace a service's copies host by host, and returns at once. The restart is listed as a deploy.
+        /// Starts to replace a service's copies, first on one host, and returns at once. The restart is listed as a deploy.
         async fn restart_service(
             &self,
             request: tonic::Request<super::RestartServiceRequest>,

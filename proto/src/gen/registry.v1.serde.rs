@@ -1,3 +1,286 @@
+impl serde::Serialize for AbortCommandRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.service.is_empty() {
+            len += 1;
+        }
+        if self.task != 0 {
+            len += 1;
+        }
+        if !self.by.is_empty() {
+            len += 1;
+        }
+        if !self.why.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.AbortCommandRequest", len)?;
+        if !self.service.is_empty() {
+            struct_ser.serialize_field("service", &self.service)?;
+        }
+        if self.task != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("task", ToString::to_string(&self.task).as_str())?;
+        }
+        if !self.by.is_empty() {
+            struct_ser.serialize_field("by", &self.by)?;
+        }
+        if !self.why.is_empty() {
+            struct_ser.serialize_field("why", &self.why)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for AbortCommandRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "service",
+            "task",
+            "by",
+            "why",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Service,
+            Task,
+            By,
+            Why,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "service" => Ok(GeneratedField::Service),
+                            "task" => Ok(GeneratedField::Task),
+                            "by" => Ok(GeneratedField::By),
+                            "why" => Ok(GeneratedField::Why),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = AbortCommandRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.AbortCommandRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<AbortCommandRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut service__ = None;
+                let mut task__ = None;
+                let mut by__ = None;
+                let mut why__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Service => {
+                            if service__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("service"));
+                            }
+                            service__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Task => {
+                            if task__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("task"));
+                            }
+                            task__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::By => {
+                            if by__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("by"));
+                            }
+                            by__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Why => {
+                            if why__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("why"));
+                            }
+                            why__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(AbortCommandRequest {
+                    service: service__.unwrap_or_default(),
+                    task: task__.unwrap_or_default(),
+                    by: by__.unwrap_or_default(),
+                    why: why__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.AbortCommandRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for AbortCommandResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.header.is_some() {
+            len += 1;
+        }
+        if self.task != 0 {
+            len += 1;
+        }
+        if !self.host.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.AbortCommandResponse", len)?;
+        if let Some(v) = self.header.as_ref() {
+            struct_ser.serialize_field("header", v)?;
+        }
+        if self.task != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("task", ToString::to_string(&self.task).as_str())?;
+        }
+        if !self.host.is_empty() {
+            struct_ser.serialize_field("host", &self.host)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for AbortCommandResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "header",
+            "task",
+            "host",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Header,
+            Task,
+            Host,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "header" => Ok(GeneratedField::Header),
+                            "task" => Ok(GeneratedField::Task),
+                            "host" => Ok(GeneratedField::Host),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = AbortCommandResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.AbortCommandResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<AbortCommandResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut header__ = None;
+                let mut task__ = None;
+                let mut host__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Header => {
+                            if header__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("header"));
+                            }
+                            header__ = map_.next_value()?;
+                        }
+                        GeneratedField::Task => {
+                            if task__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("task"));
+                            }
+                            task__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Host => {
+                            if host__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("host"));
+                            }
+                            host__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(AbortCommandResponse {
+                    header: header__,
+                    task: task__.unwrap_or_default(),
+                    host: host__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.AbortCommandResponse", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for AcknowledgeRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -9330,6 +9613,18 @@ impl serde::Serialize for FollowRequest {
         if self.can_keep {
             len += 1;
         }
+        if self.can_renew {
+            len += 1;
+        }
+        if !self.image.is_empty() {
+            len += 1;
+        }
+        if !self.next_image.is_empty() {
+            len += 1;
+        }
+        if self.restarts != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.FollowRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -9390,6 +9685,18 @@ impl serde::Serialize for FollowRequest {
         if self.can_keep {
             struct_ser.serialize_field("canKeep", &self.can_keep)?;
         }
+        if self.can_renew {
+            struct_ser.serialize_field("canRenew", &self.can_renew)?;
+        }
+        if !self.image.is_empty() {
+            struct_ser.serialize_field("image", &self.image)?;
+        }
+        if !self.next_image.is_empty() {
+            struct_ser.serialize_field("nextImage", &self.next_image)?;
+        }
+        if self.restarts != 0 {
+            struct_ser.serialize_field("restarts", &self.restarts)?;
+        }
         struct_ser.end()
     }
 }
@@ -9423,6 +9730,12 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
             "output",
             "can_keep",
             "canKeep",
+            "can_renew",
+            "canRenew",
+            "image",
+            "next_image",
+            "nextImage",
+            "restarts",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -9444,6 +9757,10 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
             Notes,
             Output,
             CanKeep,
+            CanRenew,
+            Image,
+            NextImage,
+            Restarts,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -9483,6 +9800,10 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                             "notes" => Ok(GeneratedField::Notes),
                             "output" => Ok(GeneratedField::Output),
                             "canKeep" | "can_keep" => Ok(GeneratedField::CanKeep),
+                            "canRenew" | "can_renew" => Ok(GeneratedField::CanRenew),
+                            "image" => Ok(GeneratedField::Image),
+                            "nextImage" | "next_image" => Ok(GeneratedField::NextImage),
+                            "restarts" => Ok(GeneratedField::Restarts),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -9519,6 +9840,10 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                 let mut notes__ = None;
                 let mut output__ = None;
                 let mut can_keep__ = None;
+                let mut can_renew__ = None;
+                let mut image__ = None;
+                let mut next_image__ = None;
+                let mut restarts__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -9631,6 +9956,32 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                             }
                             can_keep__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::CanRenew => {
+                            if can_renew__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("canRenew"));
+                            }
+                            can_renew__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Image => {
+                            if image__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("image"));
+                            }
+                            image__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::NextImage => {
+                            if next_image__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("nextImage"));
+                            }
+                            next_image__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Restarts => {
+                            if restarts__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("restarts"));
+                            }
+                            restarts__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -9654,6 +10005,10 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                     notes: notes__.unwrap_or_default(),
                     output: output__.unwrap_or_default(),
                     can_keep: can_keep__.unwrap_or_default(),
+                    can_renew: can_renew__.unwrap_or_default(),
+                    image: image__.unwrap_or_default(),
+                    next_image: next_image__.unwrap_or_default(),
+                    restarts: restarts__.unwrap_or_default(),
                 })
             }
         }
@@ -9869,6 +10224,9 @@ impl serde::Serialize for FollowerCopy {
         if self.others != 0 {
             len += 1;
         }
+        if self.generation != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.FollowerCopy", len)?;
         if !self.version.is_empty() {
             struct_ser.serialize_field("version", &self.version)?;
@@ -9884,6 +10242,11 @@ impl serde::Serialize for FollowerCopy {
         if self.others != 0 {
             struct_ser.serialize_field("others", &self.others)?;
         }
+        if self.generation != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("generation", ToString::to_string(&self.generation).as_str())?;
+        }
         struct_ser.end()
     }
 }
@@ -9898,6 +10261,7 @@ impl<'de> serde::Deserialize<'de> for FollowerCopy {
             "state",
             "detail",
             "others",
+            "generation",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -9906,6 +10270,7 @@ impl<'de> serde::Deserialize<'de> for FollowerCopy {
             State,
             Detail,
             Others,
+            Generation,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -9932,6 +10297,7 @@ impl<'de> serde::Deserialize<'de> for FollowerCopy {
                             "state" => Ok(GeneratedField::State),
                             "detail" => Ok(GeneratedField::Detail),
                             "others" => Ok(GeneratedField::Others),
+                            "generation" => Ok(GeneratedField::Generation),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -9955,6 +10321,7 @@ impl<'de> serde::Deserialize<'de> for FollowerCopy {
                 let mut state__ = None;
                 let mut detail__ = None;
                 let mut others__ = None;
+                let mut generation__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Version => {
@@ -9983,6 +10350,14 @@ impl<'de> serde::Deserialize<'de> for FollowerCopy {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Generation => {
+                            if generation__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("generation"));
+                            }
+                            generation__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -9993,6 +10368,7 @@ impl<'de> serde::Deserialize<'de> for FollowerCopy {
                     state: state__.unwrap_or_default(),
                     detail: detail__.unwrap_or_default(),
                     others: others__.unwrap_or_default(),
+                    generation: generation__.unwrap_or_default(),
                 })
             }
         }
@@ -10129,6 +10505,24 @@ impl serde::Serialize for FollowerOrders {
         if self.all_balancers_lost {
             len += 1;
         }
+        if self.recorded.is_some() {
+            len += 1;
+        }
+        if self.next.is_some() {
+            len += 1;
+        }
+        if self.renews {
+            len += 1;
+        }
+        if self.is_paused {
+            len += 1;
+        }
+        if self.checks_first {
+            len += 1;
+        }
+        if self.aborted_task != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.FollowerOrders", len)?;
         if let Some(v) = self.task.as_ref() {
             struct_ser.serialize_field("task", v)?;
@@ -10171,6 +10565,26 @@ impl serde::Serialize for FollowerOrders {
         if self.all_balancers_lost {
             struct_ser.serialize_field("allBalancersLost", &self.all_balancers_lost)?;
         }
+        if let Some(v) = self.recorded.as_ref() {
+            struct_ser.serialize_field("recorded", v)?;
+        }
+        if let Some(v) = self.next.as_ref() {
+            struct_ser.serialize_field("next", v)?;
+        }
+        if self.renews {
+            struct_ser.serialize_field("renews", &self.renews)?;
+        }
+        if self.is_paused {
+            struct_ser.serialize_field("isPaused", &self.is_paused)?;
+        }
+        if self.checks_first {
+            struct_ser.serialize_field("checksFirst", &self.checks_first)?;
+        }
+        if self.aborted_task != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("abortedTask", ToString::to_string(&self.aborted_task).as_str())?;
+        }
         struct_ser.end()
     }
 }
@@ -10203,6 +10617,15 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             "lostBalancers",
             "all_balancers_lost",
             "allBalancersLost",
+            "recorded",
+            "next",
+            "renews",
+            "is_paused",
+            "isPaused",
+            "checks_first",
+            "checksFirst",
+            "aborted_task",
+            "abortedTask",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -10220,6 +10643,12 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             KeepsCopies,
             LostBalancers,
             AllBalancersLost,
+            Recorded,
+            Next,
+            Renews,
+            IsPaused,
+            ChecksFirst,
+            AbortedTask,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -10255,6 +10684,12 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                             "keepsCopies" | "keeps_copies" => Ok(GeneratedField::KeepsCopies),
                             "lostBalancers" | "lost_balancers" => Ok(GeneratedField::LostBalancers),
                             "allBalancersLost" | "all_balancers_lost" => Ok(GeneratedField::AllBalancersLost),
+                            "recorded" => Ok(GeneratedField::Recorded),
+                            "next" => Ok(GeneratedField::Next),
+                            "renews" => Ok(GeneratedField::Renews),
+                            "isPaused" | "is_paused" => Ok(GeneratedField::IsPaused),
+                            "checksFirst" | "checks_first" => Ok(GeneratedField::ChecksFirst),
+                            "abortedTask" | "aborted_task" => Ok(GeneratedField::AbortedTask),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -10287,6 +10722,12 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                 let mut keeps_copies__ = None;
                 let mut lost_balancers__ = None;
                 let mut all_balancers_lost__ = None;
+                let mut recorded__ = None;
+                let mut next__ = None;
+                let mut renews__ = None;
+                let mut is_paused__ = None;
+                let mut checks_first__ = None;
+                let mut aborted_task__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Task => {
@@ -10369,6 +10810,44 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                             }
                             all_balancers_lost__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Recorded => {
+                            if recorded__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("recorded"));
+                            }
+                            recorded__ = map_.next_value()?;
+                        }
+                        GeneratedField::Next => {
+                            if next__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("next"));
+                            }
+                            next__ = map_.next_value()?;
+                        }
+                        GeneratedField::Renews => {
+                            if renews__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("renews"));
+                            }
+                            renews__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::IsPaused => {
+                            if is_paused__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isPaused"));
+                            }
+                            is_paused__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::ChecksFirst => {
+                            if checks_first__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("checksFirst"));
+                            }
+                            checks_first__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::AbortedTask => {
+                            if aborted_task__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("abortedTask"));
+                            }
+                            aborted_task__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -10388,6 +10867,12 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                     keeps_copies: keeps_copies__.unwrap_or_default(),
                     lost_balancers: lost_balancers__.unwrap_or_default(),
                     all_balancers_lost: all_balancers_lost__.unwrap_or_default(),
+                    recorded: recorded__,
+                    next: next__,
+                    renews: renews__.unwrap_or_default(),
+                    is_paused: is_paused__.unwrap_or_default(),
+                    checks_first: checks_first__.unwrap_or_default(),
+                    aborted_task: aborted_task__.unwrap_or_default(),
                 })
             }
         }
@@ -10612,6 +11097,122 @@ impl<'de> serde::Deserialize<'de> for FollowerProfile {
         deserializer.deserialize_struct("registry.v1.FollowerProfile", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for FollowerRelease {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.generation != 0 {
+            len += 1;
+        }
+        if !self.image.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.FollowerRelease", len)?;
+        if self.generation != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("generation", ToString::to_string(&self.generation).as_str())?;
+        }
+        if !self.image.is_empty() {
+            struct_ser.serialize_field("image", &self.image)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for FollowerRelease {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "generation",
+            "image",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Generation,
+            Image,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "generation" => Ok(GeneratedField::Generation),
+                            "image" => Ok(GeneratedField::Image),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = FollowerRelease;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.FollowerRelease")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<FollowerRelease, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut generation__ = None;
+                let mut image__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Generation => {
+                            if generation__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("generation"));
+                            }
+                            generation__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Image => {
+                            if image__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("image"));
+                            }
+                            image__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(FollowerRelease {
+                    generation: generation__.unwrap_or_default(),
+                    image: image__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.FollowerRelease", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for FollowerTask {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -10760,6 +11361,7 @@ impl serde::Serialize for follower_task::Kind {
             Self::Restart => "RESTART",
             Self::Refresh => "REFRESH",
             Self::RefreshFirst => "REFRESH_FIRST",
+            Self::Load => "LOAD",
         };
         serializer.serialize_str(variant)
     }
@@ -10777,6 +11379,7 @@ impl<'de> serde::Deserialize<'de> for follower_task::Kind {
             "RESTART",
             "REFRESH",
             "REFRESH_FIRST",
+            "LOAD",
         ];
 
         struct GeneratedVisitor;
@@ -10823,6 +11426,7 @@ impl<'de> serde::Deserialize<'de> for follower_task::Kind {
                     "RESTART" => Ok(follower_task::Kind::Restart),
                     "REFRESH" => Ok(follower_task::Kind::Refresh),
                     "REFRESH_FIRST" => Ok(follower_task::Kind::RefreshFirst),
+                    "LOAD" => Ok(follower_task::Kind::Load),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }
@@ -24479,6 +25083,12 @@ impl serde::Serialize for Placement {
         if !self.kept.is_empty() {
             len += 1;
         }
+        if self.restarts != 0 {
+            len += 1;
+        }
+        if self.blocks_deploys {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.Placement", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -24510,6 +25120,12 @@ impl serde::Serialize for Placement {
         if !self.kept.is_empty() {
             struct_ser.serialize_field("kept", &self.kept)?;
         }
+        if self.restarts != 0 {
+            struct_ser.serialize_field("restarts", &self.restarts)?;
+        }
+        if self.blocks_deploys {
+            struct_ser.serialize_field("blocksDeploys", &self.blocks_deploys)?;
+        }
         struct_ser.end()
     }
 }
@@ -24530,6 +25146,9 @@ impl<'de> serde::Deserialize<'de> for Placement {
             "problem",
             "unreported",
             "kept",
+            "restarts",
+            "blocks_deploys",
+            "blocksDeploys",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -24544,6 +25163,8 @@ impl<'de> serde::Deserialize<'de> for Placement {
             Problem,
             Unreported,
             Kept,
+            Restarts,
+            BlocksDeploys,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -24576,6 +25197,8 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             "problem" => Ok(GeneratedField::Problem),
                             "unreported" => Ok(GeneratedField::Unreported),
                             "kept" => Ok(GeneratedField::Kept),
+                            "restarts" => Ok(GeneratedField::Restarts),
+                            "blocksDeploys" | "blocks_deploys" => Ok(GeneratedField::BlocksDeploys),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -24605,6 +25228,8 @@ impl<'de> serde::Deserialize<'de> for Placement {
                 let mut problem__ = None;
                 let mut unreported__ = None;
                 let mut kept__ = None;
+                let mut restarts__ = None;
+                let mut blocks_deploys__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -24671,6 +25296,20 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             }
                             kept__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Restarts => {
+                            if restarts__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("restarts"));
+                            }
+                            restarts__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::BlocksDeploys => {
+                            if blocks_deploys__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("blocksDeploys"));
+                            }
+                            blocks_deploys__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -24687,6 +25326,8 @@ impl<'de> serde::Deserialize<'de> for Placement {
                     problem: problem__.unwrap_or_default(),
                     unreported: unreported__.unwrap_or_default(),
                     kept: kept__.unwrap_or_default(),
+                    restarts: restarts__.unwrap_or_default(),
+                    blocks_deploys: blocks_deploys__.unwrap_or_default(),
                 })
             }
         }
@@ -28626,6 +29267,9 @@ impl serde::Serialize for RestartServiceRequest {
         if self.ignore_lost_balancers {
             len += 1;
         }
+        if self.hold_ms.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.RestartServiceRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -28657,6 +29301,9 @@ impl serde::Serialize for RestartServiceRequest {
         if self.ignore_lost_balancers {
             struct_ser.serialize_field("ignoreLostBalancers", &self.ignore_lost_balancers)?;
         }
+        if let Some(v) = self.hold_ms.as_ref() {
+            struct_ser.serialize_field("holdMs", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -28683,6 +29330,8 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
             "why",
             "ignore_lost_balancers",
             "ignoreLostBalancers",
+            "hold_ms",
+            "holdMs",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -28697,6 +29346,7 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
             By,
             Why,
             IgnoreLostBalancers,
+            HoldMs,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -28729,6 +29379,7 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
                             "by" => Ok(GeneratedField::By),
                             "why" => Ok(GeneratedField::Why),
                             "ignoreLostBalancers" | "ignore_lost_balancers" => Ok(GeneratedField::IgnoreLostBalancers),
+                            "holdMs" | "hold_ms" => Ok(GeneratedField::HoldMs),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -28758,6 +29409,7 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
                 let mut by__ = None;
                 let mut why__ = None;
                 let mut ignore_lost_balancers__ = None;
+                let mut hold_ms__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -28824,6 +29476,14 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
                             }
                             ignore_lost_balancers__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::HoldMs => {
+                            if hold_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("holdMs"));
+                            }
+                            hold_ms__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -28840,6 +29500,7 @@ impl<'de> serde::Deserialize<'de> for RestartServiceRequest {
                     by: by__.unwrap_or_default(),
                     why: why__.unwrap_or_default(),
                     ignore_lost_balancers: ignore_lost_balancers__.unwrap_or_default(),
+                    hold_ms: hold_ms__,
                 })
             }
         }

@@ -7,7 +7,7 @@ mod orders;
 mod versions;
 
 pub use self::{
-    format::{decode, encode},
+    format::{UnreadableRow, decode, encode},
     orders::{AssignedTask, ServiceOrders, Standby, StartStep, Turn},
     versions::{DeployOutcome, Phase, Routing, Versions},
 };

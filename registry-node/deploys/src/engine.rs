@@ -1,9 +1,12 @@
-//! Deploys: the replacement of a service's version, with a rollback if the new one fails.
+//! Replaces the release of a service, and returns to the old one if the new one fails.
 //!
-//! `record` defines the rows of the Deploys table, `machine` the transitions between them, and `shares` their effect on
-//! the catalog when they are applied. Only the leader runs the rest: `engine` chooses the transitions from what `hosts`
-//! sees of the instances and `followers`, and from what `judge` concludes about the balancers' counts. `run`
-//! has those of a running deploy, and `upkeep` the others. `lost` has the rules for lost balancers and expired instances.
+//! A deploy changes the version. A *renewal* keeps it: that is a restart, or a deploy of an image tag that has moved. Both
+//! pass the same phases, and `sides` tells their old copies from their new ones.
+//!
+//! `record` defines the row of a deploy, and `transitions` the changes to the rows. `leader` chooses the transitions from
+//! what `hosts` sees of the instances and `followers`, and from what `judge` concludes about the balancers' counts. `running`
+//! has those of a running deploy, and `upkeep` the others. `assignment` turns the rows into the orders for one supervisor.
+//! `lost` has the rules for lost balancers and expired instances.
 
 mod assignment;
 mod fleet;
@@ -16,6 +19,7 @@ mod placements;
 mod queue;
 mod record;
 mod running;
+mod sides;
 #[cfg(test)]
 mod tests;
 mod transitions;
@@ -30,10 +34,10 @@ pub use self::{
     followers::{FOLLOWER_KEY, FollowerReport},
     leader::{Engine, FEATURE, Heard, Transition},
     record::{
-        Deploy, DeployKind, DeployPlan, Findings, HISTORY_MAX, HostState, HostStatus, Stage, check_version,
-        clip,
+        Deploy, DeployKind, DeployPlan, Ending, Findings, HISTORY_MAX, HostState, HostStatus,
+        RESTART_HOLD_MS, Stage, check_version, clip,
     },
     running::{Output, Progress},
-    transitions::{Request, ServiceDeploys, for_backup},
+    transitions::{Request, RunningCommand, ServiceDeploys, for_backup},
 };
 pub use registry_catalog::deploys::{DeployOutcome, Phase, Routing, ServiceOrders, Versions};

@@ -16,6 +16,7 @@ mod alarms;
 mod auth;
 mod backups;
 mod catalog;
+mod deploy_commands;
 mod deploys;
 mod discovery;
 mod hosts;

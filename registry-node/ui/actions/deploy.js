@@ -11,7 +11,7 @@ import { confirmAction } from "./dialog.js";
 export function restart(service) {
   confirmAction({
     title: ["Restart ", text(service), "?"],
-    effect: "One host after the other replaces its copies with new ones. The restart ends at the first host that fails.",
+    effect: "One host tries new copies, and then the others follow. If a new copy fails, all hosts keep their old ones.",
     verb: "Restart",
     async run(cause) {
       /** @type {{ deploy?: Deploy }} */

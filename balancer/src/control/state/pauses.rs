@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use flux_records::PauseOwner;
+
 use super::State;
 use crate::pause::Mode;
 use crate::route::Selector;
 
 impl State {
     /// Pauses or stops `service` from the next table, or resumes it if `mode` is `None`.
-    pub fn set_pause(&mut self, service: &str, mode: Option<Mode>) {
+    pub fn set_pause(&mut self, service: &str, mode: Option<(Mode, PauseOwner)>) {
         if mode.is_none() {
             for member in self.endpoints.matching(&Selector::of(service)) {
                 member.endpoint.set_paused(false);

@@ -67,6 +67,7 @@ fn record(id: &str, url: Option<&str>) -> Record {
         probe_timeout: String::new(),
         probe_statuses: String::new(),
         is_consul_check: false,
+        is_being_checked: false,
         fallback_address: None,
         ttl_ms: None,
         tags: Default::default(),

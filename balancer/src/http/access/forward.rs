@@ -59,7 +59,7 @@ pub async fn ask(
         match pause::wait(context, &auth.service, (address, None), |cx| downstream.poll_left(cx)).await {
             Verdict::Reply(reason, reply) => return Some(Err((reason.unwrap_or(Reason::Paused), reply))),
             Verdict::ClientLeft => return None,
-            Verdict::Resumed | Verdict::Exempt(_) => {}
+            Verdict::Resumed(_) | Verdict::Exempt(_) => {}
         }
     };
     let why = match answer {
@@ -121,7 +121,7 @@ async fn send(
         let Some(slot) = pick(worker, &auth.service, &deploy, &mut tried) else { break };
         let (endpoint, began) = (slot.endpoint(), Instant::now());
         let kind = if deploy.repeats_at.is_some() { RequestKind::Repeated } else { RequestKind::Safe };
-        if !pause::admits(worker, endpoint, client) {
+        if !pause::admits(worker, endpoint, client, false) {
             return Err(PAUSED.to_owned());
         }
         let counters = &worker.local_metrics.attempts;

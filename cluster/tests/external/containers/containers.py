@@ -291,12 +291,51 @@ def pulls() -> None:
 
         push("f", "good7")
         IMAGES.stop()
-        assert "used the present image" in run(REGISTRYCTL, "restart", "web")
+        assert "used the present image" in run(REGISTRYCTL, "restart", "web", "--hold", "100ms")
         run(REGISTRYCTL, "deploy", "web", "f", "--detach", "--hold", "100ms")
         host.logged(f"cannot pull {SHOP}:f, retrying")
         IMAGES.start()
         serves(url, "good7")
         host.stop()
+        IMAGES.stop()
+
+
+def moved_tags() -> None:
+    """A host that misses the deploy of a moved tag gets that deploy's image, although the tag has moved again."""
+
+    def start(number: int) -> Host:
+        flags = ["--follow", "--version", "latest", "--state-dir", str(WORK / f"moved-{number}"), "--container-port", "3000"]
+        flags += ["--before-deploy", "true", "--image", SHOP + ":{version}"]
+        return Host(f"moved-{number}", *flags, "--", "--init").logged("ready: confirmed")
+
+    def versions() -> list[str]:
+        instances = json.loads(run(REGISTRYCTL, "instances", "-o", "json"))["instances"]
+        return [request("GET", instance["url"]).text for instance in instances]
+
+    with cluster("moved_tags"):
+        IMAGES.start()
+        push("latest", "good1")
+        hosts = [start(1), start(2)]
+        hosts[1].stop()
+        push("latest", "good2")
+        run(REGISTRYCTL, "deploy", "web", "latest", "--manual", "--hold", "100ms", code=8)
+        run(REGISTRYCTL, "promote", "web")
+        push("latest", "good3")
+        hosts[1] = start(2)
+        assert versions() == ["good2", "good2"]
+
+        migrations = sum(host.path.read_text().count("running --before-deploy") for host in hosts)
+        run(REGISTRYCTL, "restart", "web", "--hold", "100ms")
+        assert versions() == ["good3", "good3"]
+        assert sum(host.path.read_text().count("running --before-deploy") for host in hosts) == migrations + 1
+        # Only the digest leads to the earlier image now.
+        earlier = run("docker", "images", "--quiet", "--filter", "dangling=true").split()
+        assert earlier
+        run("docker", "rmi", *earlier)
+        run(REGISTRYCTL, "rollback", "web")
+        assert versions() == ["good2", "good2"]
+        for host in hosts:
+            host.stop()
 
 
 def build_stage(stage: str, tag: str, argument: str, context: Path) -> None:
@@ -356,7 +395,7 @@ def own_image() -> None:
 
 
 def main() -> None:
-    of_run = (replacement, host_network, leftovers, deploys, variables, commands, engine_restarts, pulls)
+    of_run = (replacement, host_network, leftovers, deploys, variables, commands, engine_restarts, pulls, moved_tags)
     tests = {test.__name__: test for test in (*of_run, build_context, own_image)}
     Path(REGISTRYCTL).symlink_to(PROGRAM)
     DOCKER.start()

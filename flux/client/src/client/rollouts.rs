@@ -48,8 +48,8 @@ impl Client {
         .await
     }
 
-    /// Starts to replace the copies of `service` host by host, and returns at once. The restart is listed as a deploy. Of
-    /// the options, `checks`, `allow_status_change`, `start_timeout`, `queue` and `ignore_lost_balancers` apply.
+    /// Starts to replace the copies of `service`, and returns at once. The restart is listed as a deploy. Of the options,
+    /// `hold`, `checks`, `allow_status_change`, `start_timeout`, `queue` and `ignore_lost_balancers` apply.
     pub async fn restart(
         &self,
         service: &str,
@@ -61,7 +61,7 @@ impl Client {
             (service.to_owned(), options.checks, options.no_checks);
         (request.allow_status_change, request.start_timeout_ms) =
             (options.allow_status_change, options.start_timeout_ms);
-        request.ignore_lost_balancers = options.ignore_lost_balancers;
+        (request.ignore_lost_balancers, request.hold_ms) = (options.ignore_lost_balancers, options.hold_ms);
         (request.by, request.why) = (self.dispatcher.name.clone(), self.why.to_string());
         request.request_id = format!("{:032x}", fastrand::u128(..));
         until_started(|waited_ms| {
@@ -233,6 +233,6 @@ fn placement(from: wire::Placement) -> Placement {
     (to.service, to.host, to.installed, to.worker) = (from.service, from.host, from.installed, from.worker);
     (to.version, to.copies, to.ready, to.problem) = (from.version, from.copies, from.ready, from.problem);
     to.unreported = from.unreported;
-    to.kept = from.kept;
+    (to.kept, to.restarts, to.blocks_deploys) = (from.kept, from.restarts, from.blocks_deploys);
     to
 }

@@ -4,7 +4,7 @@
 use flux_records::follow::{
     Assignment, Checks, CopyReport, CopyState, Orders, Profile, Report, Task, TaskKind, TaskReport, TaskState,
 };
-use flux_records::{LostBalancers, check_version};
+use flux_records::{LostBalancers, PinnedImage, ReleaseId, check_version};
 use proto::registry::v1 as wire;
 
 use crate::Error;
@@ -18,8 +18,21 @@ pub(super) fn profile(from: Profile) -> wire::FollowerProfile {
 }
 
 pub(super) fn set_report(to: &mut wire::FollowRequest, from: Report) {
-    let Report { copies, has_started, task, wants_pause, notes, output, can_keep } = from.bounded();
-    to.can_keep = can_keep;
+    let Report {
+        copies,
+        has_started,
+        task,
+        wants_pause,
+        notes,
+        output,
+        can_keep,
+        can_renew,
+        image,
+        next_image,
+        restarts,
+    } = from.bounded();
+    (to.can_keep, to.can_renew, to.restarts) = (can_keep, can_renew, restarts);
+    [to.image, to.next_image] = [image, next_image].map(|it| PinnedImage::text(it.as_ref()));
     (to.copies, to.task) = (copies.into_iter().map(copy).collect(), task.map(task_report));
     (to.has_started, to.wants_pause, to.notes, to.output) = (has_started, wants_pause, notes, output);
 }
@@ -27,7 +40,8 @@ pub(super) fn set_report(to: &mut wire::FollowRequest, from: Report) {
 fn copy(from: CopyReport) -> wire::FollowerCopy {
     use wire::follower_copy::State;
     let mut to = wire::FollowerCopy::default();
-    (to.version, to.detail, to.others) = (from.version, from.detail, from.others);
+    (to.version, to.detail, to.others, to.generation) =
+        (from.version, from.detail, from.others, from.generation);
     to.set_state(match from.state {
         CopyState::Starting => State::Starting,
         CopyState::Ready => State::Ready,
@@ -69,6 +83,10 @@ fn orders(from: wire::FollowerOrders) -> Result<Orders, Error> {
         reverts,
         allow_status_change,
         keeps_copies,
+        renews,
+        is_paused,
+        checks_first,
+        aborted_task,
         ..
     } = from;
     let checks = Checks::from_fields(from.checks, from.no_checks)
@@ -87,7 +105,22 @@ fn orders(from: wire::FollowerOrders) -> Result<Orders, Error> {
         allow_status_change,
         keeps_copies,
         lost: Some(lost).filter(|lost| !lost.names.is_empty()),
+        recorded: from.recorded.map(release).transpose()?.unwrap_or_default(),
+        next: from.next.map(release).transpose()?,
+        renews,
+        is_paused,
+        checks_first,
+        aborted_task,
     })
+}
+
+fn release(from: wire::FollowerRelease) -> Result<ReleaseId, Error> {
+    match PinnedImage::parse(&from.image) {
+        None if !from.image.is_empty() => {
+            Err(Error::invalid(format!("cannot follow the image {:?}", from.image)))
+        }
+        image => Ok(ReleaseId { generation: from.generation, image }),
+    }
 }
 
 fn task(from: wire::FollowerTask) -> Result<Task, Error> {
@@ -95,6 +128,7 @@ fn task(from: wire::FollowerTask) -> Result<Task, Error> {
     let kind = match from.kind() {
         Kind::BeforeDeploy => TaskKind::BeforeDeploy,
         Kind::Prepare => TaskKind::Prepare,
+        Kind::Load => TaskKind::Load,
         Kind::Restart => TaskKind::Restart,
         Kind::Refresh => TaskKind::Refresh,
         Kind::RefreshFirst => TaskKind::RefreshFirst,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use flux_client::{Code, Error, Placement};
+use flux_records::follow::RESTARTS_PERIOD;
 use proto::registry::v1::{ListUnservedRoutesRequest, UnservedRoutes};
 use tokio::time::{Instant, sleep};
 
@@ -80,6 +81,14 @@ impl Availability {
             "{ready}/{wanted}{}",
             if self.placements.iter().all(|it| it.worker) { " workers" } else { "" }
         )
+    }
+
+    /// Returns how often the copies have been restarted recently, or nothing if they have not.
+    pub fn restarts(&self) -> String {
+        match self.placements.iter().map(|it| u64::from(it.restarts)).sum() {
+            0 => String::new(),
+            count => format!("{count} in {}", humantime::format_duration(RESTARTS_PERIOD)),
+        }
     }
 
     /// Names the versions on the hosts.

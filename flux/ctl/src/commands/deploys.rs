@@ -1,12 +1,14 @@
 //! The commands `deploy`, `deploys`, `promote`, `rollback` and `restart`.
 
+mod abort;
 mod flags;
 #[cfg(test)]
 mod tests;
 mod text;
 
 use flux_client::{
-    Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ServiceDeploys, Status,
+    Answer, Code, Deploy, DeployChange, DeployOptions, DeployOutcome, DeployPhase, Error, ServiceDeploys,
+    Status,
 };
 use serde_json::json;
 
@@ -68,8 +70,8 @@ async fn warn_if_unknown(session: &Session<'_>, service: &str) {
 }
 
 pub(crate) async fn restart(session: &mut Session<'_>, what: &Restart) -> Result<(), CliError> {
-    let Restart { service, replace } = what;
-    let options = replace.options()?;
+    let Restart { service, hold, replace } = what;
+    let options = hold.iter().copied().fold(replace.options()?, DeployOptions::hold);
     if replace.queue {
         announce_queue(session, service).await;
     }
@@ -107,6 +109,18 @@ async fn complete(session: &mut Session<'_>, deploy: Deploy, detaches: bool) -> 
 pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Result<(), CliError> {
     let (service, to) = (&what.service, what.to.as_deref());
     let (client, failure) = (what.reason.apply(&session.client), format!("cannot roll back {service}"));
+    if what.abort_command
+        && let Some(host) = Box::pin(abort::command(session, what)).await?
+        && to.is_none()
+    {
+        // Any deploy that the command belonged to has been rolled back, and a further rollback would undo the one before.
+        if let Some(deploy) =
+            latest(session, service).await.ok().filter(|it| it.outcome.is_some() && !what.detach)
+        {
+            follow(session, deploy).await?;
+        }
+        return abort::report(session, service, &host);
+    }
     let mut latest = latest(session, service).await?;
     let undone = latest.id;
     // A further return can start only when the running deploy has ended.

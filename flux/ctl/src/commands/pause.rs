@@ -6,6 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::tables::{Table, TableOutcome};
 use flux_client::{Code, Error};
+use flux_records::PauseOwner;
 use proto::registry::v1 as wire;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -88,12 +89,20 @@ pub(crate) async fn resume(session: &mut Session<'_>, target: &Target) -> Result
 
 /// Returns the pause of `service` as it is stored, or `None` if the service is running.
 pub(crate) async fn read(session: &Session<'_>, service: &str) -> Result<Option<Value>, Error> {
-    let row = match session.client.read_table(Table::Pauses, service).await {
-        Ok(mut table) => table.rows.remove(service).flatten(),
-        Err(error) if error.code() == Code::Unimplemented => None,
-        Err(error) => return Err(error),
-    };
-    Ok(row.and_then(|row| serde_json::from_slice(&row.value).ok()))
+    Ok(read_row(session, service).await?.and_then(|row| serde_json::from_slice(&row).ok()))
+}
+
+/// Returns who has paused `service`, or `None` if it is running.
+pub(crate) async fn owner(session: &Session<'_>, service: &str) -> Result<Option<PauseOwner>, Error> {
+    Ok(read_row(session, service).await?.map(|row| PauseOwner::of(&row)))
+}
+
+async fn read_row(session: &Session<'_>, service: &str) -> Result<Option<Vec<u8>>, Error> {
+    match session.client.read_table(Table::Pauses, service).await {
+        Ok(mut table) => Ok(table.rows.remove(service).flatten().map(|row| row.value.to_vec())),
+        Err(error) if error.code() == Code::Unimplemented => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 async fn change(
@@ -164,7 +173,7 @@ async fn await_deploy(
             .rows
             .remove(service)
             .flatten()
-            .is_none_or(|row| *row.value != *flux_records::Pause::OF_DEPLOY)
+            .is_none_or(|row| PauseOwner::of(&row.value) != PauseOwner::Deploy)
         {
             return Ok(Some(table.position.revision));
         }

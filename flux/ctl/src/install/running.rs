@@ -1,16 +1,25 @@
 //! Whether a unit runs the installed program. Files are compared, because different builds can have the same version.
 
 use std::os::unix::fs::MetadataExt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
+use nix::time::{ClockId, clock_gettime};
+
 use super::turn::{Obstacle, wait};
-use super::units;
+use super::{journal, units};
 use crate::{CliError, Session};
+
+/// A unit or a program that has crashed this often keeps crashing.
+pub(super) const CRASHES_MAX: u32 = 3;
+/// How long a unit that systemd has restarted must run to count as recovered.
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     Stopped,
+    /// It should run, but keeps crashing.
+    Failing,
     Outdated,
     Current,
     /// It was outdated, and was replaced in place.
@@ -22,6 +31,7 @@ impl State {
     pub fn as_str(self) -> &'static str {
         match self {
             State::Stopped => "not running",
+            State::Failing => "failing",
             State::Outdated => "outdated",
             State::Current => "unchanged",
             State::Upgraded => "upgraded",
@@ -36,14 +46,51 @@ pub(super) fn is_installed(pid: &str, program: &str) -> io::Result<bool> {
     Ok(identity(format!("/proc/{pid}/exe"))? == identity(format!("/usr/bin/{program}"))?)
 }
 
-/// Returns the state of `unit` once it is not starting, stopping or reloading.
+/// Returns the state of `unit` once it is not starting, stopping or reloading, and has either recovered from a crash or
+/// crashed again and again.
 pub(super) async fn state(
     session: &Session<'_>,
     unit: &str,
     program: &str,
     limit: Duration,
 ) -> Result<State, CliError> {
-    wait(session, limit, async || look(unit, program).await).await
+    let (since, first) = (SystemTime::now(), Crashes::read(unit).await.count);
+    let state = wait(session, limit, async || match Crashes::read(unit).await {
+        crashes if crashes.has_given_up || crashes.count + 1 >= first + CRASHES_MAX => Ok(State::Failing),
+        crashes if crashes.is_recent => Err(Obstacle::Wait(format!("{unit} to keep running after a crash"))),
+        _ => look(unit, program).await,
+    });
+    let state = state.await?;
+    if state == State::Failing {
+        journal::show(session, unit, since - RECOVERY_TIME).await;
+        session.log(&format!("{unit} keeps crashing; `journalctl -u {unit}` shows its whole log"));
+    }
+    Ok(state)
+}
+
+/// What systemd knows about the crashes of a unit since it was last started on request.
+struct Crashes {
+    count: u32,
+    is_recent: bool,
+    /// Whether the unit is enabled, has failed, and is not started again.
+    has_given_up: bool,
+}
+
+impl Crashes {
+    async fn read(unit: &str) -> Crashes {
+        let names = "--property=ActiveState,SubState,NRestarts,UnitFileState,ActiveEnterTimestampMonotonic";
+        let text = units::query("systemctl", &["show", names, unit]).await;
+        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+        let count = field("NRestarts=").parse().unwrap_or(0);
+        let started = Duration::from_micros(field("ActiveEnterTimestampMonotonic=").parse().unwrap_or(0));
+        let now = clock_gettime(ClockId::CLOCK_MONOTONIC).map_or(Duration::MAX, Duration::from);
+        let is_young = count > 0 && field("ActiveState=") == "active" && now < started + RECOVERY_TIME;
+        Crashes {
+            count,
+            is_recent: is_young || field("SubState=").starts_with("auto-restart"),
+            has_given_up: field("ActiveState=") == "failed" && field("UnitFileState=") == "enabled",
+        }
+    }
 }
 
 pub(super) async fn look(unit: &str, program: &str) -> Result<State, Obstacle> {

@@ -25,6 +25,7 @@ pub(super) mod restart;
 pub(super) mod restore;
 mod sandbox;
 mod tokens;
+mod trial;
 pub(super) mod uninstall;
 mod unit;
 pub(super) mod upkeep;
@@ -42,7 +43,8 @@ use super::unit_syntax::assignments;
 use super::{checks, run_flags, units};
 use crate::instance_flags::InstanceFlags;
 use crate::output::{line, table};
-use crate::{CliError, Session, supervisor};
+use crate::supervisor::{self, UnitStatus};
+use crate::{CliError, Session};
 
 /// The longest name of a service. It is part of the names of files and of a unit.
 const NAME_BYTES_MAX: usize = 200;
@@ -108,11 +110,19 @@ impl<'a> Service<'a> {
         }
     }
 
+    async fn status(&self) -> UnitStatus {
+        UnitStatus::parse(&self.property("StatusText").await)
+    }
+
     /// Returns the flags in the service's file.
     fn flags(&self) -> Option<Box<supervisor::Run>> {
-        let text = self.layout.read(&self.env).ok()??;
+        self.read_flags().ok()?
+    }
+
+    fn read_flags(&self) -> Result<Option<Box<supervisor::Run>>, CliError> {
+        let Some(text) = self.layout.read(&self.env)? else { return Ok(None) };
         let variables = assignments(&text).into_iter().map(|it| (it.name, it.value)).collect();
-        run_flags::of_unit(self.name, &variables).ok().map(Box::new)
+        run_flags::of_unit(self.name, &variables).map(|run| Some(Box::new(run)))
     }
 
     /// Returns the name under which the installed service reports.

@@ -41,7 +41,8 @@ pub(crate) struct Upgrade {
     /// and `operate` for the services that only this host runs.
     #[arg(long, value_name = "FILE")]
     operator_token_file: Option<PathBuf>,
-    /// Restart a service even if its requests cannot be held, it is drained here, or it fails on all other hosts.
+    /// Restart a service even if its requests cannot be held, it is drained here, it fails on all other hosts, or the
+    /// new program has refused to take it over.
     #[arg(long)]
     force: bool,
     /// Add the settings that `init` and `join` now write to the balancer's file. Otherwise the command only names them.
@@ -109,9 +110,11 @@ async fn upgrade_units(
     }
     if turns.host.has(NODE) {
         units.push((node::UNIT.to_owned(), Box::pin(node::upgrade(session, restarts.layout, turns)).await?));
+        require_running(&units)?;
     }
     if turns.host.has_balancer() {
         units.push((balancer::UNIT.to_owned(), Box::pin(balancer::upgrade(session, turns.limit)).await?));
+        require_running(&units)?;
     }
     for name in services {
         let state = match Box::pin(restarts.upgrade(session, name)).await {
@@ -127,6 +130,18 @@ async fn upgrade_units(
         Box::pin(balancer::await_old(session, turns.limit)).await?;
     }
     Ok(units)
+}
+
+fn require_running(units: &[(String, State)]) -> Result<(), CliError> {
+    let failing: Vec<&str> =
+        units.iter().filter(|(_, state)| *state == State::Failing).map(|(unit, _)| &**unit).collect();
+    if failing.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::Other(format!(
+        "not everything on this host runs: repair or disable {}, and repeat the command before you upgrade another host",
+        failing.join(", ")
+    )))
 }
 
 /// Returns the names of the services that have a unit, also of those that were set up by hand.
@@ -169,5 +184,5 @@ fn report(session: &mut Session<'_>, units: &[(String, State)]) -> Result<(), Cl
             hint: "follow the messages above, and repeat the command".to_owned(),
         });
     }
-    Ok(())
+    require_running(units)
 }

@@ -7,19 +7,23 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use flux_client::Client;
+use flux_client::{Client, Instance};
 use flux_plan::Comparison;
 use flux_probe::Failure;
 use flux_records::follow::Checks;
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderValue, header};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::visit::Visit;
 use super::health::Check;
 
 /// How long one page may take with its redirects. A program's first request may load all its code.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A page that takes this long may be waiting for a call to its own service.
+const STALL_TIME: Duration = Duration::from_secs(1);
 
 /// For how long a new copy that fails a check gets further attempts.
 const RETRY_TIME: Duration = Duration::from_secs(10);
@@ -38,6 +42,8 @@ pub(super) enum Old {
     Absent,
     Running(Rc<Check>),
     Stopped(Rc<Baseline>),
+    /// It has stopped, and an earlier supervisor had its responses. Every page is taken to have worked.
+    Lost,
 }
 
 /// How a copy responded before it was stopped.
@@ -75,11 +81,14 @@ impl Old {
         Old::Stopped(Rc::new(Baseline { version: copy.version().to_owned(), results }))
     }
 
-    /// Returns the name of the old copy if it serves the page, and otherwise why it is no measure.
+    /// Returns the end of a sentence if the old copy serves the page, and otherwise why it is no measure.
     async fn serves(&self, visit: &Visit, new: &Check) -> Result<String, String> {
         let absent = || "no old copy runs on this host".to_owned();
         let (version, result) = match self {
             Old::Absent => return Err(absent()),
+            Old::Lost => {
+                return Ok("and the old copy's responses were lost when its supervisor restarted".to_owned());
+            }
             Old::Running(copy) => (copy.version(), Box::pin(fetch_from_old(copy, visit)).await),
             Old::Stopped(baseline) => {
                 let found = baseline.results.iter().find(|it| it.0 == *visit).ok_or_else(absent)?;
@@ -87,16 +96,42 @@ impl Old {
             }
         };
         let name = if ["", new.version()].contains(&version) { "the old copy" } else { version };
-        result.map(|()| name.to_owned()).map_err(|flaw| format!("from {name} it {flaw}"))
+        result.map(|()| format!("but {name} passes it")).map_err(|flaw| format!("from {name} it {flaw}"))
     }
 }
 
-/// Returns what could not be checked, or the evidence against the `new` copy.
+/// How an instance of another process responded to the default checks, for a change that replaces its supervisor.
+pub(crate) struct Responses(Old);
+
+impl Responses {
+    pub async fn of(client: &Client, instance: &Instance) -> Responses {
+        let old = check_of(client, instance).await.map_or(Old::Absent, |check| Old::Running(Rc::new(check)));
+        Responses(Box::pin(old.measure(client, &Checks::Default)).await)
+    }
+
+    /// Fails with the evidence if `instance` does not serve a page that the earlier one did. As in a reload, a 4xx passes.
+    pub async fn compare(&self, client: &Client, instance: &Instance) -> Result<(), String> {
+        let Some(new) = check_of(client, instance).await else { return Ok(()) };
+        let comparison = Comparison { allow_status_change: true, ..Comparison::default() };
+        Box::pin(compare(client, &new, &self.0, &comparison, None)).await.map(drop)
+    }
+}
+
+async fn check_of(client: &Client, instance: &Instance) -> Option<Check> {
+    let mut check = Check::new(client, instance, Vec::new()).ok()?;
+    // This finds the form in which it takes requests.
+    let _ = Box::pin(check.run(Instant::now())).await;
+    check.finish();
+    Some(check)
+}
+
+/// Returns what could not be checked, or the evidence against the `new` copy. `stalled` is notified if a page is slow.
 pub(super) async fn compare(
     client: &Client,
     new: &Check,
     old: &Old,
     comparison: &Comparison,
+    stalled: Option<&Notify>,
 ) -> Result<Vec<String>, String> {
     let visits = match old {
         Old::Stopped(baseline) => baseline.results.iter().map(|it| it.0.clone()).collect(),
@@ -105,7 +140,7 @@ pub(super) async fn compare(
     let mut notes = Vec::new();
     // One at a time, so that a server with one thread has the whole timeout for each.
     for visit in &visits {
-        notes.extend(Box::pin(compare_page(new, old, visit, comparison.allow_status_change)).await?);
+        notes.extend(Box::pin(compare_page(new, old, visit, comparison.allow_status_change, stalled)).await?);
     }
     Ok(notes)
 }
@@ -115,10 +150,19 @@ async fn compare_page(
     old: &Old,
     visit: &Visit,
     allows_4xx: bool,
+    stalled: Option<&Notify>,
 ) -> Result<Option<String>, String> {
     let (end, mut is_first) = (Instant::now() + RETRY_TIME, true);
     loop {
-        let flaw = match Box::pin(fetch(new, visit)).await {
+        let mut page = Box::pin(fetch(new, visit));
+        let result = match timeout(STALL_TIME, &mut page).await {
+            Ok(result) => result,
+            Err(_) => {
+                stalled.into_iter().for_each(Notify::notify_one);
+                page.await
+            }
+        };
+        let flaw = match result {
             Ok(()) => return Ok(None),
             Err(Flaw::Status(400..=499)) if allows_4xx => return Ok(None),
             Err(flaw) => flaw,
@@ -128,8 +172,8 @@ async fn compare_page(
         if is_first || is_last {
             match old.serves(visit, new).await {
                 Err(why) => return Ok(Some(format!("not checked: {visit} {flaw}, and {why}"))),
-                Ok(name) if is_last => {
-                    return Err(format!("the check of {visit} {flaw}, but {name} passes it"));
+                Ok(evidence) if is_last => {
+                    return Err(format!("the check of {visit} {flaw}, {evidence}"));
                 }
                 Ok(_) => is_first = false,
             }

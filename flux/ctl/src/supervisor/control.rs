@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 pub(super) use self::sockets::Listeners;
 use self::sockets::Peer;
 use super::flags::Run;
+use super::handover::Refusal;
 use super::launch::{Caller, Launch, parse_flags};
 use super::sys;
 use crate::commands::routes::add_on_reload;
@@ -188,12 +189,8 @@ async fn add_routes(session: &Session<'_>, first: &Run, order: &Order) -> Result
 }
 
 /// Asks the process `pid` to replace itself with the file that it was started from, and waits for the result.
-pub(crate) async fn ask_for_handover(pid: u32) -> io::Result<Outcome> {
-    let explain = |why: String| match why.starts_with("invalid request") {
-        true => format!("process {pid} is of a release without handovers, so it needs a restart"),
-        false => why,
-    };
-    Ok(call(pid, HANDOVER).await?.map_err(explain))
+pub(crate) async fn ask_for_handover(pid: u32) -> io::Result<Result<String, Refusal>> {
+    Ok(call(pid, HANDOVER).await?.map_err(Refusal::parse))
 }
 
 /// Lets the next reload of the process `pid` go ahead although balancers are lost. If this fails, the reload says why.

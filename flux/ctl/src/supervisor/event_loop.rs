@@ -31,7 +31,7 @@ use super::flags::{COPIES_MAX, Run};
 use super::inheritance::{Inheritance, Process};
 use super::launch::Launch;
 use super::memory::{Memory, Remembered};
-use super::readiness::{FAILED, NOT_READY, Readiness};
+use super::readiness::{Readiness, UnitStatus};
 use super::replica::Order;
 use super::slot::Slot;
 use super::startup::{first_version, refusal};
@@ -70,6 +70,8 @@ struct Supervisor<'a, 's> {
     /// Asks for the copies to be drained and stopped.
     stop: CancellationToken,
     exiting: CancellationToken,
+    /// Stops the `--before-deploy` that is running.
+    abort_command: CancellationToken,
     /// The exit code of the latest failure. The plan decides on an exit before the next event.
     failure_code: u8,
     /// Whether the registry's refusal to be followed has been logged.
@@ -134,6 +136,7 @@ pub(super) async fn run(
         remembered,
         stop,
         exiting: CancellationToken::new(),
+        abort_command: CancellationToken::new(),
         failure_code: 0,
         has_warned: false,
     });
@@ -239,6 +242,10 @@ impl Supervisor<'_, '_> {
             }
             _ => {}
         }
+        let renews = |it: &Assignment| it.orders.as_ref().is_some_and(|orders| orders.renews);
+        if renews(&new) && !renews(&old) {
+            session.log(&format!("deploy {}: trying new copies", new.deploy_id));
+        }
         let was_delayed = self.plan.is_delayed();
         self.plan.assign(&new);
         if self.plan.is_delayed() && !was_delayed {
@@ -261,9 +268,12 @@ impl Supervisor<'_, '_> {
         self.record_release();
         let overdue = self.wanted_copies().find_map(|copy| copy.overdue.clone());
         let status = match (self.plan.failure(), overdue) {
-            (_, Some(reason)) => format!("{NOT_READY}{reason}"),
-            (Some(detail), _) => format!("{FAILED}{detail}; trying again"),
-            _ if self.plan.serving().is_some() => String::new(),
+            (_, Some(reason)) => UnitStatus::NotReady(reason),
+            (Some(detail), _) => UnitStatus::Failed(detail.to_owned()),
+            _ if self.plan.serving().is_some() => match self.plan.restarts() {
+                0 => UnitStatus::Ready,
+                count => UnitStatus::Restarted(count),
+            },
             _ if self.plan.wanted().is_some() => return,
             _ => {
                 let service = &self.launch.flags.instance.service;
@@ -272,7 +282,7 @@ impl Supervisor<'_, '_> {
                 if !self.readiness.has_started() {
                     self.context.session.log(&text);
                 }
-                text
+                UnitStatus::Remark(text)
             }
         };
         self.readiness.announce(status);

@@ -5,6 +5,7 @@
 
 use std::convert::Infallible;
 use std::ffi::{CString, OsString};
+use std::fmt;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::os::fd::AsRawFd;
@@ -32,8 +33,40 @@ use crate::{CliError, Session};
 /// Holds the process id, a colon and the descriptor of the inheritance.
 const VARIABLE: &str = "FLUX_HANDOVER";
 
-/// Begins a refusal that waiting can end.
-pub(crate) const BUSY: &str = "the supervisor is busy";
+/// Why a supervisor has not handed over. It travels as text, because the two sides are of different releases.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// Waiting can end it. The text continues [`Refusal::BUSY`].
+    Busy(String),
+    /// The supervisor is of a release without handovers.
+    Unsupported,
+    /// The new program cannot continue with the service, for this reason.
+    Rejected(String),
+}
+
+impl Refusal {
+    const BUSY: &str = "the supervisor is busy";
+
+    pub(super) fn parse(text: String) -> Refusal {
+        match text.strip_prefix(Refusal::BUSY) {
+            Some(rest) => Refusal::Busy(rest.to_owned()),
+            None if text.starts_with("invalid request") => Refusal::Unsupported,
+            None => Refusal::Rejected(text),
+        }
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Refusal::Busy(rest) => write!(f, "{}{rest}", Refusal::BUSY),
+            Refusal::Unsupported => {
+                f.write_str("the supervisor is of a release without handovers, so it needs a restart")
+            }
+            Refusal::Rejected(why) => f.write_str(why),
+        }
+    }
+}
 
 /// How long the check may take, and how long it tries to reach the registry.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,7 +82,20 @@ pub(super) struct Prepared {
 }
 
 /// Has the new program [`check`] `inheritance`.
-pub(super) async fn prepare(family: &Family, inheritance: &Inheritance) -> Result<Prepared, String> {
+pub(super) async fn prepare(family: &Family, inheritance: &Inheritance) -> Result<Prepared, Refusal> {
+    Box::pin(try_new_program(family, inheritance)).await.map_err(Refusal::Rejected)?;
+    let _output = family
+        .capture
+        .freeze()
+        .await
+        .ok_or_else(|| Refusal::Busy(": nothing reads its output".to_owned()))?;
+    let _signals =
+        HeldSignals::new().map_err(|error| Refusal::Rejected(format!("cannot block signals: {error}")))?;
+    sleep(SETTLE_TIME).await;
+    Ok(Prepared { _output, _signals })
+}
+
+async fn try_new_program(family: &Family, inheritance: &Inheritance) -> Result<(), String> {
     let mut line: Vec<OsString> = std::env::args_os().collect();
     let at =
         line.iter().skip(1).position(|word| word == "run").ok_or("the process is not `registryctl run`")?;
@@ -64,10 +110,7 @@ pub(super) async fn prepare(family: &Family, inheritance: &Inheritance) -> Resul
         let why = errors.lines().find(|line| !line.contains("warning: ")).unwrap_or("it gave no reason");
         return Err(format!("{program} cannot take over, and {}: {why}", describe(output.status)));
     }
-    let _output = family.capture.freeze().await.ok_or(format!("{BUSY}: nothing reads its output"))?;
-    let _signals = HeldSignals::new().map_err(|error| format!("cannot block signals: {error}"))?;
-    sleep(SETTLE_TIME).await;
-    Ok(Prepared { _output, _signals })
+    Ok(())
 }
 
 /// Reads an inheritance from standard input, and prints its follower's id if this program can continue with it.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::fd::RawFd;
 
+use flux_records::ReleaseId;
 use serde::{Deserialize, Serialize};
 
 use super::slot::Saved;
@@ -42,6 +43,8 @@ pub(super) struct Assignment {
     pub revision: u64,
     pub has_orders: bool,
     pub standby: Option<String>,
+    #[serde(default)]
+    pub recorded: ReleaseId,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -68,6 +71,8 @@ pub(super) struct Release {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Image {
     pub id: String,
+    #[serde(default)]
+    pub digest: Option<String>,
     pub has_unlimited_log: bool,
     /// `None` from a supervisor that leaves its containers' volumes anonymous.
     #[serde(default)]

@@ -8,6 +8,7 @@ use flux_client::internal::{lengthen, within};
 use flux_client::{
     BarrierOutcome, BarrierReport, Code, Error, ErrorKind, Instance, Registration, RegistrationState, Status,
 };
+use flux_records::CHECKING_KEY;
 use proto::registry::v1 as wire;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -140,6 +141,21 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             self.log("healthy and registered");
         }
         Ok(())
+    }
+
+    /// Registers a copy whose checks have not ended. While a deploy pauses the service, the balancers send it internal calls.
+    pub async fn register_for_checks(&mut self) -> Result<(), CliError> {
+        self.log("a check is waiting; letting internal calls pass the pause, in case the page calls its own service");
+        self.instance.metadata.insert(CHECKING_KEY.to_owned(), "true".to_owned());
+        self.register().await
+    }
+
+    /// Undoes [`CopyRegistration::register_for_checks`], if that was called.
+    pub fn end_checks(&mut self) {
+        if self.instance.metadata.remove(CHECKING_KEY).is_some() && !matches!(self.state, State::Unregistered)
+        {
+            self.begin_registration();
+        }
     }
 
     /// Stores the setting, which must precede the registration. The mark keeps the instance private if it registers again

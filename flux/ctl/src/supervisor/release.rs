@@ -4,6 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::rc::Rc;
 
 use flux_plan::Cause;
+use flux_records::PinnedImage;
 use nix::unistd::geteuid;
 
 use super::container::{self, Image};
@@ -37,6 +38,7 @@ impl Release {
         family: &Rc<Family>,
         launch: Launch,
         cause: Cause,
+        pin: Option<&PinnedImage>,
     ) -> Result<Release, CliError> {
         let (version, launch, mut notes) = (launch.next_version()?, Rc::new(launch), Vec::new());
         // A supervisor that restarts waits for a corrected file.
@@ -51,7 +53,7 @@ impl Release {
             let mut found = Image::new(family, &launch, &version)?;
             engine_variables =
                 container::engine_variables(&found.words, &launch, &variables).map_err(invalid)?;
-            notes.extend(Box::pin(found.obtain(session, cause)).await?);
+            notes.extend(Box::pin(found.obtain(session, cause, pin)).await?);
             image = Some(Rc::new(found));
         }
         if !launch.flags.uses.is_empty() {
@@ -109,6 +111,10 @@ impl Release {
     pub fn volume_dropped_by(&self, next: &Release) -> Option<String> {
         let target = self.image.as_ref()?.volumes_dropped_by(next.image.as_ref()?).next()?;
         Some(format!("the new copies do not get the volume at {target}, whose data stays unused"))
+    }
+
+    pub fn pinned_image(&self) -> Option<PinnedImage> {
+        self.image.as_ref()?.pin()
     }
 
     pub fn has_same_image(&self, other: &Release) -> bool {

@@ -41,7 +41,7 @@ pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), C
         control::ignore_lost_balancers(pid).await;
     }
     let result = match what.supervisor {
-        true => control::ask_for_handover(pid).await,
+        true => control::ask_for_handover(pid).await.map(|outcome| outcome.map_err(|why| why.to_string())),
         false => control::call(pid, order).await,
     };
     match result {

@@ -9,7 +9,7 @@ use super::control::Request;
 use super::flags::Run;
 use super::host_address::{self, NETWORK_PAUSE};
 use super::memory::Remembered;
-use super::readiness::{NOT_READY, Readiness};
+use super::readiness::{Readiness, UnitStatus};
 use crate::{CliError, Session};
 
 /// Returns the name under which the supervisor reports, once this machine has the service's address. Without
@@ -40,7 +40,7 @@ pub(super) async fn host_name(
             }
         };
         session.console.progress(&text);
-        readiness.announce(format!("{NOT_READY}{text}"));
+        readiness.announce(UnitStatus::NotReady(text.clone()));
         tokio::select! {
             () = sleep(NETWORK_PAUSE) => {}
             Some(request) = requests.recv() => request.reply.send(Err(format!("the service is still {text}"))),
@@ -91,7 +91,7 @@ pub(super) async fn first_version(
                     false => "waiting for the registry, because no version has run here; see --version",
                 };
                 session.console.progress(text);
-                readiness.announce(format!("{NOT_READY}{text}"));
+                readiness.announce(UnitStatus::NotReady(text.to_owned()));
                 continue;
             }
         }

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flux_plan::{Cause, Comparison, Failure};
+use flux_records::PinnedImage;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -20,10 +21,15 @@ use crate::CliError;
 /// harm than a slow one.
 const BEFORE_DEPLOY_MAX: Duration = Duration::from_hours(24);
 
-pub(super) async fn load(context: Context<'_, '_>, launch: Result<Launch, CliError>, cause: Cause) {
+pub(super) async fn load(
+    context: Context<'_, '_>,
+    launch: Result<Launch, CliError>,
+    cause: Cause,
+    pin: Option<PinnedImage>,
+) {
     let load = async {
         let mut launch = launch?;
-        if matches!(cause, Cause::Reload | Cause::Restart | Cause::Refresh(_) | Cause::Revert(_))
+        if matches!(cause, Cause::Reload | Cause::Renewal(_) | Cause::Revert(_))
             && !launch.flags.is_replaceable()
         {
             let request = if cause == Cause::Reload { "SIGHUP or reload" } else { "the restart" };
@@ -35,7 +41,8 @@ pub(super) async fn load(context: Context<'_, '_>, launch: Result<Launch, CliErr
             launch.require_program()?;
         }
         let notes = Box::pin(prepare::request(&mut launch)).await;
-        let mut release = Box::pin(Release::load(context.session, &context.family, launch, cause)).await?;
+        let mut release =
+            Box::pin(Release::load(context.session, &context.family, launch, cause, pin.as_ref())).await?;
         release.notes.extend(notes);
         Ok(release)
     };
@@ -62,11 +69,12 @@ pub(super) async fn prepare(
     }
 }
 
-/// Runs `--before-deploy`. After `exiting`, the command has `--deadline` to end.
+/// Runs `--before-deploy`. After `exiting`, the command has `--deadline` to end. `abort` stops it at once.
 pub(super) async fn before_deploy(
     context: Context<'_, '_>,
     release: Rc<Release>,
     exiting: CancellationToken,
+    abort: CancellationToken,
 ) {
     let (session, flags) = (context.session, &release.launch.flags);
     let Some(line) = &flags.before_deploy else { return context.send(Event::Finished(None)) };
@@ -97,6 +105,7 @@ pub(super) async fn before_deploy(
     let result = tokio::select! {
         status = Box::pin(running.wait()) => Ok(status),
         () = exit => Err("was stopped with its supervisor"),
+        () = abort.cancelled() => Err("was stopped by `rollback --abort-command`"),
         () = sleep(BEFORE_DEPLOY_MAX) => Err("was stopped after 24 h"),
     };
     match result {

@@ -85,7 +85,7 @@ fn reload_ends_with_a_kept_copy() {
     let mut host = Host::serving(|_| {});
     host.order("v1", None, 0, lost(false));
     assert_eq!(host.reload(), "start 2 v1");
-    assert_eq!(host.ready(2), "stop 1");
+    assert_eq!(host.ready(2) + &host.wait(RELOAD_HOLD), "stop 1");
     assert_eq!(host.keep(1), "reloaded");
 }
 

@@ -34,6 +34,7 @@ impl Machine {
                 Action::Release(id) => {
                     assert!(self.copies[&id].1, "seed {seed}: a copy that serves is released")
                 }
+                Action::AbortCommand => {}
                 Action::Reloaded(_) => self.reloads -= 1,
                 Action::Exit(_) => panic!("seed {seed}: the supervisor exits"),
             }
@@ -76,9 +77,9 @@ impl Machine {
 fn change(assignment: &mut Assignment, rng: &mut Rng) {
     use TaskKind::*;
     let (version, is_set) = (format!("v{}", rng.u8(1..4)), rng.u8(..3) == 0);
-    let kind = rng.choice([BeforeDeploy, Prepare, Restart, Refresh, RefreshFirst]).unwrap();
+    let kind = rng.choice([BeforeDeploy, Prepare, Restart, Refresh, RefreshFirst, Load]).unwrap();
     let orders = assignment.orders.get_or_insert_default();
-    match rng.u8(..10) {
+    match rng.u8(..13) {
         0 => assignment.version = version,
         1 => assignment.candidate = rng.bool().then_some(version),
         2 => assignment.deploy_id = rng.u64(..3),
@@ -88,6 +89,9 @@ fn change(assignment: &mut Assignment, rng: &mut Rng) {
         6 => orders.may_stop = is_set,
         7 => orders.is_rollback = is_set,
         8 => orders.keeps_copies = !is_set,
+        9 => orders.renews = rng.bool(),
+        10 => orders.next = rng.bool().then(|| ReleaseId { generation: rng.u64(..4), image: None }),
+        11 => orders.recorded.generation = rng.u64(..4),
         _ => orders.delays_start = is_set,
     }
 }
@@ -121,7 +125,8 @@ fn host_runs_only_the_recorded_version_once_the_failures_end() {
             }
             machine.act(&mut plan, now, seed);
         }
-        let report = plan.report();
+        let mut report = plan.report();
+        report.copies.iter_mut().for_each(|copy| copy.generation = 0);
         assert_eq!(report.copies, vec![CopyReport::new("v2", Ready); copies as usize], "seed {seed}");
         assert_eq!(
             (machine.copies.len(), machine.reloads, report.wants_pause),

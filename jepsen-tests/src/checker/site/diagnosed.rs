@@ -30,7 +30,7 @@ pub(super) fn check(log: &SiteLog, harmed: &[&Request], verdicts: &mut Verdicts)
             "at {}, doctor exited with 0, although {what} had failed for 30 s",
             At(diagnosis.during.end)
         );
-        verdicts.report("Diagnosed", None, Some(period), what);
+        verdicts.report("Diagnosed", Some(period), what);
     }
     let Some(survey) = log.survey.as_ref().filter(|survey| differences(log, survey).is_empty()) else {
         return;
@@ -41,7 +41,7 @@ pub(super) fn check(log: &SiteLog, harmed: &[&Request], verdicts: &mut Verdicts)
             "at {}, doctor reported a problem of a settled site: {check}: {message}",
             At(last.during.end)
         );
-        verdicts.report("Diagnosed", None, Some(log.turmoil.end..last.during.end), what);
+        verdicts.report("Diagnosed", Some(log.turmoil.end..last.during.end), what);
     }
 }
 

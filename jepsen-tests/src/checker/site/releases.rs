@@ -7,7 +7,7 @@
 
 use super::model::overlap;
 use super::served::restartable;
-use super::verdicts::{Expected, Verdicts};
+use super::verdicts::Verdicts;
 use crate::site_log::{At, Command, Deploy, Effect, Flaw, Host, Process, Role, SECOND, Service, SiteLog};
 
 /// The time that the harness may take to notice that a copy has ended. Every drain lasts longer.
@@ -39,9 +39,9 @@ struct Claim<'a> {
 }
 
 impl Claim<'_> {
-    fn report(&self, verdicts: &mut Verdicts, expected: Option<Expected>, what: String) {
+    fn report(&self, verdicts: &mut Verdicts, what: String) {
         let what = format!("at {}, {} exited with 0, but {what}", At(self.command.during.end), self.command);
-        verdicts.report("True", expected, None, what);
+        verdicts.report("True", None, what);
     }
 
     /// The next return to older data, which may undo the command.
@@ -93,26 +93,18 @@ impl Claim<'_> {
             };
             let new: Vec<&Process> = self.copies(host).filter(is_new).collect();
             if self.deploy.promoted.is_some() && new.is_empty() {
-                self.report(
-                    verdicts,
-                    None,
-                    format!("{} had started no copy of {winner}", Role::Services(host)),
-                );
+                self.report(verdicts, format!("{} had started no copy of {winner}", Role::Services(host)));
             }
             // The end of a deploy does not wait for the crash of a broken release, but its promotion does.
-            let verdict = if self.deploy.is_restart { Some(end) } else { self.deploy.promoted };
             let has_crashed = |copy: &&&Process| {
-                let is_early =
-                    copy.ended.zip(verdict).is_some_and(|(ended, verdict)| ended + REPORT < verdict);
-                copy.has_crashed && is_early && self.deploy.promoted.is_some() && !self.is_disturbed()
+                let is_early = copy
+                    .ended
+                    .zip(self.deploy.promoted)
+                    .is_some_and(|(ended, verdict)| ended + REPORT < verdict);
+                copy.has_crashed && is_early && !self.is_disturbed()
             };
             if let Some(copy) = new.iter().find(has_crashed).filter(|_| !self.is_rollback()) {
-                let expected = self.deploy.is_restart.then_some(Expected::RestartIgnoresCrashes);
-                self.report(
-                    verdicts,
-                    expected,
-                    format!("{copy} had crashed at {}", At(copy.ended.unwrap_or(end))),
-                );
+                self.report(verdicts, format!("{copy} had crashed at {}", At(copy.ended.unwrap_or(end))));
             }
         }
     }
@@ -133,7 +125,7 @@ impl Claim<'_> {
         if let Some(copy) = self.log.copies.iter().find(is_left) {
             let what =
                 format!("at {}, {} exited with 0, but {copy} was still running", At(end), self.command);
-            verdicts.report("True", None, Some(self.command.during.clone()), what);
+            verdicts.report("True", Some(self.command.during.clone()), what);
         }
     }
 
@@ -168,30 +160,13 @@ impl Claim<'_> {
             let is_old =
                 copy.version != winner || self.is_completed_restart() && copy.started < self.deploy.began;
             if request.during.end < until && is_old && !self.is_repetition() {
-                return self.report(verdicts, None, what());
+                return self.report(verdicts, what());
             }
             // No later command may bring back the variables that a restart has replaced.
             if request.during.end < rewind && self.is_completed_restart() && copy.generation < generation {
-                let was_on_standby = copy.version != winner && self.follows_standby_of(&copy.version);
-                let expected = was_on_standby.then_some(Expected::StandbyKeepsVariables);
-                return self.report(
-                    verdicts,
-                    expected,
-                    format!("{} with the variables {}", what(), copy.generation),
-                );
+                return self.report(verdicts, format!("{} with the variables {}", what(), copy.generation));
             }
         }
-    }
-
-    /// Returns whether `version` had a copy that outlived the restart after a deploy with `--standby`.
-    fn follows_standby_of(&self, version: &str) -> bool {
-        let mut earlier = self.log.commands.iter().filter(|it| it.during.start < self.command.during.start);
-        earlier.any(|it| it.replaces(self.service) && it.has("--standby"))
-            && self.log.copies.iter().any(|copy| {
-                copy.service == self.service
-                    && copy.version == version
-                    && copy.runs_at(self.command.during.end)
-            })
     }
 
     fn check_promotion(&self, verdicts: &mut Verdicts) {
@@ -204,7 +179,7 @@ impl Claim<'_> {
         {
             let what =
                 format!("at {}, {} promoted {to}, which fails every request", At(promoted), self.command);
-            verdicts.report("P8", None, None, what);
+            verdicts.report("P8", None, what);
         }
         if self.deploy.stops_first || self.log.layout.placement(self.service).stops_first {
             return;
@@ -222,7 +197,7 @@ impl Claim<'_> {
                     At(ended),
                     At(promoted)
                 );
-                verdicts.report("P3", None, None, what);
+                verdicts.report("P3", None, what);
             }
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::model::{PROPAGATION, View, caught_up, concluded, overlap, separates, stops_first};
-use super::verdicts::{Excuse, Expected, Verdicts};
+use super::verdicts::{Excuse, Verdicts};
 use crate::site_log::{
     Access, Action, At, Client, Command, Damage, Effect, Fault, Flaw, Host, Page, Process, REQUEST_TIMEOUT,
     Request, Role, SECOND, Service, Setting, SiteLog, State,
@@ -22,7 +22,7 @@ const GAP: u64 = 5 * SECOND;
 /// Reports the violations, and returns the failed requests that the operator has not ordered to fail.
 pub(super) fn check<'a>(log: &'a SiteLog, verdicts: &mut Verdicts) -> Vec<&'a Request> {
     let mut harmed = Vec::new();
-    let mut unexcused: BTreeMap<(Host, Service, Option<Expected>), Vec<&Request>> = BTreeMap::new();
+    let mut unexcused: BTreeMap<(Host, Service), Vec<&Request>> = BTreeMap::new();
     for request in log.requests.iter().filter(|it| it.client != Client::Outsider && !it.is_served()) {
         let Some(service) = request.page.service() else { continue };
         let failure = Failure { log, request, service };
@@ -32,12 +32,10 @@ pub(super) fn check<'a>(log: &'a SiteLog, verdicts: &mut Verdicts) -> Vec<&'a Re
         }
         match excuse {
             Some(excuse) => *verdicts.excused.entry(excuse).or_default() += 1,
-            None => {
-                unexcused.entry((request.balancer, service, failure.expected())).or_default().push(request)
-            }
+            None => unexcused.entry((request.balancer, service)).or_default().push(request),
         }
     }
-    for ((balancer, service, expected), mut requests) in unexcused {
+    for ((balancer, service), mut requests) in unexcused {
         requests.sort_by_key(|request| request.during.start);
         for run in requests.chunk_by(|one, next| next.during.start < one.during.start + GAP) {
             let (first, end) = (run[0], run.iter().map(|it| it.during.end).max().unwrap_or_default());
@@ -50,7 +48,7 @@ pub(super) fn check<'a>(log: &'a SiteLog, verdicts: &mut Verdicts) -> Vec<&'a Re
                 first.status.map_or("no response:".to_owned(), |status| status.to_string()),
                 first.error
             );
-            verdicts.report("Served", expected, Some(first.during.start.saturating_sub(SECOND)..end), what);
+            verdicts.report("Served", Some(first.during.start.saturating_sub(SECOND)..end), what);
         }
     }
     harmed
@@ -79,17 +77,6 @@ impl Failure<'_> {
         } else {
             commands().any(|command| self.is_ignored_by(command)).then_some(Excuse::BalancerIgnored)
         }
-    }
-
-    fn expected(&self) -> Option<Expected> {
-        // The queue that `init` configures refuses a request after a second, or at once if it is full.
-        let recently = self.request.during.start.saturating_sub(SLACK)..self.request.during.end;
-        let view = View { during: recently.clone(), ..self.view() };
-        let was_held = view.states().values.iter().any(|state| matches!(state, State::Paused { .. }))
-            || self.is_held_by_deploy(&recently);
-        let has_limit = view.limits().values.iter().any(|limit| *limit > 0);
-        let is_at_limit = self.request.status == Some(503) && self.request.error.contains("request limit");
-        (was_held && has_limit && is_at_limit).then_some(Expected::HeldRequestsOverflow)
     }
 
     fn balancer(&self) -> Role {

@@ -32,13 +32,13 @@ pub(super) fn check(log: &SiteLog, verdicts: &mut Verdicts) {
             let despite = basis.map(|it| format!(", although {it} exited with 0 at {}", At(it.during.end)));
             let what =
                 format!("at {}, {observer} {what}{}", At(request.during.start), despite.unwrap_or_default());
-            verdicts.report(rule, None, None, what);
+            verdicts.report(rule, None, what);
         }
     }
     for command in log.commands.iter().filter(|command| command.has_succeeded()) {
         if command.action == (Action::Save { is_written: false }) {
             let what = format!("at {}, {command} exited with 0, but wrote no file", At(command.during.end));
-            verdicts.report("True", None, None, what);
+            verdicts.report("True", None, what);
         }
     }
 }

@@ -10,7 +10,7 @@ pub(super) fn check(log: &SiteLog, verdicts: &mut Verdicts) {
     if !differences.is_empty() {
         let (at, end) = (At(survey.at), At(log.turmoil.end));
         let what = format!("at {at}, long after the faults had ended at {end}: {}", differences.join("; "));
-        verdicts.report("Settled", None, Some(log.turmoil.end..survey.at), what);
+        verdicts.report("Settled", Some(log.turmoil.end..survey.at), what);
     }
 }
 

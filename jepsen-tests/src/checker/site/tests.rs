@@ -197,23 +197,14 @@ impl Site {
         self
     }
 
-    /// Asserts the violated rules, the excuses and the expected failures.
+    /// Asserts the violated rules and the excuses.
     #[track_caller]
     fn gives(&self, expected: &str) {
         let verdicts = check(&self.0);
         let rules = verdicts.findings.list().iter().map(|it| it.rule.to_string());
         let excuses = verdicts.excused.keys().map(|it| format!("{it:?}"));
-        let found: Vec<String> =
-            rules.chain(excuses).chain(verdicts.expected.keys().map(|it| format!("{it:?}"))).collect();
+        let found: Vec<String> = rules.chain(excuses).collect();
         assert_eq!(found.join(" "), expected, "{:?}", verdicts.findings.list());
-    }
-
-    /// Asserts that the record is an expected failure, and a violation of `rule` with `--strict`.
-    #[track_caller]
-    fn gives_known(mut self, expected: &str, rule: &str) {
-        self.gives(expected);
-        self.0.is_strict = true;
-        self.gives(rule);
     }
 }
 
@@ -283,7 +274,7 @@ fn pause_excuses_only_requests_that_waited_for_its_limit() {
     paused(Site::new()).failed(35).lasting(3).gives("Served");
     let limited = Site::new().set(10, Web, Setting::Limit(1));
     let busy = |it: &mut Request| it.error = "All backends are at their request limit".to_owned();
-    paused(limited.clone()).failed(29).such_that(busy).gives_known("HeldRequestsOverflow", "Served");
+    paused(limited.clone()).failed(29).such_that(busy).gives("Served");
     paused(limited.clone()).failed(29).lasting(2).gives("Served");
     limited.failed(29).such_that(busy).gives("Served");
 }
@@ -343,15 +334,12 @@ fn restart_brings_new_copies_that_last_and_have_the_new_variables() {
     let mut restarted = Site::new().deployed("v1", "restart");
     restarted.clone().served(41, 3).gives("");
     restarted.clone().served(41, WEB_1).gives("True");
-    restarted.clone().crash(3, 35).gives_known("RestartIgnoresCrashes", "True");
+    restarted.clone().crash(3, 35).gives("True");
     restarted.0.edits.push(Edit { service: Web, generation: 1, crashes: false, at: 29 * SECOND });
     restarted.clone().served(41, 3).gives("True");
     let standby =
         restarted.copy(Web, 1, "v0", 0).command(10..20, Action::Deploy(Web), "deploy --standby=10m");
-    standby
-        .command(50..51, Action::Rollback(Web), "rollback")
-        .served(52, 5)
-        .gives_known("StandbyKeepsVariables", "True");
+    standby.command(50..51, Action::Rollback(Web), "rollback").served(52, 5).gives("True");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The three things that a failure can be: a violation, excused, or expected.
+//! The two things that a failure can be: a violation, or excused.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -25,43 +25,15 @@ pub enum Excuse {
     BalancerIgnored,
 }
 
-/// A known fault of the product, which does not fail a run without `--strict`. Delete a variant with its fix.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub enum Expected {
-    /// The requests that a pause has held are released at once, and overflow the queue of `--max-requests`.
-    HeldRequestsOverflow,
-    /// `restart` goes on and exits with 0, although the copies that it has started crash.
-    RestartIgnoresCrashes,
-    /// `restart` skips the copies on standby, so a rollback to them brings back the old variables.
-    StandbyKeepsVariables,
-}
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Verdicts {
-    is_strict: bool,
     pub findings: Findings,
     pub excused: BTreeMap<Excuse, u64>,
-    pub expected: BTreeMap<Expected, u64>,
 }
 
 impl Verdicts {
-    pub fn new(is_strict: bool) -> Self {
-        Self { is_strict, findings: Findings::default(), excused: BTreeMap::new(), expected: BTreeMap::new() }
-    }
-
-    /// Records a violation, unless it is `expected`. A stall of the machine `during` that time may explain it.
-    pub fn report(
-        &mut self,
-        rule: &'static str,
-        expected: Option<Expected>,
-        during: Option<Range<u64>>,
-        what: String,
-    ) {
-        let what = match expected {
-            Some(expected) if !self.is_strict => return *self.expected.entry(expected).or_default() += 1,
-            Some(expected) => format!("{what} (known as {expected:?})"),
-            None => what,
-        };
+    /// Records a violation. A stall of the machine `during` that time may explain it.
+    pub fn report(&mut self, rule: &'static str, during: Option<Range<u64>>, what: String) {
         match during {
             Some(during) => self.findings.late(rule, during, what),
             None => self.findings.add(rule, what),

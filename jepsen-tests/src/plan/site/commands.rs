@@ -216,19 +216,21 @@ impl Draw {
         let restart = Invocation::new(Action::Restart(service), "restart", &[service.name()]);
         if self.uses("variables that crash", 30) {
             self.steps.push(Step::Edit { service, crashes: true });
-            self.run(restart.clone(), &REPLACEMENT_FLAGS);
+            let hold = self.pick(&["--hold=500ms", "--hold=2s", "--hold=4s"]);
+            self.run(restart.clone().with(hold), &REPLACEMENT_FLAGS);
             self.wait(500..4_000);
             self.steps.push(Step::Edit { service, crashes: false });
         } else if self.rng.u8(..5) > 0 {
             self.steps.push(Step::Edit { service, crashes: false });
         }
-        self.run(restart, &REPLACEMENT_FLAGS);
+        let hold = self.pick(&["--hold=500ms", "--hold=1s", "--hold=2s"]);
+        self.run(restart.with(hold), &REPLACEMENT_FLAGS);
     }
 
     fn rollback(&mut self, service: Service, to: Option<String>) {
         let mut command = rollback(service);
         command.flags.extend(to.map(|version| format!("--to={version}")));
-        self.run(command, &[("--detach", 10)]);
+        self.run(command, &[("--detach", 10), ("--abort-command", 15)]);
     }
 }
 

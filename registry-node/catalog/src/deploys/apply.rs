@@ -3,22 +3,34 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use flux_records::Pause;
+use flux_records::{Pause, PauseOwner};
 
-use super::{format::decode, versions::Versions};
+use super::{
+    format::{UnreadableRow, decode},
+    versions::Versions,
+};
 use crate::{
-    Catalog, Event, EventKind, LEVEL_4, Outcome, Provenance, Record, Refusal, ServiceName, SettingsChange,
-    Status,
+    Catalog, Event, EventKind, LEVEL_4, LEVEL_8, Outcome, Provenance, Record, Refusal, ServiceName,
+    SettingsChange, Status,
     tables::{KEY_SEPARATOR, RowChange, RowWrite, Table},
 };
 
 impl Catalog {
-    /// Returns the versions of a service, which are empty if it has never been deployed.
+    /// Returns the versions of a service, which are empty if it has never been deployed. From feature level 8 on, no row that
+    /// cannot be decoded is written. An earlier one has had no effect on the catalog, so it has none here either, and
+    /// [`Catalog::check_deploys`] keeps the leader from acting on that.
     pub fn versions(&self, service: &ServiceName) -> Versions {
-        self.table(Table::Deploys)
-            .get(service.as_str())
-            .and_then(|row| decode(&row.value, self.feature_level))
-            .unwrap_or_default()
+        self.try_versions(service).unwrap_or_default()
+    }
+
+    fn try_versions(&self, service: &ServiceName) -> Option<Versions> {
+        let row = self.table(Table::Deploys).get(service.as_str());
+        row.map_or(Some(Versions::default()), |row| decode(&row.value, self.feature_level))
+    }
+
+    /// Fails if the row of `service` cannot be decoded.
+    pub fn check_deploys(&self, service: &ServiceName) -> Result<(), UnreadableRow> {
+        self.try_versions(service).map(drop).ok_or_else(|| UnreadableRow(service.to_string()))
     }
 
     /// Returns a number that changes with the versions of a service. It is the revision of its assignments.
@@ -82,9 +94,12 @@ impl Catalog {
             // The key of a deploy has a tab, so it is not a name.
             let Ok(service) = ServiceName::new(&*write.key) else { continue };
             let (before, after) = match &write.change {
-                RowChange::Put(value) => {
-                    (self.versions(&service), decode(value, self.feature_level).unwrap_or_default())
-                }
+                RowChange::Put(value) => match decode(value, self.feature_level) {
+                    Some(after) => (self.versions(&service), after),
+                    // Nodes of earlier levels store such a row, and all nodes must agree.
+                    None if self.feature_level < LEVEL_8 => (self.versions(&service), Versions::default()),
+                    None => return (Outcome::Refused(Refusal::Forbidden), Vec::new()),
+                },
                 RowChange::Delete => (self.versions(&service), Versions::default()),
                 RowChange::Keep => continue,
             };
@@ -129,7 +144,9 @@ impl Catalog {
     fn set_deploy_pause(&mut self, service: &ServiceName, paused: bool) {
         let write = match self.table(Table::Pauses).get(service.as_str()) {
             None if paused => RowWrite::put(service.as_str(), Pause::OF_DEPLOY),
-            Some(row) if !paused && *row.value == *Pause::OF_DEPLOY => RowWrite::delete(service.as_str()),
+            Some(row) if !paused && PauseOwner::of(&row.value) == PauseOwner::Deploy => {
+                RowWrite::delete(service.as_str())
+            }
             _ => return,
         };
         let _ = self.write_rows(Table::Pauses, &[write]); // if the table is full, the deploy finds no pause

@@ -12,6 +12,13 @@ use crate::LEVEL_5;
 /// The first byte of a row in bincode.
 const FORMAT: u8 = 1;
 
+/// A row of the table `deploys` that this release cannot decode. It has the row's key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the record {0:?} of the deploys cannot be decoded: upgrade the registry, or restore it with `registryctl snapshot restore`"
+)]
+pub struct UnreadableRow(pub String);
+
 /// Encodes a row for a cluster at feature level `level`, in the oldest format that holds it.
 pub fn encode<T: Serialize + DeserializeOwned + PartialEq>(value: &T, level: u32) -> Vec<u8> {
     let row = [vec![FORMAT], envelope::encode(value)].concat();

@@ -1,7 +1,7 @@
 //! What the leader has told a service's hosts, beyond the versions. It is replicated, so that the next leader goes on
 //! from there. It needs feature level 5.
 
-use flux_records::follow::Task;
+use flux_records::{ReleaseId, follow::Task, level_5::is_default};
 use serde::{Deserialize, Serialize};
 
 /// Part of a service's row.
@@ -13,20 +13,27 @@ pub struct ServiceOrders {
     /// The task that has not ended. It can outlast its deploy, and no other deploy starts meanwhile.
     #[serde(rename = "duty")]
     pub assigned: Option<AssignedTask>,
-    /// The only follower that runs the candidate so far.
+    /// The only follower that runs the candidate so far, apart from those up to `turn`.
     pub first: Option<String>,
     /// Whether the followers must stop the recorded version.
     pub stops_old: bool,
     /// Whether the balancers must hold the requests. Applying the row changes the table of pauses.
     pub paused: bool,
-    /// Whether the latest deploy is a restart that has not ended.
-    pub restarting: bool,
-    /// The last follower that this restart has reached.
+    /// Whether the latest deploy keeps the version, and has not ended.
+    #[serde(rename = "restarting")]
+    pub is_renewing: bool,
+    /// The last follower that this deploy has reached, if it takes the hosts in turn.
     pub turn: Option<Turn>,
     /// The version that the last deploy has kept running.
     pub standby: Option<Standby>,
     /// The version that may start without `--before-deploy`, because that has run or the version was deployed.
     pub prepared: Option<String>,
+    /// The release that goes with the recorded version. Needs feature level 8, like the field below.
+    #[serde(skip_serializing_if = "is_default")]
+    pub recorded: ReleaseId,
+    /// The last task whose `--before-deploy` a user has asked to stop, or 0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub aborted_task: u64,
 }
 
 /// The steps before a deploy starts its copies. The last three are those of `--stop-first`.
@@ -35,6 +42,8 @@ pub enum StartStep {
     /// No step has begun.
     #[default]
     None,
+    /// All hosts pull the image, to learn whether its tag has moved. Needs feature level 8.
+    Load,
     /// One host runs `--before-deploy`.
     BeforeDeploy,
     /// All hosts load the new release, and note how their old copies respond to the checks.

@@ -3,7 +3,7 @@
 use flux_records::level_5;
 use serde::{Deserialize, Serialize};
 
-use super::orders::{AssignedTask, ServiceOrders};
+use super::orders::ServiceOrders;
 use crate::Traffic;
 
 /// The phases of a deploy.
@@ -64,7 +64,7 @@ pub struct Versions {
     pub previous: String,
     /// The id of the latest deploy, or 0.
     pub latest: u64,
-    /// Set until the latest deploy has ended, unless that is a restart.
+    /// Set until the latest deploy has ended, unless that keeps the version.
     pub running: Option<Routing>,
     /// Whether followers run the new version beside the current one.
     pub has_candidate: bool,
@@ -91,19 +91,10 @@ impl Versions {
         Some(shares)
     }
 
-    /// Returns the task that a host may still begin. That of a deploy that was rolled back may only end.
-    pub fn offered_task(&self) -> Option<&AssignedTask> {
-        let is_starting = self.running.as_ref().is_some_and(|routing| routing.phase == Phase::Starting);
-        self.orders
-            .assigned
-            .as_ref()
-            .filter(|assigned| assigned.deploy_id == 0 || self.orders.restarting || is_starting)
-    }
-
     /// Returns whether the leader has a transition to watch for.
     pub fn is_active(&self) -> bool {
-        let ServiceOrders { restarting, paused, assigned, .. } = &self.orders;
-        self.running.is_some() || !self.losers.is_empty() || *restarting || *paused || assigned.is_some()
+        let ServiceOrders { is_renewing, paused, assigned, .. } = &self.orders;
+        self.running.is_some() || !self.losers.is_empty() || *is_renewing || *paused || assigned.is_some()
     }
 
     /// Returns whether the readers that ignore shares must not see the instances of `version`.

@@ -280,7 +280,7 @@ pub enum Refusal {
     /// The roster, the settings, the tokens or a table have reached their size limit.
     Full,
     /// The proposal's guard does not allow a service that the command touches, another identity owns the participant,
-    /// or a deploy owns the shares.
+    /// a deploy owns the shares, or the row of a service's versions cannot be decoded.
     Forbidden,
     /// Another token has the same name or secret.
     TokenExists,

@@ -11,7 +11,7 @@ use registry_deploys::{
         ParticipantStatus, Receipt, Rotation, RotationList, TableBarrier, TableVerdict, UnservedRoutes,
         Verdict,
     },
-    engine::{Assignment, Deploy, FollowerReport, Placement, Progress, Request},
+    engine::{Assignment, Deploy, FollowerReport, Placement, Progress, Request, RunningCommand},
     traffic::{TrafficFilter, TrafficList},
 };
 use serde::{Deserialize, Serialize};
@@ -118,10 +118,15 @@ pub enum RolloutResponse {
         page: Vec<Placement>,
         more: bool,
     },
-    /// Like [`RolloutResponse::Refused`], because of lost balancers. Needs feature level 8, like the variant below.
+    /// Like [`RolloutResponse::Refused`], because of lost balancers. Needs feature level 8, like the variants below.
     LostBalancers(String),
     /// The instance, if a balancer serves it although its lease has expired.
     Expired(Option<ExpiredInstance>),
+    /// The command that a request has had stopped, unless it has ended.
+    Command {
+        changed: bool,
+        running: Option<RunningCommand>,
+    },
 }
 
 /// The leader's reply.

@@ -141,7 +141,16 @@ impl Inner {
                 if !matches!(response, RolloutResponse::Queued(_)) {
                     let _ = self.look(term, |term, _| term.engine.dequeue(service, request)); // a new term has no queue
                 }
-                Ok(response)
+                match (request, response) {
+                    (Request::AbortCommand { task }, RolloutResponse::Applied { changed, .. }) => {
+                        self.look(term, |term, catalog| {
+                            let running =
+                                term.engine.running_command((catalog, &term.tracker), service, *task);
+                            RolloutResponse::Command { changed, running }
+                        })
+                    }
+                    (_, response) => Ok(response),
+                }
             }
             RolloutCall::Placements { service, after } => {
                 let read = self.read(|term, catalog, _| {

@@ -92,6 +92,11 @@ impl Tracker {
         expired.filter(|it| Some(it.version.as_str()) != version).map(|it| it.id).collect()
     }
 
+    /// Iterates over the ids of the balancers that have reported, each with its count of the refused requests of `service`.
+    pub fn refused<'a>(&'a self, service: &'a ServiceName) -> impl Iterator<Item = (&'a str, u64)> {
+        self.entries.iter().filter_map(|(id, entry)| Some((id.as_str(), entry.refused(service.as_str())?)))
+    }
+
     /// Returns the names of the SDK's channels to `service`.
     pub fn channels(&self, service: &ServiceName) -> Vec<&str> {
         let own = self.connected(service).filter(|entry| entry.participant.service.is_some());

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
-use flux_records::ExpiredInstance;
+use flux_records::{ExpiredInstance, REFUSED_NOTICE_SUFFIX};
 use registry_catalog::{
     Catalog, Record,
     tables::{KEY_SEPARATOR, Table},
@@ -171,6 +171,12 @@ impl Entry {
         let problems = &self.served.as_ref().filter(|served| !served.problems.is_empty())?.problems;
         let key = format!("{}{KEY_SEPARATOR}{}", record.service().as_str(), record.spec.id.as_str());
         problems.get(&(Table::INSTANCE_NOTES, key)).map(|note| note.reason.as_str())
+    }
+
+    /// Returns its count of the refused requests of `service`, or `None` until it has reported.
+    pub(super) fn refused(&self, service: &str) -> Option<u64> {
+        let key = (Table::INSTANCE_NOTES, format!("{service}{REFUSED_NOTICE_SUFFIX}"));
+        Some(self.served.as_ref()?.problems.get(&key).and_then(|note| note.reason.parse().ok()).unwrap_or(0))
     }
 
     /// Iterates over the expired instances that it serves, of the services whose names start with `prefix`.

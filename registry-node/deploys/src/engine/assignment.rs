@@ -24,33 +24,43 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
     if versions.running.is_none() && failpoints::is(Bug::VersionOnlyInDeploy) {
         assignment.version.clear();
     }
-    // The command of a first start is no part of a restart that waits for it.
-    if orders.restarting && orders.assigned.as_ref().is_none_or(|assigned| assigned.deploy_id > 0) {
-        assignment.deploy_id = versions.latest;
-    }
+    let is_running = versions.running.is_some() || orders.is_renewing;
+    let rows = ServiceDeploys::read(fleet.catalog, fleet.service, usize::from(is_running));
+    let assigned = rows.offered_task();
+    // The command of a first start is no part of a renewal that waits for it.
+    let has_first_start = assigned.is_some_and(|it| it.deploy_id == 0 && it.follower.as_ref() == Some(id));
+    let deploy = rows.running().filter(|it| {
+        fleet.takes_part(&versions, it, follower) && (it.kind == DeployKind::Version || !has_first_start)
+    });
+    let is_reached =
+        orders.first.as_ref().is_none_or(|first| first == id) || Some(follower.turn()) <= orders.turn;
+    let has_candidate = versions.has_candidate && is_reached;
+    assignment.deploy_id = deploy.map_or(0, |it| it.id);
     if let Some(running) = versions.running.as_ref().filter(|_| follows) {
-        assignment.deploy_id = running.id;
         if (running.phase, running.share) == (Phase::Steps, 100) && failpoints::is(Bug::StopBeforeRecord) {
             assignment.version.clone_from(&running.new);
-        } else if versions.has_candidate && orders.first.as_ref().is_none_or(|first| first == id) {
+        } else if has_candidate {
             assignment.candidate = Some(running.new.clone());
         }
     }
     if follower.report.profile.is_none() {
         return assignment;
     }
-    let assigned =
-        versions.offered_task().filter(|assigned| assigned.follower.as_ref().map_or(follows, |it| it == id));
+    let assigned = assigned.filter(|it| it.follower.as_ref().map_or(deploy.is_some(), |holder| holder == id));
     let is_held = || orders.paused && fleet.confirm_pause(now).is_ok();
     let mut own = Orders {
         task: assigned.map(|assigned| assigned.task.clone()),
         delays_start: fleet.unprepared(&versions, follower).is_some(),
-        stops_old: follows
-            && (orders.stops_old
-                || assignment.deploy_id == 0 && has_missed_stop(fleet, follower, &assignment.version)),
+        stops_old: match deploy {
+            Some(_) => orders.stops_old,
+            None => follows && has_missed_stop(fleet, follower, &assignment.version),
+        },
         may_stop: follower.report.state.wants_pause && (!fleet.needs_pause() || is_held()),
         standby: orders.standby().filter(is_label).map(str::to_owned),
         keeps_copies: fleet.keeps_copies() && !failpoints::is(Bug::KeptCopyStopped),
+        recorded: orders.recorded.clone(),
+        is_paused: orders.paused,
+        aborted_task: orders.aborted_task,
         ..Orders::default()
     };
     if fleet.keeps_copies() && !follower.has(|profile| profile.worker) {
@@ -59,16 +69,18 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
     if let Some(task) = own.task.as_mut().filter(|task| !is_label(&task.version.as_str())) {
         task.version.clear();
     }
-    if assignment.deploy_id > 0
-        && let Some(deploy) = ServiceDeploys::read(fleet.catalog, fleet.service, 1).deploys.pop()
-    {
+    if let Some(deploy) = deploy {
         own.is_rollback = deploy.undoes > 0;
         own.lost.take_if(|_| deploy.ignores_lost());
-        if own.is_rollback && orders.restarting {
+        if own.is_rollback && orders.is_renewing {
             own.reverts =
                 ServiceDeploys::read(fleet.catalog, fleet.service, usize::MAX).first_reverted(deploy.undoes);
         }
-        (own.checks, own.allow_status_change) = (deploy.plan.checks, deploy.plan.allow_status_change);
+        (own.checks, own.allow_status_change) = (deploy.plan.checks.clone(), deploy.plan.allow_status_change);
+        own.next =
+            (deploy.kind == DeployKind::Version || deploy.is_renewal()).then(|| deploy.release.clone());
+        own.renews = deploy.is_renewal() && has_candidate;
+        own.checks_first = orders.stops_old && orders.first.as_ref() == Some(id);
     }
     assignment.orders = Some(own);
     assignment
@@ -79,7 +91,10 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
 fn has_missed_stop(fleet: Fleet<'_>, follower: &Follower, version: &str) -> bool {
     let copies = &follower.report.copies;
     let runs_other = copies.iter().any(|it| it.version != version && it.state != CopyState::Failed);
-    if !runs_other || follower.ready_copies(version) > 0 || follower.has(|profile| profile.stop_first) {
+    if !runs_other
+        || follower.copy(version, CopyState::Ready).is_some()
+        || follower.has(|profile| profile.stop_first)
+    {
         return false;
     }
     let deploys = ServiceDeploys::read(fleet.catalog, fleet.service, usize::MAX).deploys;

@@ -7,7 +7,7 @@ use std::{
 
 use flux_records::follow::{CopyState, Profile, Task, TaskKind, TaskReport};
 use registry_catalog::{
-    Catalog, LEVEL_5, ServiceName, Status,
+    Catalog, LEVEL_5, LEVEL_8, ServiceName, Status,
     deploys::{AssignedTask, Versions},
     tables::Table,
 };
@@ -29,6 +29,15 @@ impl<'a> Fleet<'a> {
     /// Returns whether the cluster has placements, tasks and the rest of feature level 5.
     pub fn has_orders(self) -> bool {
         self.catalog.feature_level() >= LEVEL_5
+    }
+
+    /// Returns why the hosts cannot try new copies of the running version, if the cluster has a part of 0.1.3 or earlier.
+    pub fn too_old_to_renew(self) -> Option<String> {
+        if self.catalog.feature_level() < LEVEL_8 {
+            return Some("a node of the registry is of 0.1.3 or earlier".to_owned());
+        }
+        let old = self.present().find(|it| it.report.profile.is_some() && !it.report.state.can_renew)?;
+        Some(format!("the supervisor on {} is of 0.1.3 or earlier", old.report.host))
     }
 
     /// Iterates over the supervisors that report.

@@ -134,10 +134,6 @@ impl Follower {
         self.report.profile.as_ref().map_or(1, |profile| profile.copies.max(1))
     }
 
-    pub fn ready_copies(&self, version: &str) -> u32 {
-        self.copy(version, CopyState::Ready).map_or(0, CopyReport::count)
-    }
-
     /// Returns whether it needs the leader's consent for its first start.
     pub fn awaits_first_start(&self) -> bool {
         self.has(|profile| profile.before_deploy) && !self.report.state.has_started
@@ -170,10 +166,9 @@ impl Follower {
         self.report.copies.iter().find(|copy| copy.version == version && copy.state == state)
     }
 
-    /// Returns the evidence if `version` has failed in this deploy, and the follower has outlived that.
-    pub fn failure(&self, deploy_id: u64, version: &str) -> Option<&str> {
-        let is_believed = self.report.deploy_id == deploy_id && self.outlived(self.failing_since);
-        self.copy(version, CopyState::Failed).filter(|_| is_believed).map(|copy| &*copy.detail)
+    /// Returns whether it was still at work after it first reported its present failures.
+    pub fn has_outlived_failures(&self) -> bool {
+        self.outlived(self.failing_since)
     }
 }
 

@@ -3,15 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use flux_records::follow::CopyReport;
-use registry_catalog::{
-    Catalog, Record, ServiceName, Status,
-    deploys::{DeployOutcome, Versions},
-};
+use registry_catalog::{Catalog, Record, ServiceName, Status, deploys::Versions};
 
 use super::{
     fleet::Fleet,
     followers::{CopyState, FOLLOWER_KEY, Follower, Followers, address},
-    record::{Deploy, HostState, HostStatus, clip},
+    record::{Deploy, DeployKind, HostState, HostStatus, clip},
+    sides::Side,
 };
 use crate::barriers::Readiness;
 
@@ -74,7 +72,7 @@ pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Depl
     let Fleet { catalog, tracker, service, followers, now } = fleet;
     let (revision, standby) = (catalog.versions_revision(service), versions.orders.standby());
     let mut hosts = Hosts::new();
-    for (id, follower) in followers.iter().filter(|(_, it)| !it.has(|profile| profile.fixed)) {
+    for (id, follower) in followers.iter().filter(|(_, it)| fleet.takes_part(versions, deploy, it)) {
         let (name, has_vanished) = (follower.report.host.as_str(), follower.has_vanished(now));
         // A higher revision is from a history that a rollback has lost.
         let is_behind = follower.report.revision != revision;
@@ -88,28 +86,41 @@ pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Depl
         };
         hosts.insert(HostKey::Follower(id.clone()), host);
     }
+    // The instances of a supervisor with a fixed version do not name it.
+    let fixed = followers.iter().filter(|(_, it)| it.has(|profile| profile.fixed) && !it.is_absent(now));
+    let fixed: BTreeMap<&str, &String> =
+        fixed.filter(|_| deploy.kind == DeployKind::Restart).map(|(id, it)| (&*it.report.host, id)).collect();
     for record in catalog.members(service) {
-        let host = hosts
-            .entry(HostKey::of(record))
-            .or_insert_with(|| HostView { name: address(record), ..HostView::default() });
+        let key = match HostKey::of(record) {
+            HostKey::Address(host) if fixed.contains_key(&*host) => HostKey::Follower(fixed[&*host].clone()),
+            key => key,
+        };
+        // A renewal does not replace the instances of other tools.
+        if deploy.kind != DeployKind::Version && !hosts.contains_key(&key) {
+            continue;
+        }
+        let host =
+            hosts.entry(key).or_insert_with(|| HostView { name: address(record), ..HostView::default() });
         host.records.push(record);
-        if record.spec.status == Status::Up && record.spec.version == deploy.from {
-            host.old.push(tracker.readiness(record));
-        } else if record.spec.status == Status::Up && record.spec.version == deploy.to {
-            host.new.push(tracker.readiness(record));
+        match deploy.side_of_record(record).filter(|_| record.spec.status == Status::Up) {
+            Some(Side::Old) => host.old.push(tracker.readiness(record)),
+            Some(Side::New) => host.new.push(tracker.readiness(record)),
+            None => {}
         }
     }
-    // Workers have no instances. If an operator has taken out every instance, the reports are all there is too.
+    // Workers have no instances. If an operator has taken out every instance, or those of the only host
+    // that a renewal tries, the reports are all there is too.
     let is_all_out =
         hosts.values().all(|host| host.is_absent() || (host.old.is_empty() && host.new.is_empty()));
     for host in hosts.values_mut() {
         if let Some(follower) = host.follower
-            && (follower.has(|profile| profile.worker) || (is_all_out && host.is_taken_out(&deploy.to)))
+            && (follower.has(|profile| profile.worker)
+                || ((is_all_out || deploy.is_renewal()) && host.is_taken_out(deploy)))
         {
-            let ready = |version: &str| {
-                vec![Readiness::Ready; follower.ready_copies(version).min(REPORTED_MAX) as usize]
+            let ready = |side| {
+                vec![Readiness::Ready; follower.ready_copies_of(deploy, side).min(REPORTED_MAX) as usize]
             };
-            (host.old, host.new) = (ready(&deploy.from), ready(&deploy.to));
+            (host.old, host.new) = (ready(Side::Old), ready(Side::New));
         }
     }
     hosts
@@ -126,31 +137,39 @@ impl HostView<'_> {
         self.has_vanished || self.follower.is_some_and(|follower| follower.report.leaving)
     }
 
-    /// Returns whether its follower has a ready copy of `version` that is drained or in maintenance.
-    pub fn is_taken_out(&self, version: &str) -> bool {
-        self.follower.is_some_and(|it| it.ready_copies(version) > 0)
-            && self.records.iter().any(|it| it.spec.version == version && it.spec.status != Status::Up)
+    /// Returns whether its follower has a ready copy of the new release that is drained or in maintenance.
+    pub fn is_taken_out(&self, deploy: &Deploy) -> bool {
+        self.follower.is_some_and(|it| it.ready_copies_of(deploy, Side::New) > 0) && self.has_new_out(deploy)
+    }
+
+    /// Returns whether an instance of the new release is draining or in maintenance.
+    pub fn has_new_out(&self, deploy: &Deploy) -> bool {
+        self.records
+            .iter()
+            .any(|it| deploy.side_of_record(it) == Some(Side::New) && it.spec.status != Status::Up)
     }
 
     /// Returns the evidence if its follower cannot run the new version.
     pub fn failure(&self, deploy: &Deploy) -> Option<String> {
-        Some(format!("{}: {}", self.name, self.follower?.failure(deploy.id, &deploy.to)?))
+        Some(format!("{}: {}", self.name, self.follower?.failure(deploy)?))
     }
 
     /// Returns the host's state.
     pub fn status(&self, deploy: &Deploy) -> HostStatus {
-        let (state, detail) = match (self.follower, deploy.loser()) {
+        let (state, detail) = match (self.follower, deploy.winner_and_loser()) {
             (Some(follower), _) if follower.report.leaving => (HostState::Vanished, "it was stopped"),
             _ if self.has_vanished => (HostState::Vanished, "it stopped reporting"),
             (Some(follower), None) => starting(follower, deploy),
             (Some(_), Some(_)) if self.is_behind => (HostState::Stopping, ""),
-            (Some(follower), Some(loser)) => stopping(follower, deploy, loser, self.standby),
+            (Some(follower), Some(sides)) => stopping(follower, deploy, sides, self.standby),
             (None, None) => match self.new.iter().find_map(Readiness::reason) {
                 Some(reason) => (HostState::Starting, reason),
                 None if self.new.is_empty() => (HostState::Waiting, ""),
                 None => (HostState::Ready, ""),
             },
-            (None, Some(loser)) if self.records.iter().any(|record| record.spec.version == loser) => {
+            (None, Some((_, loser)))
+                if self.records.iter().any(|it| deploy.side_of_record(it) == Some(loser)) =>
+            {
                 (HostState::Stopping, "another tool must stop the losing version")
             }
             (None, Some(_)) => (HostState::Done, ""),
@@ -183,8 +202,8 @@ fn starting<'a>(follower: &'a Follower, deploy: &Deploy) -> (HostState, &'a str)
         (CopyState::Ready, HostState::Ready),
         (CopyState::Starting, HostState::Starting),
     ];
-    let find = |(copy, host)| Some((host, follower.copy(&deploy.to, copy)?.detail.as_str()));
-    let is_complete = follower.ready_copies(&deploy.to) >= follower.wanted_copies();
+    let find = |(copy, host)| Some((host, follower.copy_of(deploy, Side::New, copy)?.detail.as_str()));
+    let is_complete = follower.ready_copies_of(deploy, Side::New) >= follower.wanted_copies();
     let found = states
         .into_iter()
         .filter(|it| is_complete || it.0 != CopyState::Ready)
@@ -197,21 +216,22 @@ fn starting<'a>(follower: &'a Follower, deploy: &Deploy) -> (HostState, &'a str)
 fn stopping<'a>(
     follower: &'a Follower,
     deploy: &Deploy,
-    loser: &str,
+    (winner, loser): (Side, Side),
     standby: Option<&str>,
 ) -> (HostState, &'a str) {
-    let is_promoted = deploy.outcome == Some(DeployOutcome::Promoted);
-    let winner = deploy.winner();
     // A follower that has missed an earlier deploy may run a third version.
     let may_stay = |it: &CopyReport| {
-        it.version == winner || Some(&*it.version) == standby || it.state == CopyState::Kept
+        deploy.side_of_copy(it) == Some(winner)
+            || Some(&*it.version) == standby
+            || it.state == CopyState::Kept
     };
     let others = || follower.report.copies.iter().filter(|it| !may_stay(it));
-    match (follower.copy(winner, CopyState::Failed), follower.copy(loser, CopyState::Failed)) {
+    let failed = |side| follower.copy_of(deploy, side, CopyState::Failed);
+    match (failed(winner), failed(loser)) {
         _ if others().any(|it| it.state == CopyState::Stopping) => (HostState::Stopping, ""),
         (Some(failed), _) => (HostState::Failed, &failed.detail),
         _ if others().any(|it| it.state != CopyState::Failed) => (HostState::Stopping, ""),
-        (_, Some(failed)) if !is_promoted => (HostState::Failed, &failed.detail),
+        (_, Some(failed)) if loser == Side::New => (HostState::Failed, &failed.detail),
         _ => (HostState::Done, ""),
     }
 }

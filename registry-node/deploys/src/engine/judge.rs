@@ -57,7 +57,7 @@ impl Measured {
     }
 
     fn latency(&self, deploy: &Deploy) -> String {
-        let (to, limit_ms, timed) = (&deploy.to, deploy.plan.max_latency_ms, self.timed);
+        let (to, limit_ms, timed) = (deploy.names().1, deploy.plan.max_latency_ms, self.timed);
         format!("{to} took over {limit_ms} ms for {} of {} requests", timed.failures, timed.attempts)
     }
 }

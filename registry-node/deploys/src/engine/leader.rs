@@ -21,7 +21,7 @@ use super::{
     queue::Queues,
     record::{DeployKind, HISTORY_MAX},
     running::{DeployView, Output, Progress, RunningDeploy},
-    transitions::{Request, ServiceDeploys},
+    transitions::{Request, RunningCommand, ServiceDeploys},
     upkeep,
 };
 use crate::{
@@ -246,6 +246,7 @@ impl Engine {
         request: &Request,
         cause: &Provenance,
     ) -> Result<(u64, Transition), String> {
+        ServiceDeploys::check(catalog, service).map_err(|error| error.to_string())?;
         let before = ServiceDeploys::read(catalog, service, HISTORY_MAX);
         let mut rows = before.clone();
         let id = rows.request(self.fleet((catalog, tracker), service), request, cause)?;
@@ -265,6 +266,16 @@ impl Engine {
         }
         let writes = if rows == before { Vec::new() } else { rows.writes(catalog) };
         Ok((id, Transition { name: "request", rows, writes }))
+    }
+
+    /// Returns the `--before-deploy` of `task` if it is still running. With 0, it returns any such command of `service`.
+    pub fn running_command(
+        &self,
+        state: (&Catalog, &Tracker),
+        service: &ServiceName,
+        task: u64,
+    ) -> Option<RunningCommand> {
+        ServiceDeploys::read(state.0, service, 0).running_command(self.fleet(state, service), task)
     }
 
     /// Returns why the deploy that a request has added to `rows` must not start while balancers are silent.

@@ -30,8 +30,7 @@ impl Fleet<'_> {
             return None;
         }
         let lost = self.tracker.lost_balancers(self.service, states)?;
-        let takes_part =
-            self.present().filter(|it| deploy.kind == DeployKind::Restart || !it.has(|it| it.fixed));
+        let takes_part = self.present().filter(|it| deploy.concerns(it));
         let (workers, servers): (Vec<_>, Vec<_>) =
             takes_part.partition(|it| it.has(|profile| profile.worker));
         if deploy.workers || (servers.is_empty() && !workers.is_empty()) {
@@ -41,7 +40,7 @@ impl Fleet<'_> {
             deploy.plan.stop_first || servers.iter().any(|it| it.has(|profile| profile.stop_first));
         let cannot_keep = match servers.iter().find(|it| !it.report.state.can_keep) {
             // A first version replaces nothing.
-            _ if deploy.kind == DeployKind::Version && deploy.from.is_empty() => None,
+            _ if deploy.is_first() => None,
             _ if stops_first => Some("--stop-first stops them".to_owned()),
             Some(it) => Some(format!("the supervisor on {} is too old or has a fixed port", it.report.host)),
             None => None,

@@ -8,7 +8,7 @@ use std::{
 
 use flux_records::{
     Placement, PlacementRow,
-    follow::{CopyReport, CopyState, Profile, TaskState},
+    follow::{CopyReport, CopyState, Profile, TaskKind, TaskState},
 };
 use registry_catalog::{
     Catalog, ServiceName, Status,
@@ -158,6 +158,12 @@ impl PlacedHost<'_> {
         };
         placement.kept =
             clip(Vec::from_iter(copies(CopyState::Kept).map(CopyReport::describe_kept)).join("; "));
+        placement.restarts =
+            self.supervisors.iter().map(|it| it.report.state.restarts).fold(0, u32::saturating_add);
+        placement.blocks_deploys = versions.orders.assigned.as_ref().is_some_and(|it| {
+            let is_running = versions.running.is_some() || versions.orders.is_renewing;
+            it.host == name && it.task.kind == TaskKind::BeforeDeploy && it.deploy_id > 0 && !is_running
+        });
         // The copies of a replaced version are no substitute for those of the recorded one.
         let is_replaced = |version: &str| {
             versions.orders.standby() == Some(version) || versions.losers.iter().any(|it| it.0 == version)
@@ -176,7 +182,12 @@ impl PlacedHost<'_> {
         let is_outdated = versions.running.is_none() && recorded.is_some_and(|it| it != placement.version);
         let is_stopped =
             versions.orders.stops_old || self.supervisors.iter().any(|it| it.report.state.wants_pause);
-        if is_stopped || (placement.ready >= placement.copies && !is_outdated) {
+        // A host that has missed a renewal serves with its earlier copies while the new ones fail.
+        let is_behind = placement.ready > 0
+            && self.supervisors.iter().any(|it| {
+                it.report.deploy_id == 0 && it.copy(&placement.version, CopyState::Failed).is_some()
+            });
+        if is_stopped || (placement.ready >= placement.copies && !is_outdated && !is_behind) {
             return placement;
         }
         let waiting = self.supervisors.iter().find(|it| fleet.unprepared(versions, it).is_some());
@@ -196,7 +207,11 @@ impl PlacedHost<'_> {
         };
         let cause = if cause.is_empty() { "a copy is not running".to_owned() } else { cause };
         let outdated = || format!("runs {} instead of {}: {cause}", placement.version, versions.current);
-        placement.problem = clip(if is_outdated { outdated() } else { cause });
+        placement.problem = clip(match is_behind && placement.ready >= placement.copies {
+            _ if is_outdated => outdated(),
+            true => format!("runs an earlier release of {}: {cause}", placement.version),
+            false => cause,
+        });
         placement
     }
 }

@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use flux_records::{
-    VERSION_BYTES_MAX,
+    PinnedImage, ReleaseId, VERSION_BYTES_MAX,
     follow::{Checks, TEXT_BYTES_MAX},
     level_5,
     observations::Responses,
 };
 use registry_catalog::{
-    Invalid,
-    deploys::{DeployOutcome, Phase, encode},
+    Invalid, LEVEL_8,
+    deploys::{DeployOutcome, Phase, decode, encode},
 };
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,11 @@ const ROW_BYTES_MAX: usize = 19 << 10;
 pub(super) const LIST_MAX: usize = 16;
 /// A deploy without `min_requests` counts as judged from this many requests on.
 const JUDGED_FROM: u32 = 20;
+
+/// The default hold of a restart.
+pub const RESTART_HOLD_MS: u32 = 10_000;
+/// Starts the reason of a deploy that a user has rolled back. Rows of 0.1.3 and earlier have no [`Ending`].
+pub(super) const REQUESTED: &str = "requested by";
 
 /// How a deploy proceeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,10 +163,21 @@ pub enum DeployKind {
     /// One version with another.
     #[default]
     Version,
-    /// All copies, host by host. It leaves the version and the shares alone.
+    /// All copies, with the variables and the image read again. It leaves the version and the shares alone.
     Restart,
-    /// In the same way, the containers whose tag has moved. It succeeds only if the version serves.
+    /// The same, if the version's image tag has moved. Otherwise it succeeds only if the version serves.
     Refresh,
+}
+
+/// Why a deploy was rolled back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ending {
+    /// The release, a host or a balancer has failed.
+    Failed,
+    /// A user has asked for it.
+    Requested,
+    /// It was undecided when a backup was taken.
+    Restored,
 }
 
 /// A period with one phase and one share.
@@ -262,7 +278,7 @@ pub struct Deploy {
     /// What it replaces.
     #[serde(default, with = "level_5")]
     pub kind: DeployKind,
-    /// In a restart, the number of hosts that have replaced their copies.
+    /// In a renewal, the number of hosts that have replaced their copies for good.
     #[serde(default, with = "level_5")]
     pub replaced: u32,
     /// Whether all copies are workers, which get no requests.
@@ -271,6 +287,22 @@ pub struct Deploy {
     /// What the judge remembers.
     #[serde(default, with = "level_5")]
     pub findings: Findings,
+    /// Set if it was rolled back.
+    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    pub ending: Option<Ending>,
+    /// The new release. A renewal has the generation 0 if it has found nothing to replace, or if it began while the cluster
+    /// had a node or a supervisor of 0.1.3 or earlier.
+    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    pub release: ReleaseId,
+    /// The image of the old release, for a rollback.
+    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    pub old_image: Option<PinnedImage>,
+    /// Whether a renewal has found that the image's tag has moved.
+    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    pub has_new_image: bool,
+    /// The requests that the balancers have refused in the stages that have ended.
+    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    pub refused: u64,
 }
 
 impl Deploy {
@@ -279,9 +311,29 @@ impl Deploy {
         *self.stages.last().expect("a deploy has a stage")
     }
 
-    /// Returns whether the versions cannot share the requests, so that there is no trial and only the step to 100 %.
+    /// Returns whether it deploys the first version of a service, which has nothing to be compared with.
+    pub(super) fn is_first(&self) -> bool {
+        self.kind == DeployKind::Version && self.from.is_empty()
+    }
+
+    /// Returns whether it tries new copies of the running version.
+    pub(super) fn is_renewal(&self) -> bool {
+        self.release.generation > 0
+    }
+
+    /// Returns whether the new release has other code than the old one, and so needs `--before-deploy`.
+    pub(super) fn changes_code(&self) -> bool {
+        self.kind == DeployKind::Version || self.has_new_image
+    }
+
+    /// Returns whether all hosts stop the old release before any starts the new one. The same code may run on other hosts.
+    pub(super) fn stops_all_first(&self) -> bool {
+        self.plan.stop_first && self.changes_code()
+    }
+
+    /// Returns whether the releases cannot share the requests, so that there is no trial and only the step to 100 %.
     pub fn is_direct(&self) -> bool {
-        self.plan.stop_first || self.workers || self.from.is_empty()
+        self.stops_all_first() || self.kind == DeployKind::Version && (self.workers || self.is_first())
     }
 
     /// Returns the number of requests that the new version has had in the stages that have ended.
@@ -314,8 +366,22 @@ impl Deploy {
     }
 }
 
+/// Reads the row of a deploy, as a cluster at feature level `level` does.
+pub(super) fn decode_deploy(row: &[u8], level: u32) -> Option<Deploy> {
+    let mut deploy = decode::<Deploy>(row, level).filter(|deploy| !deploy.stages.is_empty())?;
+    if deploy.ending.is_none() && deploy.outcome == Some(DeployOutcome::RolledBack) {
+        deploy.ending =
+            Some(if deploy.reason.starts_with(REQUESTED) { Ending::Requested } else { Ending::Failed });
+    }
+    Some(deploy)
+}
+
 /// Like [`encode`], and shortens the deploy's lists if the row would be too long.
 pub(super) fn encode_deploy(mut deploy: Deploy, level: u32) -> Vec<u8> {
+    if level < LEVEL_8 {
+        // They would turn a row that older nodes can read into JSON.
+        (deploy.ending, deploy.refused) = (None, 0);
+    }
     loop {
         let row = encode(&deploy, level);
         let Deploy { hosts, to_stop, notes, .. } = &mut deploy;

@@ -3,26 +3,33 @@
 mod evidence;
 mod finish;
 pub(super) mod hold;
-mod restart;
+mod old_hosts;
+mod refusals;
+mod renewal;
 mod start;
 mod view;
 
 use std::time::Duration;
 
-use flux_records::level_5;
-use registry_catalog::{LEVEL_5, deploys::Phase};
+use flux_records::{follow::TaskState, level_5};
+use registry_catalog::{
+    LEVEL_5,
+    deploys::{DeployOutcome, Phase, StartStep},
+};
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::view::DeployView;
 use self::{
     evidence::Evidence,
     hold::{Hold, Verdict},
-    view::{BARRIER_MAX, Decision, time_out},
+    refusals::Refusals,
+    view::{BARRIER_MAX, Decision, time_out, with_detail},
 };
 use super::{
     followers::repeated_restarts,
-    hosts::any_healthy,
-    record::{Deploy, DeployKind, HostState, HostStatus, LIST_MAX, clip},
+    hosts::{HostView, any_healthy},
+    record::{Deploy, DeployKind, Ending, HostState, HostStatus, LIST_MAX, clip},
+    sides::Side,
     transitions::ServiceDeploys,
 };
 use crate::{
@@ -32,6 +39,8 @@ use crate::{
 
 /// The least interval between two changes of the reason for which a deploy waits.
 const REASON_INTERVAL: Duration = Duration::from_secs(5);
+/// The copies of a host that is late must keep running for a hold too, but not for longer than this.
+const LATE_HOLD_MAX: Duration = Duration::from_secs(10);
 /// The maximum number of hosts in a [`Progress`].
 const HOSTS_SHOWN_MAX: usize = 100;
 
@@ -81,7 +90,10 @@ pub(super) struct RunningDeploy {
     last_healthy: Duration,
     /// When the deploy last was not waiting for a host after its hold.
     last_unblocked: Duration,
+    /// When the last step last had a host without ready new copies.
+    last_incomplete: Duration,
     evidence: Evidence,
+    refusals: Refusals,
     /// See [`Hold::inherited`].
     inherited: [bool; 2],
     /// The calls that the balancers have cut.
@@ -114,13 +126,14 @@ impl RunningDeploy {
         }
         self.cut +=
             samples.iter().filter_map(|it| it.counts.observations.as_ref()).map(|it| it.cut).sum::<u64>();
-        let mut hosts: Vec<HostStatus> = if deploy.kind == DeployKind::Version {
+        self.refusals.update(view.fleet);
+        let has_trial = deploy.kind == DeployKind::Version || deploy.is_renewal();
+        let mut hosts = Vec::<HostStatus>::new();
+        if has_trial {
             let vanished = self.evidence.update(deploy, view.hosts, samples, view.now);
             vanished.into_iter().for_each(|note| self.note(note));
-            view.hosts.values().map(|host| host.status(deploy)).collect()
-        } else {
-            restart::hosts(rows, deploy, view.fleet)
-        };
+            hosts.extend(view.hosts.values().map(|host| host.status(deploy)));
+        }
         for (name, _) in view.fleet.missing().into_iter().take(HOSTS_SHOWN_MAX) {
             if hosts.iter().all(|host| host.name != name) {
                 let (name, detail) = (name.to_owned(), "it does not report".to_owned());
@@ -128,12 +141,12 @@ impl RunningDeploy {
             }
         }
         hosts.sort_by(|a, b| (a.state, &a.name).cmp(&(b.state, &b.name)));
-        let decided = match (deploy.kind, deploy.outcome) {
-            (DeployKind::Version, None) => self.decide(rows, deploy, view, unfit),
-            (DeployKind::Version, Some(_)) => self.wind_down(rows, deploy, view),
-            (_, None) => restart::next(rows, deploy, view.fleet, self.began)
+        let decided = match (has_trial, deploy.outcome) {
+            (true, None) => self.decide(rows, deploy, view, unfit),
+            (true, Some(_)) => self.wind_down(rows, deploy, view),
+            (false, None) => old_hosts::next(rows, deploy, view, self.began)
                 .or_else(|what| time_out(deploy, view.now - self.ordered.1, what)),
-            (_, Some(_)) => Ok(Decision::End),
+            (false, Some(_)) => Ok(Decision::End),
         };
         hosts.truncate(HOSTS_SHOWN_MAX);
         (self.progress.old, self.progress.new) = self.evidence.whole().totals();
@@ -144,11 +157,11 @@ impl RunningDeploy {
 
     fn begin_stage(&mut self, deploy: &Deploy, view: &DeployView<'_>) {
         if self.progress.id != deploy.id {
-            *self = RunningDeploy::default();
+            *self = RunningDeploy { last_incomplete: view.now, ..RunningDeploy::default() };
         }
         self.progress = Progress { id: deploy.id, stages: deploy.stages.len(), ..Progress::default() };
         (self.began, self.last_healthy, self.confirmed) = (view.now, view.now, None);
-        self.last_unblocked = view.now;
+        (self.last_unblocked, self.refusals.in_stage) = (view.now, 0);
         self.inherited = deploy.findings.doubted;
         self.barrier = view.fleet.catalog.settings().revision();
         self.evidence.restart(view.now);
@@ -158,6 +171,7 @@ impl RunningDeploy {
     pub fn close_stage(&self, deploy: &mut Deploy) {
         if (self.progress.id, self.progress.stages) == (deploy.id, deploy.stages.len()) {
             self.evidence.whole().close_stage(deploy);
+            deploy.refused += self.refusals.in_stage;
             self.notes.iter().for_each(|note| deploy.note(note.clone()));
         }
     }
@@ -174,8 +188,14 @@ impl RunningDeploy {
         mut rows: ServiceDeploys,
         view: &DeployView<'_>,
     ) -> (&'static str, ServiceDeploys) {
-        if matches!(next, Decision::Advance | Decision::RollBack(_) | Decision::End) {
+        if matches!(next, Decision::Advance | Decision::Unchanged | Decision::RollBack(_) | Decision::End) {
             self.close_stage(rows.latest());
+        }
+        if matches!(
+            next,
+            Decision::Loaded { .. } | Decision::Order(..) | Decision::StartCopies(_) | Decision::Advance
+        ) {
+            pin_image(rows.latest(), view);
         }
         let name = match next {
             Decision::StartCopies(first) => {
@@ -191,6 +211,27 @@ impl RunningDeploy {
                 rows.versions.orders = *orders;
                 name
             }
+            Decision::Loaded { has_new_image } => {
+                let deploy = rows.latest();
+                (deploy.has_new_image, deploy.plan.steps, deploy.plan.pin) =
+                    (has_new_image, vec![100], false);
+                if let Some(version) = rows.versions.orders.standby().map(str::to_owned) {
+                    rows.latest().note(format!(
+                        "{version} is no longer on standby, because it has the earlier variables"
+                    ));
+                }
+                let orders = &mut rows.versions.orders;
+                orders.end_standby();
+                (orders.step, orders.assigned) = (StartStep::Load, None);
+                "end_task"
+            }
+            Decision::Unchanged => {
+                let deploy = rows.latest();
+                (deploy.release, deploy.plan.standby_ms) = Default::default();
+                rows.versions.orders.assigned.take_if(|it| it.follower.is_none());
+                rows.advance(view.at_ms);
+                "advance"
+            }
             Decision::Replaced => {
                 rows.versions.orders.assigned = None;
                 rows.latest().replaced += 1;
@@ -198,6 +239,10 @@ impl RunningDeploy {
             }
             Decision::Advance => {
                 rows.advance(view.at_ms);
+                let deploy = rows.latest();
+                if deploy.is_renewal() && deploy.outcome == Some(DeployOutcome::Promoted) {
+                    deploy.replaced = view.followers().count().max(1) as u32;
+                }
                 "advance"
             }
             Decision::RecordDoubt(kind) => {
@@ -210,7 +255,7 @@ impl RunningDeploy {
                 "await_promotion"
             }
             Decision::RollBack(reason) => {
-                rows.roll_back(reason, view.at_ms);
+                rows.roll_back(Ending::Failed, reason, view.at_ms);
                 "roll_back"
             }
             Decision::End => {
@@ -249,10 +294,12 @@ impl RunningDeploy {
         let lost =
             || view.fleet.objection(deploy, &[State::Lost]).filter(|_| !rows.versions.orders.stops_old);
         // A crash also fails requests, but its report says more.
-        if let Some(reason) = unfit.or_else(failure).or(worse).or_else(lost) {
+        if let Some(reason) =
+            unfit.or_else(failure).or(worse).or_else(lost).or_else(|| renewal::lost_trial(rows, deploy, view))
+        {
             return Ok(Decision::RollBack(reason));
         }
-        let held = match self.confirm(view) {
+        let held = match self.confirm(deploy, view) {
             Ok(held) => held,
             Err(waiting) if view.now >= self.began + BARRIER_MAX => {
                 return Ok(Decision::RollBack(format!("the balancers did not apply the shares: {waiting}")));
@@ -261,23 +308,46 @@ impl RunningDeploy {
         };
         if deploy.stage().phase == Phase::Starting {
             let waited = held.min(view.now - self.ordered.1);
+            self.last_incomplete = view.now;
             return start::next(rows, deploy, view, (self.began, waited))
                 .or_else(|what| time_out(deploy, waited, what));
         }
         if rows.versions.orders.paused && rows.versions.orders.deploy_owns_pause() {
             return Ok(Decision::order("resume", rows, |it| it.paused = false));
         }
-        // A new leader knows nothing about a worker until it reports.
-        if let Some(host) = view.fleet.unheard_since(Duration::ZERO).filter(|_| deploy.workers) {
+        // A new leader knows nothing about a worker, or about the hosts of a renewal, until they report.
+        if let Some(host) =
+            view.fleet.unheard_since(Duration::ZERO).filter(|_| deploy.workers || deploy.is_renewal())
+        {
             self.last_healthy = view.now;
             return Err(format!("{host} to report"));
         }
-        self.hold(deploy, view, held)
+        let late = view.present().find(|host| host.follower.is_some() && host.is_awaited(deploy));
+        let late = late.filter(|_| (deploy.stage().phase, deploy.stage().share) == (Phase::Steps, 100));
+        if late.is_some() {
+            self.last_incomplete = view.now;
+        }
+        if !deploy.is_renewal() || deploy.stage().phase == Phase::Trial || deploy.undoes > 0 {
+            return self.hold(deploy, view, held, late);
+        }
+        // The last hold of a renewal begins once all hosts run the new release.
+        match (renewal::widen(rows, deploy, view), late) {
+            (Some(next), _) => Ok(next),
+            (None, Some(host)) => {
+                (self.last_healthy, self.last_unblocked) = (view.now, view.now);
+                let what = with_detail(
+                    format!("{} on {}", deploy.name(Side::New), host.name),
+                    &host.status(deploy).detail,
+                );
+                time_out(deploy, view.now - self.ordered.1, what)
+            }
+            (None, None) => self.hold(deploy, view, view.now - self.last_incomplete, None),
+        }
     }
 
     /// Returns for how long the balancers have had the shares of this stage, or which of them is awaited.
-    fn confirm(&mut self, view: &DeployView<'_>) -> Result<Duration, String> {
-        if self.confirmed.is_none() {
+    fn confirm(&mut self, deploy: &Deploy, view: &DeployView<'_>) -> Result<Duration, String> {
+        if self.confirmed.is_none() && !deploy.is_renewal() {
             let goal = Barrier::Settings { revision: self.barrier }.goal(view.fleet.catalog, &mut None);
             let verdict =
                 goal.map(|goal| view.fleet.tracker.verdict(&goal, view.instant)).unwrap_or_default();
@@ -293,14 +363,21 @@ impl RunningDeploy {
         Ok(view.now - *self.confirmed.get_or_insert(view.now))
     }
 
-    /// Decides whether the trial or a step is over. `held` is the time since its barrier.
-    fn hold(&mut self, deploy: &Deploy, view: &DeployView<'_>, held: Duration) -> Result<Decision, String> {
-        let (plan, stage, to) = (&deploy.plan, deploy.stage(), &deploy.to);
-        let present = || view.hosts.values().filter(|host| !host.is_absent());
+    /// Decides whether the trial or a step is over. `held` is the time since its barrier, and `late` a host that the last
+    /// step still waits for.
+    fn hold(
+        &mut self,
+        deploy: &Deploy,
+        view: &DeployView<'_>,
+        held: Duration,
+        late: Option<&HostView<'_>>,
+    ) -> Result<Decision, String> {
+        let (plan, to, present) = (&deploy.plan, deploy.name(Side::New), || view.present());
         if !present().any(|host| any_healthy(&host.new)) {
             let lasted = view.now - self.last_healthy;
-            let has_fallback =
-                deploy.is_direct() || present().any(|host| host.old.contains(&Readiness::Ready));
+            let has_fallback = deploy.is_direct()
+                || plan.stop_first
+                || present().any(|host| host.old.contains(&Readiness::Ready));
             if lasted >= evidence::DOWN_MAX && has_fallback {
                 return Ok(Decision::RollBack(format!("no instance of {to} is ready any more")));
             }
@@ -343,10 +420,15 @@ impl RunningDeploy {
                 }
             }
         }
-        // A follower that has joined late must not be left with the old version alone.
-        let late = present().find(|host| host.follower.is_some() && host.is_awaited(deploy));
-        let Some(host) = late.filter(|_| (stage.phase, stage.share) == (Phase::Steps, 100)) else {
-            return Ok(Decision::Advance);
+        // A follower that has joined late must not be left with the old version alone, nor with copies that are about to crash.
+        let Some(host) = late else {
+            let steady = view.now - self.last_incomplete;
+            self.progress.hold_left = hold.min(LATE_HOLD_MAX).saturating_sub(steady);
+            return if self.progress.hold_left.is_zero() {
+                Ok(Decision::Advance)
+            } else {
+                Err(String::new())
+            };
         };
         self.last_unblocked = blocked_since;
         time_out(deploy, view.now - blocked_since, format!("{to} on {}", host.name))
@@ -360,7 +442,7 @@ impl RunningDeploy {
         view: &DeployView<'_>,
     ) -> Result<Decision, String> {
         let lasted = view.now - self.began;
-        match self.confirm(view) {
+        match self.confirm(deploy, view) {
             Err(waiting) if lasted < BARRIER_MAX => return Err(waiting),
             Err(waiting) => {
                 self.note(format!("the balancers did not confirm the last shares: {waiting}"));
@@ -369,5 +451,17 @@ impl RunningDeploy {
             Ok(_) => {}
         }
         finish::next(rows, deploy, view, view.now - self.ordered.1)
+    }
+}
+
+/// Stores the image that a host has loaded, so that the other hosts run the same one even if its tag moves again.
+fn pin_image(deploy: &mut Deploy, view: &DeployView<'_>) {
+    if deploy.release.image.is_none() && deploy.outcome.is_none() && deploy.undoes == 0 {
+        let loaded = view
+            .followers()
+            .filter(|it| it.report.deploy_id == deploy.id && it.report.state.next_image.is_some());
+        // A host that could not pull the image still has the old one.
+        let first = loaded.min_by_key(|it| (it.has_task(TaskState::Unchanged), &it.report.host));
+        deploy.release.image = first.and_then(|it| it.report.state.next_image.clone());
     }
 }

@@ -3,6 +3,7 @@
 mod judge;
 mod lost;
 mod orders;
+mod renewals;
 mod stages;
 mod supervisor;
 mod transitions;

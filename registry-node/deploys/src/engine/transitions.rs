@@ -1,22 +1,30 @@
 //! The transitions of a service's deploys. Each changes a copy of the rows, and [`ServiceDeploys::writes`] turns the
 //! difference into one conditional command. A refusal is a message for the user.
 
+mod abort;
+mod flags;
 mod start;
 mod undo;
 
 use std::sync::Arc;
 
-use flux_records::{follow::Checks, level_5};
+use flux_records::{ReleaseId, follow::Checks, level_5};
 use registry_catalog::{
     Catalog, LEVEL_5, Provenance, ServiceName,
-    deploys::{DeployOutcome, Phase, Routing, Standby, Versions, decode, encode},
+    deploys::{
+        AssignedTask, DeployOutcome, Phase, Routing, Standby, UnreadableRow, Versions, decode, encode,
+    },
     tables::{KEY_SEPARATOR, RowWrite, Table},
 };
 use serde::{Deserialize, Serialize};
 
+pub use self::abort::RunningCommand;
 use super::{
     fleet::Fleet,
-    record::{Deploy, DeployKind, DeployPlan, HISTORY_MAX, Stage, clip, encode_deploy},
+    record::{
+        Deploy, DeployKind, DeployPlan, Ending, HISTORY_MAX, REQUESTED, Stage, clip, decode_deploy,
+        encode_deploy,
+    },
 };
 
 /// What a user asks of a service's deploys. Each is safe to repeat.
@@ -46,14 +54,19 @@ pub enum Request {
         /// An earlier version to return to instead.
         to: Option<String>,
     },
-    /// Replaces the copies host by host. Needs feature level 5.
+    /// Replaces the copies of the running version. Needs feature level 5.
     Restart {
-        /// Its checks and its timeout apply.
+        /// A validated plan, whose steps do not apply.
         plan: DeployPlan,
         /// The client's key for retries, or empty.
         request_id: String,
         /// If it queues behind a running deploy, how long it has waited.
         queued_ms: Option<u32>,
+    },
+    /// Stops a `--before-deploy` that is running, and rolls its deploy back. Needs feature level 8.
+    AbortCommand {
+        /// The task of the command, or 0 for the one that is running.
+        task: u64,
     },
 }
 
@@ -63,7 +76,7 @@ impl Request {
         match self {
             Request::Deploy { request_id, queued_ms, .. }
             | Request::Restart { request_id, queued_ms, .. } => Some((request_id, (*queued_ms)?)),
-            Request::Promote { .. } | Request::RollBack { .. } => None,
+            Request::Promote { .. } | Request::RollBack { .. } | Request::AbortCommand { .. } => None,
         }
     }
 
@@ -75,7 +88,7 @@ impl Request {
             Request::Deploy { plan, .. } if plan.allow_status_change => Some("--allow-status-change"),
             Request::Deploy { plan, .. } if plan.checks != Checks::Default => Some("--check"),
             Request::Deploy { plan, .. } => plan.level_5_flag(),
-            Request::Promote { .. } | Request::RollBack { .. } => None,
+            Request::Promote { .. } | Request::RollBack { .. } | Request::AbortCommand { .. } => None,
         }
     }
 }
@@ -95,12 +108,21 @@ impl ServiceDeploys {
     /// Reads the versions of a service and up to `limit` of its newest deploys. Transitions need all of them.
     pub fn read(catalog: &Catalog, service: &ServiceName, limit: usize) -> ServiceDeploys {
         let (versions, rows) = (catalog.versions(service), catalog.table(Table::Deploys));
-        let read = |id| {
-            rows.get(&key(service, id)).and_then(|row| decode::<Deploy>(&row.value, catalog.feature_level()))
-        };
-        let deploys = (1..=versions.latest).rev().take(limit.min(HISTORY_MAX)).map_while(read);
-        let deploys = deploys.take_while(|deploy| !deploy.stages.is_empty()).collect();
+        let read = |id| decode_deploy(&rows.get(&key(service, id))?.value, catalog.feature_level());
+        let deploys = (1..=versions.latest).rev().take(limit.min(HISTORY_MAX)).map_while(read).collect();
         ServiceDeploys { service: service.clone(), versions, deploys }
+    }
+
+    /// Fails if the versions or the latest deploy of a service cannot be decoded. [`ServiceDeploys::read`] omits such rows.
+    pub fn check(catalog: &Catalog, service: &ServiceName) -> Result<(), UnreadableRow> {
+        catalog.check_deploys(service)?;
+        let key = key(service, catalog.versions(service).latest);
+        match catalog.table(Table::Deploys).get(&key) {
+            Some(row) if decode_deploy(&row.value, catalog.feature_level()).is_none() => {
+                Err(UnreadableRow(key))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the writes that store these rows. They fail if the service's rows are no longer those of `catalog`.
@@ -129,6 +151,12 @@ impl ServiceDeploys {
         self.deploys.first().filter(|latest| latest.stage().phase != Phase::Done)
     }
 
+    /// Returns the task that a host may still begin. That of a deploy that was rolled back may only end.
+    pub(super) fn offered_task(&self) -> Option<&AssignedTask> {
+        let is_undecided = self.running().is_some_and(|it| it.outcome.is_none());
+        self.versions.orders.assigned.as_ref().filter(|it| it.deploy_id == 0 || is_undecided)
+    }
+
     /// Applies a request, and returns the id of the deploy that it concerns, or 0 if there is none.
     pub(super) fn request(
         &mut self,
@@ -141,13 +169,14 @@ impl ServiceDeploys {
         }
         match request {
             Request::Deploy { version, plan, request_id, .. } => {
-                let deploy = self.draft(version, plan.clone(), cause);
+                let deploy = self.draft(fleet, version, plan.clone(), cause);
                 self.start(fleet, Deploy { request_id: request_id.clone(), ..deploy })
             }
             Request::Restart { plan, request_id, .. } => {
-                let deploy = self.draft(&self.versions.current, plan.clone(), cause);
+                let deploy = self.draft(fleet, &self.versions.current, plan.clone(), cause);
                 self.restart(fleet, Deploy { request_id: request_id.clone(), ..deploy })
             }
+            Request::AbortCommand { task } => self.abort_command(fleet, *task, cause),
             Request::Promote { id } => self.promote(*id, cause),
             Request::RollBack { id, to: None } => self.undo(fleet, *id, cause),
             Request::RollBack { id, to: Some(version) } => self.return_to(fleet, *id, version, cause),
@@ -163,7 +192,7 @@ impl ServiceDeploys {
         let Request::Deploy { version, queued_ms, .. } = request else { return earlier };
         // A tag may have moved since the running deploy pulled it.
         let needs_own = queued_ms.is_some() && fleet.profiles().iter().any(|profile| profile.image);
-        let is_revert = |it: &Deploy| it.kind == DeployKind::Refresh && it.undoes > 0;
+        let is_revert = |it: &Deploy| it.kind != DeployKind::Version && it.undoes > 0;
         let is_same = |it: &&Deploy| {
             it.to == *version && !is_revert(it) && it.outcome != Some(DeployOutcome::RolledBack)
         };
@@ -183,15 +212,16 @@ impl ServiceDeploys {
     fn record(&mut self, version: &str) {
         if self.versions.current != version {
             self.versions.previous = std::mem::replace(&mut self.versions.current, version.to_owned());
+            self.versions.orders.recorded.image = None;
         }
     }
 
     fn promote(&mut self, id: u64, cause: &Provenance) -> Result<u64, String> {
-        let Deploy { id, outcome, skips_holds, to, reason, kind, .. } = self.find(id)?.clone();
+        let Deploy { id, outcome, skips_holds, to, reason, .. } = self.find(id)?.clone();
         if outcome == Some(DeployOutcome::RolledBack) {
             return Err(format!("deploy {id} of {}, to {to}, was rolled back: {reason}", self.service));
         }
-        if outcome.is_none() && !skips_holds && kind == DeployKind::Version {
+        if outcome.is_none() && !skips_holds {
             let deploy = self.latest();
             (deploy.skips_holds, deploy.awaits_promotion) = (true, false);
             deploy.reason.clear();
@@ -211,9 +241,11 @@ impl ServiceDeploys {
         let (current, steps) = (deploy.stage(), &deploy.plan.steps);
         let first = steps.first().copied().unwrap_or(100);
         let (phase, share) = match current.phase {
-            _ if deploy.kind != DeployKind::Version => (Phase::Finishing, 100),
+            _ if deploy.kind != DeployKind::Version && !deploy.is_renewal() => (Phase::Finishing, 100),
             Phase::Steps if current.share >= 100 => (Phase::Finishing, 100),
             _ if deploy.skips_holds || deploy.is_direct() => (Phase::Steps, 100),
+            // The copies of the first host get their part of all requests, which no share describes.
+            Phase::Starting if deploy.is_renewal() => (Phase::Trial, 0),
             Phase::Starting => (Phase::Trial, first),
             Phase::Trial => (Phase::Steps, first),
             _ => (Phase::Steps, steps.iter().copied().find(|step| *step > current.share).unwrap_or(100)),
@@ -222,22 +254,32 @@ impl ServiceDeploys {
         deploy.awaits_promotion = false;
         deploy.reason.clear();
         deploy.outcome = (phase == Phase::Finishing).then_some(DeployOutcome::Promoted);
-        if phase == Phase::Finishing && deploy.kind == DeployKind::Version {
-            let (from, to, standby_ms) = (deploy.from.clone(), deploy.to.clone(), deploy.plan.standby_ms);
-            self.record(&to);
+        if phase == Phase::Finishing && (deploy.kind == DeployKind::Version || deploy.is_renewal()) {
+            let Deploy { from, to, plan, release, kind, .. } = deploy.clone();
+            if kind == DeployKind::Version {
+                self.record(&to);
+                self.versions.orders.prepared = Some(to);
+            }
             self.versions.has_candidate = false;
             let orders = &mut self.versions.orders;
-            (orders.stops_old, orders.prepared) = (false, Some(to));
-            if standby_ms > 0 {
-                orders.standby = Some(Standby { version: from, duration_ms: Some(standby_ms) });
+            orders.stops_old = false;
+            orders.recorded =
+                ReleaseId { generation: release.generation.max(orders.recorded.generation), ..release };
+            if plan.standby_ms > 0 {
+                orders.standby = Some(Standby { version: from, duration_ms: Some(plan.standby_ms) });
             }
         }
         self.update_routing();
     }
 
-    /// Gives all requests back to the old version. The followers keep the new one until the balancers have confirmed.
-    pub(super) fn roll_back(&mut self, reason: String, at_ms: u64) {
-        roll_back(self.latest(), reason, at_ms);
+    /// Rolls the running deploy back because a user has asked for it.
+    fn roll_back_on_request(&mut self, cause: &Provenance) {
+        self.roll_back(Ending::Requested, format!("{REQUESTED} {}", actor(cause)), cause.at_ms);
+    }
+
+    /// Gives all requests back to the old release. The followers keep the new one until the balancers have confirmed.
+    pub(super) fn roll_back(&mut self, ending: Ending, reason: String, at_ms: u64) {
+        roll_back(self.latest(), ending, reason, at_ms);
         let has_requests = !self.latest().workers;
         let orders = &mut self.versions.orders;
         orders.paused |= orders.stops_old && has_requests;
@@ -267,7 +309,7 @@ impl ServiceDeploys {
     }
 
     fn update_routing(&mut self) {
-        self.versions.orders.restarting = self.running().is_some_and(|it| it.kind != DeployKind::Version);
+        self.versions.orders.is_renewing = self.running().is_some_and(|it| it.kind != DeployKind::Version);
         self.versions.running = self.running().filter(|it| it.kind == DeployKind::Version).map(|deploy| {
             let Stage { phase, share, .. } = deploy.stage();
             let DeployPlan { pin, allow_status_change, stop_first, .. } = deploy.plan;
@@ -280,10 +322,11 @@ impl ServiceDeploys {
 /// Returns a row as a backup stores it. A deploy that is undecided rolls back after a restore, which may be much later.
 pub fn for_backup(key: &str, row: &Arc<[u8]>) -> Arc<[u8]> {
     let changed = if key.contains(KEY_SEPARATOR) {
-        decode::<Deploy>(row, LEVEL_5).filter(|deploy| deploy.outcome.is_none()).and_then(|mut deploy| {
+        decode_deploy(row, LEVEL_5).filter(|deploy| deploy.outcome.is_none()).and_then(|mut deploy| {
             let at_ms = deploy.stages.last()?.at_ms;
             roll_back(
                 &mut deploy,
+                Ending::Restored,
                 "it was still running when the registry's backup was taken".to_owned(),
                 at_ms,
             );
@@ -296,18 +339,20 @@ pub fn for_backup(key: &str, row: &Arc<[u8]>) -> Arc<[u8]> {
             {
                 (routing.phase, routing.share, versions.has_candidate) = (Phase::RollingBack, 0, false);
             }
+            versions.has_candidate &= !versions.orders.is_renewing;
             // A restore must not run a task again, hold requests or stop copies.
             versions.orders.end_deploy();
-            (versions.orders.assigned, versions.orders.paused) = (None, false);
+            (versions.orders.assigned, versions.orders.paused, versions.orders.aborted_task) =
+                (None, false, 0);
             encode(&versions, LEVEL_5)
         })
     };
     changed.map_or_else(|| row.clone(), Arc::from)
 }
 
-fn roll_back(deploy: &mut Deploy, reason: String, at_ms: u64) {
+fn roll_back(deploy: &mut Deploy, ending: Ending, reason: String, at_ms: u64) {
     (deploy.outcome, deploy.awaits_promotion) = (Some(DeployOutcome::RolledBack), false);
-    deploy.reason = reason;
+    (deploy.ending, deploy.reason) = (Some(ending), reason);
     deploy.stages.push(stage(Phase::RollingBack, 0, at_ms));
 }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use flux_records::follow::{TaskKind, TaskState};
+use registry_catalog::deploys::StartStep;
 
 use super::{fleet::Fleet, transitions::ServiceDeploys};
 
@@ -35,7 +36,7 @@ pub(super) fn step(
         let state = fleet.progress(assigned).map_or(TaskState::Running, |it| it.state);
         let is_awaited = rows.running().is_some_and(|it| it.id == assigned.deploy_id && it.outcome.is_none());
         let holder = assigned.follower.as_ref().and_then(|id| fleet.followers.get(id));
-        let never_begins = rows.versions.offered_task().is_none()
+        let never_begins = rows.offered_task().is_none()
             && fleet.progress(assigned).is_none()
             && holder.is_some_and(|it| it.report.revision == fleet.catalog.versions_revision(fleet.service));
         if !is_awaited && (never_begins || state != TaskState::Running || fleet.is_abandoned(assigned)) {
@@ -45,7 +46,11 @@ pub(super) fn step(
             orders.assigned = None;
             return Some(("end_task", next));
         }
-    } else if rows.versions.running.is_none() && !fleet.present().any(|it| it.has_task(TaskState::Running)) {
+    } else if rows.versions.running.is_none()
+        && !rows.versions.has_candidate
+        && orders.step <= StartStep::Load
+        && !fleet.present().any(|it| it.has_task(TaskState::Running))
+    {
         // A host whose command has failed asks again by clearing that report.
         let mut able = fleet.present().filter(|it| !it.has_task(TaskState::Failed));
         if let Some((host, version)) = able.find_map(|it| Some((it, fleet.unprepared(&rows.versions, it)?))) {

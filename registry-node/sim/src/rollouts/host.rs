@@ -212,7 +212,7 @@ impl Supervisor {
             }
             Action::Release(id) => self.release(id),
             Action::Exit(_) => self.check(Err(format!("P5: {} exits despite --restart always", self.id))),
-            Action::Reloaded(_) => unreachable!("no reload was requested"),
+            Action::Reloaded(_) | Action::AbortCommand => unreachable!("the user asks for neither"),
         }
     }
 

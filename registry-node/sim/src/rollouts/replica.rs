@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use flux_plan::{Role, Start};
+use flux_records::GENERATION_KEY;
 use registry_catalog::{InstanceId, Origin, Spec};
 use registry_core::registry::{Caller, Drained, Registry};
 use registry_deploys::{barriers::Barrier, engine::FOLLOWER_KEY};
@@ -143,7 +144,9 @@ impl Replica {
         let mut spec =
             Spec { ttl_ms: TTL.as_millis() as u32, ..Spec::new(self.instance.clone(), service(), url) };
         spec.version = self.start.version.as_str().into();
-        spec.metadata = [(FOLLOWER_KEY, &*self.follower)].into_iter().collect();
+        let generation = self.start.generation.to_string();
+        spec.metadata =
+            [(FOLLOWER_KEY, &*self.follower), (GENERATION_KEY, &*generation)].into_iter().collect();
         self.seq += 1;
         let origin = Some(Origin { client: self.instance.as_str().into(), seq: self.seq });
         let caller = Caller { origin, ..Caller::default() };

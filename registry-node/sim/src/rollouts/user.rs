@@ -84,10 +84,18 @@ impl User {
         }
         let version = match rng.u32(..12) {
             0 | 1 => {
-                let plan = DeployPlan { start_timeout_ms: plan.start_timeout_ms, ..DeployPlan::default() };
+                let DeployPlan { start_timeout_ms, hold_ms, .. } = plan;
+                let (plan, mut site) =
+                    (DeployPlan { start_timeout_ms, hold_ms, ..DeployPlan::default() }, self.site.lock());
+                // The restart may find that the image's tag has moved.
+                let has_image = site.hosts[0].profile.image;
+                *site.commands_left.entry(recorded(versions).to_owned()).or_default() += u32::from(has_image);
                 return Request::Restart { plan, request_id, queued_ms: None };
             }
-            2 => recorded(versions).to_owned(),
+            2 => {
+                let plan = DeployPlan { steps: vec![100], standby_ms: 0, ..plan };
+                return self.deploy(recorded(versions).to_owned(), plan, request_id);
+            }
             3 => format!("v{number}{CRASHES}"),
             4 | 5 => format!("v{number}{FAILS}"),
             _ => format!("v{number}"),

@@ -45,6 +45,8 @@ pub(super) fn bind(served: &mut Served) {
     served.rest::<v1::HistoryRequest, v1::InstanceHistoryResponse, _>(&calls::CATALOG_INSTANCE_HISTORY, catalog::instance_history, Reads::Url);
     served.grpc::<v1::ListInstancesRequest, v1::ListInstancesResponse, _>(&calls::CATALOG_LIST_INSTANCES, catalog::list_instances);
     served.custom_rest(&calls::CATALOG_LIST_INSTANCES, catalog::list_instances_over_rest);
+    served.grpc::<v1::AbortCommandRequest, v1::AbortCommandResponse, _>(&calls::DEPLOY_COMMANDS_ABORT_COMMAND, deploy_commands::abort_command);
+    served.rest::<v1::AbortCommandRequest, v1::AbortCommandResponse, _>(&calls::DEPLOY_COMMANDS_ABORT_COMMAND, deploy_commands::abort_command, Reads::All);
     served.grpc::<v1::AcknowledgeRequest, v1::AcknowledgeResponse, _>(&calls::DEPLOYS_ACKNOWLEDGE, deploys::acknowledge);
     served.rest::<v1::AcknowledgeRequest, v1::AcknowledgeResponse, _>(&calls::DEPLOYS_ACKNOWLEDGE, deploys::acknowledge, Reads::All);
     served.grpc::<v1::DrainRequest, v1::BarrierResponse, _>(&calls::DEPLOYS_DRAIN, deploys::drain);

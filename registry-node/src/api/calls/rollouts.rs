@@ -6,7 +6,7 @@ mod follower;
 use proto::registry::v1 as pb;
 use registry_catalog::{ServiceName, check_label, check_name};
 use registry_core::registry::{Answer, Caller, Error};
-use registry_deploys::engine::{HISTORY_MAX, Request, check_version};
+use registry_deploys::engine::{HISTORY_MAX, RESTART_HOLD_MS, Request, check_version};
 
 pub use self::convert::routing;
 use super::client::Client;
@@ -37,6 +37,7 @@ pub async fn restart_service(
     (settings.checks, settings.no_checks) = (request.checks, request.no_checks);
     (settings.allow_status_change, settings.start_timeout_ms) =
         (request.allow_status_change, request.start_timeout_ms);
+    settings.hold_ms = request.hold_ms.or(Some(RESTART_HOLD_MS));
     settings.ignore_lost_balancers = request.ignore_lost_balancers;
     let plan = convert::plan(&settings)?;
     let restart = Request::Restart { plan, request_id: request.request_id, queued_ms: request.queued_ms };

@@ -27,14 +27,18 @@ fn row(table: Table, number: usize, bytes: usize) -> pb::TableRow {
         Table::Routes => {
             json!({ "match": { "host": format!("h{number}.test") }, "respond": { "body": fill, "status": 200 } })
         }
+        Table::Deploys => {
+            json!({ "current": "", "previous": fill, "latest": 0, "running": null, "has_candidate": false, "losers": [] })
+        }
         Table::Hosts => json!({ "host": { "name": format!("h{number}"), "services": [fill] } }),
         Table::Pauses => json!({ "state": "stopped", "message": fill }),
         Table::Placements => json!({ "profile": { "installed": true }, "owner": fill }),
         _ => json!({ "name": format!("h{number}.test"), "last_error": fill }),
     };
-    let room = bytes - key.len() - value(String::new()).to_string().len();
+    let start = if table == Table::Deploys { "\u{2}" } else { "" };
+    let room = bytes - key.len() - start.len() - value(String::new()).to_string().len();
     let mut row = pb::TableRow::default();
-    (row.key, row.value) = (key, value("x".repeat(room)).to_string().into_bytes());
+    (row.key, row.value) = (key, format!("{start}{}", value("x".repeat(room))).into_bytes());
     row
 }
 

@@ -54,12 +54,12 @@ fn nothing_is_replaced_without_a_balancer_unless_the_user_insists() {
         let id = site.registry.list(Some("web")).await.expect("the registry runs").value.remove(0).id;
         cluster.kill("lb-1").await.expect("it is running");
         shows(cluster, 0, "balancers", &["lost"]).await;
-        for command in ["deploy web good2", "restart web", &format!("wait {id}")] {
+        for command in ["deploy web good2", "restart web --hold 1s", &format!("wait {id}")] {
             site.expect(4, command).await;
         }
         assert_eq!(site.programs(0), [first]);
 
-        let result = site.expect(0, "restart web --ignore-lost-balancers").await;
+        let result = site.expect(0, "restart web --hold 1s --ignore-lost-balancers").await;
         assert!(result.contains("keeps 1 old copy of good1 running for lb-1"), "{result}");
         // The supervisor learns of the loss again once the restart has ended.
         shows(cluster, 4, &format!("reload {supervisor}"), &["no balancer is connected"]).await;

@@ -4,6 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use cluster::{Cluster, Options};
 use flux::{DeployPhase, tables::Table};
+use nix::sys::signal::kill;
 
 use super::{Site, Traffic, full_size, one_node};
 use crate::support::{EXE, TIMEOUT, eventually, rest_urls, steady, with_cluster};
@@ -176,5 +177,24 @@ fn from_789f6c7_deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
         site.settle("good5", 2).await;
         guard.release().await.expect("the lock was held throughout");
         traffic.finish_without_failures(&["good1", "good2", "good3", "good4", "good5", "good6"]).await;
+    });
+}
+
+#[test]
+#[ignore = "needs the build of an earlier release"]
+fn from_789f6c7_restart_that_an_old_leader_began_ends_after_the_upgrade() {
+    with_cluster(Options { exe: Some(released()), ..one_node("mixed_restart") }, async |cluster| {
+        let mut site = Site::start(cluster, 1, "--version slow1").await;
+        site.exe = released();
+        site.hosts.push(site.spawn(1));
+        site.logged(1, "ready: confirmed").await;
+        let old = [site.programs(0), site.programs(1)];
+        site.expect(0, "restart web --detach").await;
+        let has_begun = async || (0..2).any(|nth| site.programs(nth).len() == 2);
+        eventually("a host starts a new copy", TIMEOUT, has_begun).await;
+        site.upgrade("node-1").await;
+        site.expect(0, "deploys web --wait").await;
+        assert!(old.concat().into_iter().all(|pid| kill(pid, None).is_err()));
+        site.settle("slow1", 2).await;
     });
 }

@@ -40,7 +40,7 @@ fn status_and_weight_outlast_every_replacement() {
         site.expect(0, &format!("maintenance {}", put.id)).await;
         let standing = |instance: Instance| (instance.status, instance.weight);
         let reload = format!("reload {}", site.hosts[0].id().expect("the host is running"));
-        for command in [reload.as_str(), "restart web"] {
+        for command in [reload.as_str(), "restart web --hold 1s"] {
             site.expect(0, command).await;
             assert_eq!(standing(instance(&site, "good1").await), (Status::Maintenance, 5), "{command}");
         }

@@ -13,6 +13,7 @@ loop     redirects every page to itself
 shop     has only the page /login at shop.test, which needs the cookie that the redirect from / sets
 lock     works, unless another copy runs
 worker   has no port
+caller   serves / by calling its own service at $WEB_URL
 
 GET /download does not end. It creates the file VERSION.first in the directory $MARKS at its first request.
 """
@@ -23,6 +24,7 @@ import os
 import random
 import sys
 import time
+import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -45,6 +47,10 @@ class Handler(BaseHTTPRequestHandler):
                 self.wfile.write(b"x")
                 self.wfile.flush()
                 time.sleep(0.5)
+        elif BEHAVIOUR == "caller" and self.path == "/":
+            direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+            with direct.open(os.environ["WEB_URL"] + "/api", timeout=20) as response:
+                self.respond(response.status)
         elif BEHAVIOUR == "loop":
             self.respond(301, ("Location", f"https://{self.headers['Host']}{self.path}"))
         elif BEHAVIOUR == "shop" and (self.headers["Host"], self.path) == ("shop.test", "/"):

@@ -525,6 +525,33 @@ impl Request for wire::ListInstancesRequest {
     }
 }
 
+impl Call for wire::AbortCommandRequest {
+    type Reply = wire::AbortCommandResponse;
+}
+
+impl Request for wire::AbortCommandRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::DEPLOY_COMMANDS_ABORT_COMMAND,
+            label: "deploys",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::DEPLOY_COMMANDS_ABORT_COMMAND, &[&self.service]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::AbortCommandResponse| &reply.header)
+    }
+}
+
 impl Call for wire::AcknowledgeRequest {
     type Reply = wire::AcknowledgeResponse;
 }

@@ -23,11 +23,12 @@ pub(crate) const RESTART_HELP: &str = "Examples:
   registryctl restart web
   registryctl restart web --check /login --why 'new database password'
 
-On each host, the new copies start and are checked before the old ones stop. The restart ends at the first host that fails, which keeps its old copies, and the command then exits with 7. An installed service has a copy of its --env-file: to apply an edit of the original, repeat `install` instead.";
+Each host reads its variables again and pulls the image. One host starts and checks new copies beside its old ones. If they keep running for the hold, the other hosts follow, and the old copies stop after a second hold. If a new copy fails, all hosts keep their old copies, and the command exits with 7. An installed service has a copy of its --env-file: to apply an edit of the original, repeat `install` instead.";
 
 pub(crate) const ROLLBACK_HELP: &str = "Examples:
   registryctl rollback web
   registryctl rollback web --to v1
+  registryctl rollback web --abort-command
 
 The command exits with 0 once the rollback is complete, and with 7 if the earlier version starts on too few hosts. Repeating it, or running it after an automatic rollback, changes nothing.";
 
@@ -80,6 +81,9 @@ pub(crate) struct Restart {
     /// Service name.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(super) service: String,
+    /// How long the new copies must keep running on the first host, and again on all hosts [default: 10s].
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(super) hold: Option<Duration>,
     #[command(flatten)]
     pub(super) replace: Replace,
 }
@@ -140,6 +144,9 @@ pub(crate) struct RollBack {
     /// Return to this earlier version instead of the previous one.
     #[arg(long, value_name = "VERSION", value_parser = NonEmptyStringValueParser::new())]
     pub(super) to: Option<String>,
+    /// Stop a --before-deploy command that is still running, instead of waiting for it. Its work may be left half done.
+    #[arg(long)]
+    pub(super) abort_command: bool,
     /// Return without waiting for the rollback to complete.
     #[arg(long)]
     pub(super) detach: bool,

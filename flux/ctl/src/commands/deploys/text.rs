@@ -16,7 +16,13 @@ pub(super) fn announcement(deploy: &Deploy, stage: &DeployStage) -> Option<Strin
     let (Deploy { service, id, from_version: from, to_version: to, reason, .. }, share) =
         (deploy, stage.share);
     let text = match stage.phase {
-        DeployPhase::Starting if deploy.restart => format!("deploy {id}: going through the hosts one by one"),
+        DeployPhase::Starting if deploy.restart => format!("deploy {id}: preparing new copies"),
+        DeployPhase::Trial if deploy.restart => "trial: the new copies run on one host".to_owned(),
+        DeployPhase::Steps if deploy.restart => "step: the new copies run on all hosts".to_owned(),
+        DeployPhase::Finishing if deploy.restart && deploy.stages.len() > 2 => {
+            "finishing: the old copies stop".to_owned()
+        }
+        DeployPhase::RollingBack if deploy.restart => format!("returning to the old copies: {reason}"),
         _ if deploy.restart => return None,
         DeployPhase::Starting if from.is_empty() => format!("deploy {id}: starting {to}"),
         _ if from.is_empty() => return None,
@@ -56,12 +62,14 @@ fn counts(deploy: &Deploy, stages: &[DeployStage]) -> String {
     let judged =
         || stages.iter().filter(|stage| matches!(stage.phase, DeployPhase::Trial | DeployPhase::Steps));
     let sum = |count: fn(&DeployStage) -> u64| judged().map(count).sum::<u64>();
+    let (old, new) = match deploy.restart {
+        true => ("the old ones", "the new copies"),
+        false => (deploy.from_version.as_str(), deploy.to_version.as_str()),
+    };
     format!(
-        "{} failed {} of {} requests, {} {} of {}",
-        deploy.to_version,
+        "{new} failed {} of {} requests, {old} {} of {}",
         sum(|stage| stage.new_failures),
         sum(|stage| stage.new_requests),
-        deploy.from_version,
         sum(|stage| stage.old_failures),
         sum(|stage| stage.old_requests)
     )
@@ -114,6 +122,13 @@ pub(super) fn result(deploy: &Deploy) -> Vec<String> {
         }
         Some(DeployOutcome::RolledBack) => format!("{service}: rolled back {to}: {detail}"),
         Some(_) => format!("{service}: did not promote {to}: {detail}"),
+        None if deploy.restart => {
+            let place = if deploy.phase == DeployPhase::Trial { "one host" } else { "all hosts" };
+            format!(
+                "{service}: the new copies of {to} wait on {place}: {detail}; {}",
+                counts(deploy, &deploy.stages)
+            )
+        }
         None => format!("{service}: {to} waits at {share}%: {detail}; {}", counts(deploy, &deploy.stages)),
     }];
     lines.extend(deploy.notes.iter().map(|note| format!("note: {note}")));
@@ -139,6 +154,7 @@ pub(super) fn result(deploy: &Deploy) -> Vec<String> {
 
 pub(super) fn row(deploy: &Deploy) -> Vec<String> {
     let state = match (deploy.phase, deploy.outcome) {
+        _ if deploy.awaits_promotion && deploy.restart => "waiting".to_owned(),
         _ if deploy.awaits_promotion => format!("waiting at {}%", deploy.share),
         _ if deploy.unchanged => "unchanged".to_owned(),
         (_, None) if deploy.restart => "restarting".to_owned(),

@@ -7,6 +7,9 @@ use super::checks::{Finding, Severity, count};
 use crate::commands::availability::Services;
 use crate::commands::expired::Served;
 
+/// A host with this many recent restarts gets a warning, although its copies are ready at the moment.
+const RESTARTS_WARNED_FROM: u32 = 3;
+
 pub(super) fn judge(services: &Result<Services, Error>, expired: &[Served]) -> Vec<Finding> {
     let services = match services {
         Ok(services) => services,
@@ -23,7 +26,8 @@ pub(super) fn judge(services: &Result<Services, Error>, expired: &[Served]) -> V
         let message = format!("{} under `run`, and no host lacks a copy", count(placed, "service"));
         findings.push(Finding { check: "copies", severity: Severity::Ok, message, remedy: String::new() });
     }
-    findings.extend(services.values().flat_map(|service| &service.placements).filter_map(kept));
+    let placements = services.values().flat_map(|service| &service.placements);
+    findings.extend(placements.flat_map(|it| [kept(it), crashes(it), command(it)]).flatten());
     // Expired instances that serve have a finding of their own.
     let unserved = services.values().filter_map(|service| service.unserved.as_ref());
     let is_served = |service: &str| expired.iter().any(|it| it.instance.service == service);
@@ -56,6 +60,24 @@ fn kept(Placement { service, host, kept, .. }: &Placement) -> Option<Finding> {
         remedy: "they stop once the balancer has confirmed their drain, or after a day; if it is gone, run `registryctl \
                  balancers remove NAME`"
             .to_owned(),
+    })
+}
+
+fn crashes(Placement { service, host, restarts, problem, .. }: &Placement) -> Option<Finding> {
+    (*restarts >= RESTARTS_WARNED_FROM && problem.is_empty()).then(|| Finding {
+        check: "copies",
+        severity: Severity::Warning,
+        message: format!("{service} on {host} has exited {restarts} times in the last ten minutes"),
+        remedy: format!("see `registryctl logs {service} --host {host}`"),
+    })
+}
+
+fn command(Placement { service, host, blocks_deploys, .. }: &Placement) -> Option<Finding> {
+    blocks_deploys.then(|| Finding {
+        check: "copies",
+        severity: Severity::Problem,
+        message: format!("{service} cannot be deployed: {host} still runs the --before-deploy of a deploy that was rolled back"),
+        remedy: format!("wait for the command, or stop it with `registryctl rollback {service} --abort-command`"),
     })
 }
 

@@ -1,8 +1,8 @@
 //! Finds the services and instances that fail their requests.
 
-use flux_client::internal::OVERLOAD_NOTICE_SUFFIX;
 use flux_client::tables::Table;
 use flux_client::{Client, ServiceTraffic, Traffic, TrafficSummary};
+use flux_records::OVERLOAD_NOTICE_SUFFIX;
 use proto::registry::v1::participant::State;
 
 use super::checks::{Finding, Severity, count};

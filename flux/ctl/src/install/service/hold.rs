@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use flux_client::tables::Table;
 use flux_client::{Assignment, Client, Error, Follower};
+use flux_records::PauseOwner;
 use flux_records::follow::{Profile, Report};
 use proto::registry::v1 as wire;
 use tokio::time::{Instant, sleep, timeout};
@@ -13,8 +14,6 @@ use crate::install::layout::failed;
 use crate::install::turn::POLL_INTERVAL;
 use crate::{CliError, Session};
 
-/// How long a request may be held. The odd value tells this pause from an operator's, also on nodes of 0.1.2.
-const HOLD_MS: u32 = 300_007;
 /// How long the registry may take to grant or to end a hold.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 
@@ -49,7 +48,7 @@ fn unconfirmed(service: &str, why: &str) -> CliError {
 
 /// Returns whether the service has the pause of [`pause()`].
 pub(super) async fn is_held(session: &Session<'_>, service: &str) -> Result<bool, Error> {
-    Ok(Box::pin(pause::read(session, service)).await?.is_some_and(|pause| pause["maxHoldMs"] == HOLD_MS))
+    Ok(Box::pin(pause::owner(session, service)).await? == Some(PauseOwner::Upgrade))
 }
 
 async fn set_pause(
@@ -66,7 +65,7 @@ async fn set_pause(
 /// Pauses the service as an operator does, which nodes of 0.1.2 support.
 pub(super) async fn pause(operator: &Client, service: &str) -> Result<(), CliError> {
     let what = format!("cannot hold the requests of {service}");
-    let revision = set_pause(operator, service, "paused", Some(HOLD_MS)).await;
+    let revision = set_pause(operator, service, "paused", Some(PauseOwner::UPGRADE_HOLD_MS)).await;
     let barrier = operator.table_barrier(Table::Pauses, revision.map_err(|error| failed(&what, &error))?);
     let outcome = barrier.wait().await.map_err(|error| failed(&what, &error))?;
     if outcome.report.is_confirmed() && outcome.failed.is_empty() {

@@ -15,7 +15,7 @@ use crate::install::run_flags::RunFlags;
 use crate::install::service_files::{env_file, follows};
 use crate::install::service_routes::{self, Routes};
 use crate::install::{internal, secret};
-use crate::supervisor::{self, NOT_READY, Variables, Words};
+use crate::supervisor::{self, UnitStatus, Variables, Words};
 use crate::{CliError, Session, dotenv};
 
 pub(in crate::install) const HELP: &str = "Examples:
@@ -228,7 +228,7 @@ impl Service<'_> {
             ));
         }
         changes.remove(&self.marker)?;
-        if let Some(reason) = self.property("StatusText").await.strip_prefix(NOT_READY) {
+        if let UnitStatus::NotReady(reason) = self.status().await {
             return Err(CliError::TimedOut {
                 what: format!("{} is installed and keeps trying, but is not ready: {reason}", self.name),
                 hint: "check that this host has the service's address, that the registry is available, and that every \

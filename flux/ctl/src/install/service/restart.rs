@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
 use flux_client::{Client, Code, FOLLOWER_KEY, Instance, Status};
+use flux_records::PauseOwner;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Service;
@@ -14,7 +15,7 @@ use crate::install::layout::Layout;
 use crate::install::running::{self, State};
 use crate::install::turn::{Obstacle, POLL_INTERVAL, Turns, wait};
 use crate::install::{failpoint, journal};
-use crate::supervisor::{BUSY, FAILED, NOT_READY, ask_for_handover};
+use crate::supervisor::{HandoverRefusal, UnitStatus, ask_for_handover};
 use crate::{CliError, Session};
 
 const PROGRAM: &str = "registryctl";
@@ -85,23 +86,40 @@ impl Restarts<'_> {
 
     pub async fn upgrade(&self, session: &Session<'_>, name: &str) -> Result<State, CliError> {
         let service = Service::new(self.layout, name)?;
+        let state = Box::pin(self.replace_supervisor(session, &service)).await?;
+        let status = service.status().await;
+        let is_failing =
+            status.has_failed() || matches!(status, UnitStatus::Restarted(running::CRASHES_MAX..));
+        if matches!(state, State::Stopped | State::Failing) || !is_failing && !status.is_problem() {
+            return Ok(state);
+        }
+        session.log(&format!("warning: {}: {status}", service.unit));
+        Ok(if is_failing { State::Failing } else { state })
+    }
+
+    async fn replace_supervisor(
+        &self,
+        session: &Session<'_>,
+        service: &Service<'_>,
+    ) -> Result<State, CliError> {
         let state = running::state(session, &service.unit, PROGRAM, self.turns.limit).await?;
         Box::pin(service.record_nat(session)).await?;
         if state != State::Outdated {
-            if let Some(problem) = service.problem().await.filter(|_| state == State::Current) {
-                session.log(&format!("warning: {}: {problem}", service.unit));
-            }
             return Ok(state);
         }
+        // `install` has given the unit all its flags in this file.
+        if let Err(error) = service.read_flags().and_then(|run| run.map_or(Ok(()), |run| run.check())) {
+            return Err(service.rejected(&error.explain(&[]).1));
+        }
         Box::pin(service.keep_volumes()).await?;
-        let may_stay = async || service.hand_over(session).await;
+        let may_stay = async || service.hand_over(session, self.force).await;
         if !Box::pin(service.needs_new_containers(session)).await
             && wait(session, self.turns.limit, may_stay).await?
         {
             return Ok(State::Upgraded);
         }
-        let check = async || self.cover(session, &service).await;
-        let restart = async |cover: Cover| self.restart(session, &service, cover).await;
+        let check = async || self.cover(session, service).await;
+        let restart = async |cover: Cover| self.restart(session, service, cover).await;
         self.turns.take(session, &service.unit, check, restart).await.map(|()| State::Restarted)
     }
 
@@ -191,7 +209,8 @@ impl Restarts<'_> {
                 other.host, other.problem
             )));
         }
-        let is_paused = Box::pin(pause::read(session, name)).await?.is_some_and(|it| it["deploy"] != true);
+        let is_paused =
+            Box::pin(pause::owner(session, name)).await?.is_some_and(|it| it != PauseOwner::Deploy);
         if !is_paused && notice.is_none() && self.operator.is_none() && !self.force {
             return Err(Obstacle::Wait(format!(
                 "the upgrade of all nodes, because until then this host needs --operator-token-file to hold the \
@@ -218,8 +237,18 @@ impl Service<'_> {
         self.lacks_nat(&run).await
     }
 
+    fn rejected(&self, why: &str) -> CliError {
+        CliError::Refused {
+            what: format!(
+                "{} keeps running under the old program, because the new one rejects it: {why}",
+                self.unit
+            ),
+            hint: "correct the service with `registryctl install`, and repeat the command".to_owned(),
+        }
+    }
+
     /// Has the supervisor replace itself. Returns false if the unit needs a restart instead.
-    async fn hand_over(&self, session: &Session<'_>) -> Result<bool, Obstacle> {
+    async fn hand_over(&self, session: &Session<'_>, force: bool) -> Result<bool, Obstacle> {
         let unit = &self.unit;
         if running::look(unit, PROGRAM).await? != State::Outdated {
             return Ok(true);
@@ -232,7 +261,10 @@ impl Service<'_> {
         }
         match timeout(HANDOVER_TIMEOUT, ask_for_handover(supervisor.pid.as_raw().cast_unsigned())).await {
             Ok(Ok(Ok(_))) => Ok(running::look(unit, PROGRAM).await? == State::Current),
-            Ok(Ok(Err(why))) if why.starts_with(BUSY) => Err(Obstacle::Wait(format!("{unit}: {why}"))),
+            Ok(Ok(Err(why @ HandoverRefusal::Busy(_)))) => Err(Obstacle::Wait(format!("{unit}: {why}"))),
+            Ok(Ok(Err(HandoverRefusal::Rejected(why)))) if !force => {
+                Err(Obstacle::Fatal(self.rejected(&why)))
+            }
             Ok(Ok(Err(why))) => {
                 session.log(&format!("warning: {unit} cannot hand over: {why}"));
                 Ok(false)
@@ -260,9 +292,8 @@ impl Service<'_> {
         }
     }
 
-    pub(super) async fn problem(&self) -> Option<String> {
-        Some(self.property("StatusText").await)
-            .filter(|it| it.starts_with(FAILED) || it.starts_with(NOT_READY))
+    pub(super) async fn problem(&self) -> Option<UnitStatus> {
+        Some(self.status().await).filter(UnitStatus::is_problem)
     }
 
     /// Restarts the unit, and waits until it is ready if it was before. A signal does not interrupt it.

@@ -17,7 +17,7 @@ use crate::install::changes::Changes;
 use crate::install::layout::{self, Layout, failed};
 use crate::install::unit_syntax::{assignments, words};
 use crate::install::{failpoint, internal, journal, run_flags, secret, service_routes, start, units};
-use crate::supervisor::{FAILED, NOT_READY};
+use crate::supervisor::UnitStatus;
 use crate::{CliError, Session};
 
 #[derive(Deserialize, Serialize)]
@@ -149,12 +149,13 @@ pub(in crate::install) async fn reinstall(
         Box::pin(internal::provide(session, layout, changes, &run, has("--image"))).await?;
     }
     let since = SystemTime::now();
-    if service.property("StatusText").await.starts_with(FAILED) {
+    if service.status().await.has_failed() {
         units::control(session, "stop", &service.unit).await?;
     }
     start::enable(session, changes, &service.unit).await?;
-    let status = service.property("StatusText").await;
-    let Some(reason) = status.strip_prefix(FAILED).or(status.strip_prefix(NOT_READY)) else { return Ok(()) };
+    let (UnitStatus::Failed(reason) | UnitStatus::NotReady(reason)) = service.status().await else {
+        return Ok(());
+    };
     journal::show(session, &service.unit, since).await;
     Err(CliError::Other(format!("{} is not ready: {reason}", service.unit)))
 }

@@ -11,7 +11,7 @@ use crate::install::run_flags::RunFlags;
 use crate::install::running::{self, State};
 use crate::install::service_files::{follows, normalised};
 use crate::install::{journal, layout, start, units};
-use crate::supervisor::{FAILED, ignore_lost_balancers};
+use crate::supervisor::{UnitStatus, ignore_lost_balancers};
 use crate::{CliError, Session};
 
 /// What a service is to run from.
@@ -60,7 +60,7 @@ impl Service<'_> {
         };
         let verb = match self.verb_for(files, supervisor.as_ref())? {
             _ if needs_token || has_new_host => Some("restart"),
-            None if has_new_token || self.property("StatusText").await.starts_with(FAILED) => Some("reload"),
+            None if has_new_token || self.status().await.has_failed() => Some("reload"),
             verb => verb,
         };
         let can_reload = match verb {
@@ -73,6 +73,11 @@ impl Service<'_> {
         if replaces {
             Box::pin(self.mind_lost_balancers(session, files, supervisor.as_ref(), restarts)).await?;
         }
+        let needs_trial = is_running && restarts;
+        let old_responses = match needs_trial {
+            true => Box::pin(self.measure(session, self.host().await.as_deref())).await,
+            false => None,
+        };
         if let Some(verb) = verb {
             if is_running && restarts {
                 changes.systemctl_on_failure(&["restart", &self.unit]);
@@ -96,7 +101,13 @@ impl Service<'_> {
             self.give_access(session, changes, files).await?;
         }
         let (since, starts_anew) = (SystemTime::now(), restarts || !is_running);
-        let start = Box::pin(self.start(session, changes, verb.filter(|_| is_running), starts_anew));
+        let start = Box::pin(async {
+            self.start(session, changes, verb.filter(|_| is_running), starts_anew).await?;
+            if needs_trial {
+                self.try_copies(session, files.host.as_deref(), old_responses.as_ref()).await?;
+            }
+            Ok(())
+        });
         let result = interruptible(session, start).await;
         let Err(error) = result else {
             if replaces && let Some(lost) = Box::pin(balancers::silent(session)).await {
@@ -303,11 +314,10 @@ impl Service<'_> {
             units::control(session, verb, &self.unit).await?;
         }
         start::enable(session, changes, &self.unit).await?;
-        let status = self.property("StatusText").await;
-        let Some(reason) = status.strip_prefix(FAILED).filter(|_| starts_anew) else { return Ok(()) };
+        let (UnitStatus::Failed(reason), true) = (self.status().await, starts_anew) else { return Ok(()) };
         units::control(session, "stop", &self.unit).await?;
         journal::show(session, &self.unit, since).await;
-        let (unit, reason) = (&self.unit, reason.trim_end_matches("; trying again"));
+        let unit = &self.unit;
         Err(CliError::Other(format!(
             "cannot start {unit}: {reason}; `journalctl -u {unit}` shows its whole log"
         )))

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flux_plan::Cause;
+use flux_records::PinnedImage;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
@@ -51,6 +52,8 @@ pub(in crate::supervisor) struct Image {
     pub words: Words,
     /// The id is empty if the engine reports none.
     pub(super) entry: Entry,
+    /// The digest under which an image registry is known to have it.
+    digest: Option<String>,
     /// Whether the engine would let a container's log grow without a limit.
     pub(super) has_unlimited_log: bool,
     /// The paths in the container at which the service keeps [volumes] of its own.
@@ -121,6 +124,7 @@ impl Image {
                 name: template.replace("{version}", version),
                 id: String::new(),
             },
+            digest: None,
             has_unlimited_log: false,
             volume_targets: Vec::new(),
             has_warned: Cell::new(false),
@@ -132,6 +136,7 @@ impl Image {
     pub fn save(&self) -> inheritance::Image {
         inheritance::Image {
             id: self.entry.id.clone(),
+            digest: self.digest.clone(),
             has_unlimited_log: self.has_unlimited_log,
             volume_targets: Some(self.volume_targets.clone()),
         }
@@ -140,6 +145,7 @@ impl Image {
     /// Takes the place of [`Image::obtain`] after a handover.
     pub fn restore(mut self, saved: &inheritance::Image) -> Result<Image, CliError> {
         self.entry.id.clone_from(&saved.id);
+        self.digest.clone_from(&saved.digest);
         self.has_unlimited_log = saved.has_unlimited_log;
         self.volume_targets = match &saved.volume_targets {
             Some(targets) => targets.clone(),
@@ -197,8 +203,18 @@ impl Image {
         &self.entry.id
     }
 
+    /// Returns what other hosts need to run the same image.
+    pub fn pin(&self) -> Option<PinnedImage> {
+        PinnedImage::parse(&format!("{}@{}", self.entry.name, self.digest.as_ref()?))
+    }
+
     /// Chooses the id, after a pull if one is due. Returns what the result of a deploy must say.
-    pub async fn obtain(&mut self, session: &Session<'_>, cause: Cause) -> Result<Option<String>, CliError> {
+    pub async fn obtain(
+        &mut self,
+        session: &Session<'_>,
+        cause: Cause,
+        pin: Option<&PinnedImage>,
+    ) -> Result<Option<String>, CliError> {
         // Without this call, a stopped engine would look like a missing image.
         self.engine.containers().await?;
         let driver = self.engine.call(["info", "--format", "{{.LoggingDriver}}"], CALL_TIMEOUT).await;
@@ -206,11 +222,24 @@ impl Image {
         self.has_unlimited_log = driver == Some("json-file")
             && !self.words.values(&["--log-opt"]).any(|it| it.starts_with("max-size"));
         let (ledger, note) = (Ledger::read(&self.engine.launch).await, &mut None);
-        self.entry.id = Box::pin(self.choose(session, cause, &ledger, note)).await?;
+        (self.entry.id, self.digest) = match Box::pin(self.obtain_pinned(session, pin, &ledger)).await {
+            Ok(Some(id)) => (id, pin.map(|it| it.digest.clone())),
+            Err(error) if matches!(cause, Cause::Deploy | Cause::Renewal(_) | Cause::CatchUp) => {
+                return Err(error);
+            }
+            // A service that is down, or must leave a bad release, is better off with the image that this host has.
+            result => {
+                *note = result.err().map(|error| error.explain(&[]).1);
+                let (id, is_pulled) = Box::pin(self.choose(session, cause, &ledger, note)).await?;
+                let is_known = is_pulled || ledger.has_pulled(&self.entry.name, &id);
+                let found = if is_known { self.inspect(&id).await } else { None };
+                (id, found.and_then(|it| it.digest(&self.entry.name)))
+            }
+        };
         self.earlier = ledger.pulled;
         self.volume_targets =
             Box::pin(volumes::targets(&self.engine, &self.words, self.declared().await?)).await?;
-        if let Cause::Refresh(deploy) = cause {
+        if let Cause::Renewal(deploy) = cause {
             self.refresh = Some(deploy);
         }
         Ok(note.take())
@@ -227,20 +256,60 @@ impl Image {
         Ok(found.config.and_then(|it| it.volumes).unwrap_or_default().into_keys().collect())
     }
 
+    /// Returns the id of the image that `pin` names, after a pull if it is missing. Returns `None` if the pin does not apply.
+    async fn obtain_pinned(
+        &self,
+        session: &Session<'_>,
+        pin: Option<&PinnedImage>,
+        ledger: &Ledger,
+    ) -> Result<Option<String>, CliError> {
+        let name = &self.entry.name;
+        let Some(pin) = pin.filter(|it| it.name == *name) else { return Ok(None) };
+        let reference = format!("{}@{}", without_tag(name), pin.digest);
+        if let Some(found) = self.inspect(&reference).await {
+            return Ok(Some(found.id));
+        }
+        // This host may get its images in another way than the one that has chosen the pin.
+        let is_own =
+            |found: Present| found.origin(name) != Origin::Registry && !ledger.has_pulled(name, &found.id);
+        if self.words.pull == Some(Pull::Never) || self.inspect(name).await.is_some_and(is_own) {
+            return Ok(None);
+        }
+        // The tag usually still stands for the image, and gives it a name that `docker ps` can show.
+        for source in [name, &reference] {
+            let pulled = self.pull(session, source, false).await;
+            if let Some(id) = self.inspect(source).await.map(|it| it.id).filter(|_| pulled.is_ok()) {
+                let entry = Entry { id, ..self.entry.clone() };
+                Ledger::update(session, &self.engine.launch, |ledger| ledger.add_pulled(entry)).await;
+            }
+            match (self.inspect(&reference).await, pulled) {
+                (Some(found), _) => return Ok(Some(found.id)),
+                (None, Err(error)) if *source == reference || !is_final(&error) => {
+                    return Err(CliError::Other(format!(
+                        "cannot pull the recorded image {reference}: {error}"
+                    )));
+                }
+                (None, _) => {}
+            }
+        }
+        Err(CliError::Other(format!("the engine does not find the recorded image {reference}")))
+    }
+
+    /// Returns the id that the name stands for on this host, and whether it has just been pulled.
     async fn choose(
         &self,
         session: &Session<'_>,
         cause: Cause,
         ledger: &Ledger,
         note: &mut Option<String>,
-    ) -> Result<String, CliError> {
+    ) -> Result<(String, bool), CliError> {
         let (Entry { version, name, .. }, launch) = (&self.entry, &self.engine.launch);
         if let Cause::Revert(since) = cause {
             let replaced =
                 ledger.replaced.as_ref().filter(|(deploy, it)| *deploy >= since && it.name == *name);
             if let Some((_, Entry { id, .. })) = replaced {
                 let removed = || CliError::Other(format!("the earlier image of {name} was removed"));
-                return self.inspect(id).await.map(|_| id.clone()).ok_or_else(removed);
+                return self.inspect(id).await.map(|_| (id.clone(), false)).ok_or_else(removed);
             }
             *note = Some("kept its image, which the deploy had not replaced".to_owned());
         }
@@ -250,15 +319,17 @@ impl Image {
         let was_pulled =
             present.as_ref().is_none_or(|found| ledger.pulled.iter().any(|it| it.id == found.id));
         let recorded = recorded.filter(|_| match cause {
-            Cause::Deploy | Cause::Restart | Cause::Refresh(_) => false,
+            Cause::Deploy | Cause::Renewal(_) => false,
             Cause::Rollback | Cause::Revert(_) => true,
             Cause::Start if launch.flags.follow => true,
-            Cause::Start | Cause::Reload => was_pulled && self.words.pull != Some(Pull::Always),
+            Cause::Start | Cause::Reload | Cause::CatchUp => {
+                was_pulled && self.words.pull != Some(Pull::Always)
+            }
         });
         if let Some(recorded) = recorded
             && self.inspect(&recorded.id).await.is_some()
         {
-            return Ok(recorded.id.clone());
+            return Ok((recorded.id.clone(), false));
         }
         let is_due = match (self.words.pull, &present) {
             (Some(Pull::Never), None) => {
@@ -268,13 +339,11 @@ impl Image {
             }
             (Some(Pull::Always), _) | (_, None) => true,
             (Some(Pull::Never | Pull::Missing), _) => false,
-            (None, _) if !matches!(cause, Cause::Deploy | Cause::Restart | Cause::Refresh(_)) => false,
+            (None, _) if !matches!(cause, Cause::Deploy | Cause::Renewal(_)) => false,
             (None, Some(found)) => match found.origin(name) {
                 Origin::Registry => true,
                 Origin::Local => false,
-                Origin::Unknown if ledger.pulled.iter().any(|it| (&it.name, &it.id) == (name, &found.id)) => {
-                    true
-                }
+                Origin::Unknown if ledger.has_pulled(name, &found.id) => true,
                 Origin::Unknown => {
                     *note = Some(format!(
                         "did not pull {name}, which may have been built on this host; to pull it, give --pull always"
@@ -284,9 +353,11 @@ impl Image {
             },
         };
         let mut id = present.as_ref().map(|it| it.id.clone()).unwrap_or_default();
+        let mut is_pulled = false;
         if is_due {
-            match self.pull(session, present.is_some()).await {
+            match self.pull(session, name, present.is_some()).await {
                 Ok(()) => {
+                    is_pulled = true;
                     if let Some(new) = self.inspect(name).await.filter(|new| new.id != id) {
                         id = new.id;
                         let entry = Entry { id: id.clone(), ..self.entry.clone() };
@@ -304,21 +375,20 @@ impl Image {
         if recorded.is_some_and(|it| it.id != id) {
             *note = Some(format!("the image that last ran as {name} was removed; used the current one"));
         }
-        Ok(id)
+        Ok((id, is_pulled))
     }
 
-    async fn pull(&self, session: &Session<'_>, is_present: bool) -> io::Result<()> {
-        let name = self.entry.name.as_str();
+    async fn pull(&self, session: &Session<'_>, name: &str, is_present: bool) -> io::Result<()> {
         session.log(&format!("pulling {name}"));
         let platform = self.words.value(&["--platform"]).into_iter().flat_map(|it| ["--platform", it]);
         let arguments: Vec<&str> = ["pull"].into_iter().chain(platform).chain([name]).collect();
         let (retry_time, mut end) = (if is_present { RETRY_TIME_PRESENT } else { RETRY_TIME_MISSING }, None);
         loop {
             let Err(error) = self.engine.call(&arguments, PULL_TIMEOUT).await else { return Ok(()) };
-            let (text, now) = (error.to_string().to_lowercase(), Instant::now());
+            let now = Instant::now();
             if name.starts_with(LOCAL_PREFIX)
                 || error.kind() == io::ErrorKind::TimedOut
-                || FINAL_ERRORS.iter().any(|part| text.contains(part))
+                || is_final(&error)
                 || now >= *end.get_or_insert(now + retry_time)
             {
                 return Err(error);
@@ -387,7 +457,18 @@ impl Image {
     }
 }
 
+fn is_final(error: &io::Error) -> bool {
+    let text = error.to_string().to_lowercase();
+    FINAL_ERRORS.iter().any(|part| text.contains(part))
+}
+
 impl Present {
+    /// Returns its digest in the repository of `name`.
+    fn digest(&self, name: &str) -> Option<String> {
+        let found = self.repo_digests.iter().flatten().find(|it| repository(it) == repository(name))?;
+        Some(found.split_once('@')?.1.to_owned())
+    }
+
     /// An image has a digest for each repository that is known to hold it. Docker's containerd store, in which the digest
     /// is the id, also gives one to each name of a local image.
     fn origin(&self, name: &str) -> Origin {
@@ -408,13 +489,16 @@ impl Present {
     }
 }
 
+fn without_tag(name: &str) -> &str {
+    let name = name.split('@').next().unwrap_or(name);
+    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |it| it.0)
+}
+
 /// Returns a name without its tag or digest, and without the parts that Docker Hub's names may omit.
 fn repository(name: &str) -> &str {
-    let name = name.split('@').next().unwrap_or(name);
-    let name = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |it| it.0);
     ["index.docker.io/", "docker.io/", "library/"]
         .into_iter()
-        .fold(name, |name, it| name.strip_prefix(it).unwrap_or(name))
+        .fold(without_tag(name), |name, it| name.strip_prefix(it).unwrap_or(name))
 }
 
 #[cfg(test)]

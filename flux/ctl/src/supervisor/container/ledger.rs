@@ -65,6 +65,10 @@ impl Ledger {
         self.served.truncate(VERSIONS_KEPT);
     }
 
+    pub fn has_pulled(&self, name: &str, id: &str) -> bool {
+        self.pulled.iter().any(|it| it.name == name && it.id == id)
+    }
+
     pub fn add_pulled(&mut self, entry: Entry) {
         self.pulled.retain(|it| *it != entry);
         self.pulled.insert(0, entry);

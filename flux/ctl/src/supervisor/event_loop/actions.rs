@@ -8,7 +8,7 @@ use flux_plan::{Action, Cause, Start, Work};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::mpsc;
-use tokio_util::sync::DropGuard;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Supervisor;
 use crate::supervisor::checks::Old;
@@ -72,6 +72,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                 Action::Stop { id, force } => self.copies[&id].order(Order::Stop { force }),
                 Action::Resume(id) => self.copies[&id].order(Order::Resume),
                 Action::Release(id) => self.copies[&id].order(Order::Release),
+                Action::AbortCommand => self.abort_command.cancel(),
                 Action::Reloaded(result) => self.end_reload(result),
                 Action::Exit(_) => return ControlFlow::Break(()),
             }
@@ -107,8 +108,12 @@ impl<'a, 's> Supervisor<'a, 's> {
         let context = Context { id, ..self.context.clone() };
         let task = match what {
             Work::Load(cause) => {
-                if matches!(cause, Cause::Restart | Cause::Refresh(_) | Cause::Revert(_)) {
-                    context.session.log("the registry has asked for new copies");
+                match cause {
+                    Cause::Renewal(_) | Cause::Revert(_) => {
+                        context.session.log("the registry has asked for new copies")
+                    }
+                    Cause::CatchUp => context.session.log("the service has a later release of this version"),
+                    _ => {}
                 }
                 if let Some(text) = self.launch.flags.version_warning().filter(|_| cause == Cause::Deploy) {
                     self.plan.note(text.to_owned());
@@ -119,13 +124,19 @@ impl<'a, 's> Supervisor<'a, 's> {
                 } else {
                     Ok(launch.clone())
                 };
-                work::load(context, launch, cause).boxed_local()
+                work::load(context, launch, cause, self.plan.pinned_image(id).cloned()).boxed_local()
             }
             Work::Prepare(comparison) => {
                 work::prepare(context, self.loaded(id), self.old(), comparison).boxed_local()
             }
             Work::BeforeDeploy => {
-                let task = work::before_deploy(context, self.loaded(id), self.exiting.clone());
+                self.abort_command = CancellationToken::new();
+                let task = work::before_deploy(
+                    context,
+                    self.loaded(id),
+                    self.exiting.clone(),
+                    self.abort_command.clone(),
+                );
                 return self.tasks.push(task.boxed_local());
             }
         };
@@ -144,9 +155,13 @@ impl<'a, 's> Supervisor<'a, 's> {
         let handle =
             Handle { release, slot: slot.clone(), identity: None, overdue: None, has_failed: false, orders };
         self.copies.insert(id, handle);
+        let old = match (self.releases[&release].baseline.clone(), self.old()) {
+            (None, Old::Absent) if start.comparison.as_ref().is_some_and(|it| it.needs_baseline) => Old::Lost,
+            (baseline, running) => baseline.unwrap_or(running),
+        };
         let replica = Replica {
             context: Context { id, ..self.context.clone() },
-            old: self.releases[&release].baseline.clone().unwrap_or_else(|| self.old()),
+            old,
             release: self.loaded(release),
             start,
             slot,
@@ -182,6 +197,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                     self.context.session.log(&format!("warning: {note}"));
                     self.plan.note(note.clone());
                 }
+                self.plan.set_image(id, release.pinned_image());
                 self.plan.finished(id, wanted.is_some_and(|wanted| release.has_same_image(wanted)));
                 self.releases.entry(id).or_default().release = Some(release);
             }

@@ -13,47 +13,49 @@ use super::actions::Handle;
 use crate::CliError;
 use crate::supervisor::control::Reply;
 use crate::supervisor::flags::Run;
-use crate::supervisor::handover::{self, BUSY, Prepared};
+use crate::supervisor::handover::{self, Prepared, Refusal};
 use crate::supervisor::inheritance::{self, Inheritance, Process};
 use crate::supervisor::release::Release;
 
 /// The stages of a handover.
 pub(super) enum Handover<'a> {
-    Preparing(Reply, LocalBoxFuture<'a, Result<Prepared, String>>),
+    Preparing(Reply, LocalBoxFuture<'a, Result<Prepared, Refusal>>),
     /// In the new program, until it has checked each copy.
     Adopting(Reply),
 }
 
 /// Waits for the end of the preparation. It is cancel-safe.
-pub(super) async fn prepared(handover: &mut Option<Handover<'_>>) -> Result<Prepared, String> {
+pub(super) async fn prepared(handover: &mut Option<Handover<'_>>) -> Result<Prepared, Refusal> {
     match handover {
         Some(Handover::Preparing(_, task)) => task.await,
         _ => std::future::pending().await,
     }
 }
 
-fn busy() -> String {
-    format!("{BUSY} with a deploy, a reload or a copy that is not ready or is kept for a lost balancer")
+fn busy() -> Refusal {
+    Refusal::Busy(
+        " with a deploy, a reload or a copy that is not ready or is kept for a lost balancer".to_owned(),
+    )
 }
 
 impl Supervisor<'_, '_> {
     pub(super) fn accept_handover(&mut self, reply: Reply) {
-        let Some(inheritance) = self.save(&reply) else { return reply.send(Err(busy())) };
+        let Some(inheritance) = self.save(&reply) else { return reply.send(Err(busy().to_string())) };
         let family = self.context.family.clone();
         let task = Box::pin(async move { handover::prepare(&family, &inheritance).await });
         self.handover = Some(Handover::Preparing(reply, task));
     }
 
     /// Returns only if this program stays. Waiting requests would be lost, so they prevent the handover.
-    pub(super) fn hand_over(&mut self, prepared: Result<Prepared, String>, has_requests: bool) {
+    pub(super) fn hand_over(&mut self, prepared: Result<Prepared, Refusal>, has_requests: bool) {
         let Some(Handover::Preparing(reply, _)) = self.handover.take() else { return };
         let Err(why) = prepared.and_then(|prepared| {
             let inheritance = self.save(&reply).filter(|_| !has_requests).ok_or_else(busy)?;
             handover::execute(&inheritance, prepared)
-                .map_err(|error| format!("cannot execute the new program: {error}"))
+                .map_err(|error| Refusal::Rejected(format!("cannot execute the new program: {error}")))
         });
         self.context.session.log(&format!("the supervisor was not replaced: {why}"));
-        reply.send(Err(why));
+        reply.send(Err(why.to_string()));
     }
 
     /// Returns `None` unless the plan and all copies are at rest.
@@ -77,6 +79,7 @@ impl Supervisor<'_, '_> {
                 revision: it.revision,
                 has_orders: it.orders.is_some(),
                 standby: it.orders.as_ref().and_then(|orders| orders.standby.clone()),
+                recorded: it.orders.as_ref().map(|orders| orders.recorded.clone()).unwrap_or_default(),
             }),
             launch: self.launch.save(),
             slots: self.slots.iter().map(|slot| slot.saved.borrow().clone()).collect(),
@@ -107,6 +110,7 @@ impl Supervisor<'_, '_> {
             let starts = self.plan.adopt(&version, saved.is_wanted, &slots, Instant::now());
             self.slots.iter().for_each(|slot| slot.set_wanted(self.plan.wanted()));
             for (start, copy) in starts.into_iter().zip(&saved.copies) {
+                self.plan.set_image(start.release, release.pinned_image());
                 self.releases.entry(start.release).or_default().release = Some(release.clone());
                 let (replica, orders) = self.add_copy(start);
                 self.tasks.push(replica.adopt(copy, orders)?);
@@ -115,8 +119,11 @@ impl Supervisor<'_, '_> {
         if let Some(saved) = &inheritance.assignment {
             let mut assignment = Assignment::default();
             (assignment.version, assignment.revision) = (saved.version.clone(), saved.revision);
-            assignment.orders =
-                saved.has_orders.then(|| Orders { standby: saved.standby.clone(), ..Orders::default() });
+            assignment.orders = saved.has_orders.then(|| Orders {
+                standby: saved.standby.clone(),
+                recorded: saved.recorded.clone(),
+                ..Orders::default()
+            });
             self.assign(assignment);
         }
         self.handover = Some(Handover::Adopting(Reply::inherit(inheritance.reply)));

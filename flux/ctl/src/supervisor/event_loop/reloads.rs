@@ -23,6 +23,8 @@ pub(super) enum Reload {
         launch: Option<Box<Launch>>,
         /// The first failure of a new copy, as a sentence.
         failure: Option<String>,
+        /// Whether no old copy was serving at that time.
+        has_stopped: bool,
     },
     Ended(Reply, Outcome),
 }
@@ -79,7 +81,7 @@ impl Supervisor<'_, '_> {
             return Reload::Ended(reply, Err(self.log_failure("there is no version to start")));
         }
         let release = self.plan.reload(settings, &version);
-        Reload::Running { reply, release, launch: Some(Box::new(next)), failure: None }
+        Reload::Running { reply, release, launch: Some(Box::new(next)), failure: None, has_stopped: false }
     }
 
     /// Returns what the release `id` is loaded from.
@@ -109,15 +111,16 @@ impl Supervisor<'_, '_> {
             Some(_) => self.log_failure(&reason),
             None => format!("the replacement failed after it was ready: {reason}"),
         };
-        if let Some(Reload::Running { failure, .. }) = &mut self.reload {
-            *failure = Some(text);
+        let is_down = launch.is_some() && self.serving_names().is_none() && self.plan.failure().is_none();
+        if let Some(Reload::Running { failure, has_stopped, .. }) = &mut self.reload {
+            (*failure, *has_stopped) = (Some(text), is_down);
         }
     }
 
     pub(super) fn end_reload(&mut self, result: Result<(), String>) {
-        let Some(Reload::Running { reply, failure, .. }) = self.reload.take() else { return };
+        let Some(Reload::Running { reply, failure, has_stopped, .. }) = self.reload.take() else { return };
         let outcome = match (failure, result, self.serving_names()) {
-            (Some(text), ..) => Err(text),
+            (Some(text), ..) => Err(text + &self.describe_return(has_stopped)),
             (None, Err(reason), _) => Err(self.log_failure(&reason)),
             (None, Ok(()), None) => Ok("the first start waits for --before-deploy".to_owned()),
             (None, Ok(()), Some((names, is_one))) => {
@@ -132,6 +135,17 @@ impl Supervisor<'_, '_> {
             }
         };
         self.reload = Some(Reload::Ended(reply, outcome));
+    }
+
+    /// Continues the outcome of a failed reload, if the old copies had stopped for it.
+    fn describe_return(&self, has_stopped: bool) -> String {
+        match self.plan.failure() {
+            Some(why) => format!("; the previous release does not run either: {why}"),
+            None if has_stopped && !self.plan.profile().image => {
+                "; the old copies had stopped first, and have started again from the program's present files, which may have changed".to_owned()
+            }
+            None => String::new(),
+        }
     }
 
     pub(super) fn cancel_reload(&mut self) {

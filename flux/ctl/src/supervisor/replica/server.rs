@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use flux_client::Instance;
 use flux_plan::Role;
+use flux_records::GENERATION_KEY;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Replica;
@@ -22,6 +24,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a copy may take to become healthy before progress is shown.
 const QUIET_TIME: Duration = Duration::from_secs(1);
+
+const PAUSE_HINT: &str =
+    "if the page calls its own public address, which is paused, give --check another path";
 
 /// The pause before a ready barrier that failed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -41,8 +46,11 @@ impl<'a, 's> Server<'a, 's> {
     pub async fn new(replica: &Replica<'a, 's>, version: String) -> Result<Server<'a, 's>, CliError> {
         let Replica { context, release, start, slot, .. } = replica;
         let (session, launch) = (context.session, &release.launch);
-        let (instance, claim) =
+        let (mut instance, claim) =
             launch.next_instance(session, version, context.host, slot.port(&start.version)).await?;
+        if start.generation > 0 {
+            instance.metadata.insert(GENERATION_KEY.to_owned(), start.generation.to_string());
+        }
         Server::at(replica, instance, claim)
     }
 
@@ -155,13 +163,31 @@ impl<'a, 's> Server<'a, 's> {
         }
     }
 
-    async fn compare(&self, replica: &Replica<'_, '_>) -> Result<(), CliError> {
+    async fn compare(&mut self, replica: &Replica<'_, '_>) -> Result<(), CliError> {
         let (context, Some(comparison)) = (&replica.context, &replica.start.comparison) else {
             return Ok(());
         };
         context.send(Event::Waiting("running the checks".to_owned()));
-        let compare = checks::compare(&context.session.client, &self.check, &replica.old, comparison);
-        for note in Box::pin(compare).await.map_err(CliError::Other)? {
+        let (began, has_calls) = (Instant::now(), !replica.release.launch.flags.uses.is_empty());
+        let (check, entry) = (self.check.clone(), &mut self.entry);
+        let stalled = Notify::new();
+        let pass_calls = async {
+            stalled.notified().await;
+            entry.register_for_checks().await?;
+            std::future::pending::<Result<Infallible, CliError>>().await
+        };
+        let stall = (comparison.is_paused && has_calls).then_some(&stalled);
+        let result = tokio::select! {
+            biased;
+            result = Box::pin(checks::compare(&context.session.client, &check, &replica.old, comparison, stall)) => result,
+            Err(error) = Box::pin(pass_calls) => return Err(error),
+        };
+        let notes = result.map_err(|why| {
+            let is_late = comparison.is_paused && began.elapsed() >= checks::PAGE_TIMEOUT;
+            CliError::Other(if is_late { format!("{why}; {PAUSE_HINT}") } else { why })
+        })?;
+        self.entry.end_checks();
+        for note in notes {
             self.entry.log(&note);
             context.send(Event::Note(note));
         }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use registry_catalog::{Catalog, LEVEL_5, Role, ServiceName};
+use registry_catalog::{Catalog, LEVEL_5, LEVEL_8, Role, ServiceName};
 use registry_deploys::engine::{
-    Assignment, Deploy, DeployOutcome, FollowerReport, HISTORY_MAX, Progress, Request, ServiceDeploys,
+    Assignment, Deploy, DeployOutcome, FollowerReport, HISTORY_MAX, Progress, Request, RunningCommand,
+    ServiceDeploys,
 };
 use serde_json::json;
 use tokio::time::Instant;
@@ -32,6 +33,8 @@ pub struct DeployChange {
     pub deploy: Option<Deploy>,
     /// What a request that queues is waiting for, or empty.
     pub queued_behind: String,
+    /// The command that a request has had stopped, unless it has ended.
+    pub command: Option<RunningCommand>,
 }
 
 /// The result of [`Registry::list_deploys`].
@@ -56,11 +59,15 @@ impl Registry {
             Request::Promote { .. } => ("promote_deploy", None),
             Request::RollBack { to, .. } => ("rollback", to.as_deref()),
             Request::Restart { .. } => ("restart", None),
+            Request::AbortCommand { .. } => ("abort_command", None),
         };
         let core = self.authorize(operation, Need::Service(Role::Deploy, &service))?;
         core.require_tables().await?;
         if let Some(feature) = request.level_5_feature() {
             core.require_level_5(feature).await?;
+        }
+        if matches!(request, Request::AbortCommand { .. }) {
+            core.require_level(LEVEL_8, "calls to stop a command").await?;
         }
         let mut entry = self.audit(
             operation,
@@ -78,13 +85,20 @@ impl Registry {
                         changed,
                         current,
                         deploy: deploy.map(|it| *it),
-                        queued_behind: String::new(),
+                        ..DeployChange::default()
                     },
                 ))
             }
             Ok((revision, RolloutResponse::Queued(queued_behind))) => {
                 entry.set("changed", false);
                 Ok(core.answer_at(revision, DeployChange { queued_behind, ..DeployChange::default() }))
+            }
+            Ok((revision, RolloutResponse::Command { changed, running })) => {
+                entry.set("changed", changed);
+                Ok(core.answer_at(
+                    revision,
+                    DeployChange { changed, command: running, ..DeployChange::default() },
+                ))
             }
             Ok((_, RolloutResponse::Refused(why))) => Err(refused(why)),
             Ok((_, RolloutResponse::LostBalancers(why))) => Err(Error::LostBalancers { why }),
@@ -108,7 +122,13 @@ impl Registry {
         let core = self.authorize("list_deploys", Need::read(service.as_ref()))?;
         let shows_output = service.as_ref().is_some_and(|it| self.identity().allows(Role::Deploy, it));
         let mut answer = match service {
-            Some(service) => core.read_fresh(|catalog| list(catalog, vec![service], limit)).await?,
+            Some(service) => {
+                let read = |catalog: &Catalog| {
+                    ServiceDeploys::check(catalog, &service).map(|()| list(catalog, vec![service], limit))
+                };
+                let Answer { header, value } = core.read_fresh(read).await?;
+                Answer { header, value: value.map_err(|error| refused(error.to_string()))? }
+            }
             None => {
                 let Answer { header, .. } = core.read_fresh(|_| ()).await?;
                 let (catalog, registry) = (core.watchable.catalog(), self.clone());

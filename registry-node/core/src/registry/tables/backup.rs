@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use flux_records::{DEPLOYS_JSON, Pause, PlacementRow};
+use flux_records::{DEPLOYS_JSON, PauseOwner, PlacementRow};
 use futures_util::future::join_all;
 use proto::backup::REMOVED_ROUTE;
 use registry_catalog::{
-    Invalid,
+    FEATURE_LEVEL, Invalid,
+    deploys::{self, Versions},
     tables::{self, RowChange, RowWrite, Table},
 };
 
@@ -44,7 +45,7 @@ fn saved(table: Table, key: &str, value: &Arc<[u8]>) -> Option<Arc<[u8]>> {
         Table::Hosts if key == "rebuilt-from" => None,
         Table::Hosts => Some(value.clone()),
 
-        Table::Pauses if **value == *Pause::OF_DEPLOY => None,
+        Table::Pauses if PauseOwner::of(value) == PauseOwner::Deploy => None,
         Table::Pauses => Some(value.clone()),
 
         // The others last only while their supervisors report, which adds them again.
@@ -82,6 +83,17 @@ impl Registry {
         }
         for write in &writes {
             tables::validate(table, std::slice::from_ref(write))?;
+            if table == Table::Deploys
+                && !write.key.contains(tables::KEY_SEPARATOR)
+                && let RowChange::Put(row) = &write.change
+                && deploys::decode::<Versions>(row, FEATURE_LEVEL).is_none()
+            {
+                let why = format!(
+                    "has the record {:?} of the deploys, which this release cannot decode",
+                    write.key
+                );
+                return Err(Invalid::new("rows", why).into());
+            }
         }
         let is_json = |write: &RowWrite| matches!(&write.change, RowChange::Put(row) if row.starts_with(&[DEPLOYS_JSON]));
         if table == Table::Placements || (table == Table::Deploys && writes.iter().any(is_json)) {

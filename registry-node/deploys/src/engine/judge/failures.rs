@@ -110,7 +110,7 @@ fn is_shared(measured: &Measured, deploy: &Deploy, kind: usize) -> bool {
 }
 
 fn comparison(measured: &Measured, deploy: &Deploy, kind: usize, old: Tally) -> String {
-    let (Deploy { to, from, .. }, new, which) = (deploy, measured.new[kind], which(kind));
+    let ((from, to), new, which) = (deploy.names(), measured.new[kind], which(kind));
     let timeouts = match measured.observed.responses[kind].timed_out {
         0 => String::new(),
         count => format!("; {to} did not respond in time to {count}"),

@@ -6,7 +6,7 @@ use flux_records::observations::{Observations, Responses};
 use registry_catalog::deploys::Phase;
 
 use crate::{
-    engine::record::Deploy,
+    engine::{record::Deploy, sides::Side},
     traffic::{Counts, Tally},
 };
 
@@ -38,7 +38,7 @@ pub struct Measured {
 
 impl Measured {
     /// Converts the counts of one instance.
-    pub fn of(deploy: &Deploy, version: &str, counts: &Counts) -> Measured {
+    pub fn of(deploy: &Deploy, side: Option<Side>, counts: &Counts) -> Measured {
         let kinds = [counts.safe, counts.other];
         let mut observed = counts.observations.as_deref().copied().unwrap_or_default();
         if deploy.plan.allow_status_change {
@@ -50,7 +50,7 @@ impl Measured {
             });
             observed = Observations { responses, ..Observations::default() };
         }
-        if version == deploy.to {
+        if side == Some(Side::New) {
             let limit = Duration::from_millis(deploy.plan.max_latency_ms.into());
             let timed = match limit.is_zero() {
                 true => Tally::default(),
@@ -59,7 +59,7 @@ impl Measured {
                 }
             };
             Measured { new: kinds, timed, observed, ..Measured::default() }
-        } else if version == deploy.from {
+        } else if side == Some(Side::Old) {
             Measured {
                 old: kinds,
                 repeated: counts.repeated,
@@ -120,7 +120,10 @@ impl AddAssign for Measured {
 /// Returns whether the old version has a share of this kind of request in the current stage.
 pub fn old_gets(deploy: &Deploy, kind: usize) -> bool {
     let stage = deploy.stage();
-    stage.share < 100 || (stage.phase == Phase::Trial && kind == OTHER)
+    match deploy.is_renewal() {
+        true => !deploy.plan.stop_first || stage.phase == Phase::Starting,
+        false => stage.share < 100 || (stage.phase == Phase::Trial && kind == OTHER),
+    }
 }
 
 /// Returns the end of a sentence about this kind of request.

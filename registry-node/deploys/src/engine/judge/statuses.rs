@@ -53,7 +53,7 @@ pub fn doubt(measured: &Measured, deploy: &Deploy, kind: usize) -> Option<String
     if let Some(shares) = shares(measured, deploy, kind).filter(|shares| shares.ratio >= SUSPICION) {
         return Some(shares.describe(measured, deploy, kind));
     }
-    let (Deploy { to, from, .. }, (old, new)) = (deploy, measured.so_far(deploy, kind));
+    let ((from, to), (old, new)) = (deploy.names(), measured.so_far(deploy, kind));
     let images = measured.observed.missing_images;
     if new.succeeded + new.redirected > 0 {
         None
@@ -73,7 +73,7 @@ fn sample(measured: &Measured) -> Tally {
 }
 
 fn describe_sample(measured: &Measured, deploy: &Deploy) -> String {
-    let (Deploy { to, from, .. }, Tally { attempts, failures }) = (deploy, sample(measured));
+    let ((from, to), Tally { attempts, failures }) = (deploy.names(), sample(measured));
     format!(
         "{to} refused or redirected {failures} of {attempts} sampled requests that {from} serves; {REMEDY}"
     )
@@ -117,7 +117,7 @@ fn shares(measured: &Measured, deploy: &Deploy, kind: usize) -> Option<Shares> {
 
 impl Shares {
     fn describe(&self, measured: &Measured, deploy: &Deploy, kind: usize) -> String {
-        let (Deploy { to, from, .. }, Shares { old, new, .. }, which) = (deploy, self, which(kind));
+        let ((from, to), Shares { old, new, .. }, which) = (deploy.names(), self, which(kind));
         let counts = format!(
             "{} of {} requests, {from} {} of {}{which}",
             new.failures, new.attempts, old.failures, old.attempts

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use registry_catalog::{InstanceId, Status};
+use registry_catalog::InstanceId;
 
 use crate::{
     barriers::Readiness,
@@ -14,6 +14,7 @@ use crate::{
         hosts::{HostKey, HostView, Hosts, any_healthy},
         judge::{Measured, WarmUp},
         record::{Deploy, clip},
+        sides::Side,
     },
     traffic::Sample,
 };
@@ -68,11 +69,8 @@ impl Evidence {
             self.period = (self.period.0 + 1, now);
             self.hosts.values_mut().for_each(|host| host.period = Measured::default());
         }
-        let mut counts = BTreeMap::<&InstanceId, Measured>::new();
-        for sample in samples {
-            *counts.entry(&sample.instance).or_default() +=
-                Measured::of(deploy, &sample.version, &sample.counts);
-        }
+        let mut counts = BTreeMap::<&InstanceId, Vec<&Sample>>::new();
+        samples.iter().for_each(|sample| counts.entry(&sample.instance).or_default().push(sample));
         let mut vanished = Vec::new();
         self.hosts.retain(|key, known| {
             let host = hosts.get(key);
@@ -98,9 +96,19 @@ impl Evidence {
                 || self.hosts.contains_key(key)
             {
                 let known = self.hosts.entry(key.clone()).or_insert_with(new);
-                for id in host.records.iter().map(|record| &record.spec.id) {
-                    let arrived = counts.get(id).map(|measured| self.warm_up.excuse(id, *measured, now));
-                    known.pending.extend(arrived.map(|measured| (now, measured)));
+                for record in &host.records {
+                    let Some(samples) = counts.get(&record.spec.id) else { continue };
+                    let mut measured = Measured::default();
+                    for Sample { version, counts, .. } in samples {
+                        // An id may have passed from one version to the other.
+                        let side = if deploy.is_renewal() {
+                            deploy.side_of_record(record)
+                        } else {
+                            deploy.side(version, 0)
+                        };
+                        measured += Measured::of(deploy, side, counts);
+                    }
+                    known.pending.push_back((now, self.warm_up.excuse(&record.spec.id, measured, now)));
                 }
                 known.follow(deploy, host, now);
             }
@@ -135,8 +143,8 @@ impl Evidence {
     /// Returns the evidence if a copy of the new version has failed on a host that is alive.
     pub fn failed_host(&self, deploy: &Deploy, hosts: &Hosts<'_>, now: Duration) -> Option<String> {
         self.hosts.iter().find_map(|(key, known)| {
-            let (host, name, to) = (hosts.get(key)?, &known.name, &deploy.to);
-            if let Some(detail) = host.follower.and_then(|follower| follower.failure(deploy.id, to)) {
+            let (host, name, to) = (hosts.get(key)?, &known.name, deploy.name(Side::New));
+            if let Some(detail) = host.follower.and_then(|follower| follower.failure(deploy)) {
                 return Some(format!(
                     "{name}: {}",
                     if detail.is_empty() { "the new copy failed" } else { detail }
@@ -154,7 +162,7 @@ impl Evidence {
         let has_failed = |key: &HostKey| {
             let follower = hosts.get(key).and_then(|host| host.follower);
             follower.is_some_and(|it| {
-                it.report.deploy_id == deploy.id && it.copy(&deploy.to, CopyState::Failed).is_some()
+                it.report.deploy_id == deploy.id && it.copy_of(deploy, Side::New, CopyState::Failed).is_some()
             })
         };
         let mut all = self.hosts.iter();
@@ -172,14 +180,13 @@ impl HostEvidence {
         }
         let old_is_ready = host.old.contains(&Readiness::Ready);
         let reports_ready = host.follower.is_some_and(|follower| {
-            follower.report.deploy_id == deploy.id && follower.copy(&deploy.to, CopyState::Ready).is_some()
+            follower.report.deploy_id == deploy.id
+                && follower.copy_of(deploy, Side::New, CopyState::Ready).is_some()
         });
         self.had_old |= old_is_ready;
         self.had_new |= host.new.contains(&Readiness::Ready) || reports_ready;
         // An instance that is draining or in maintenance was taken out on purpose.
-        let is_taken_out =
-            host.records.iter().any(|it| it.spec.version == deploy.to && it.spec.status != Status::Up);
-        self.had_new &= !is_taken_out;
+        self.had_new &= !host.has_new_out(deploy);
         let is_down = self.had_new && old_is_ready && !any_healthy(&host.new);
         self.down_since = is_down.then(|| self.down_since.unwrap_or(now));
     }

@@ -4,14 +4,15 @@ use std::{collections::BTreeMap, time::Duration};
 
 use failpoints::Bug;
 use flux_records::follow::{CopyState, TaskKind};
-use registry_catalog::deploys::DeployOutcome;
+use registry_catalog::deploys::{DeployOutcome, StartStep};
 
-use super::view::{BARRIER_MAX, Decision, DeployView, name_hosts};
+use super::view::{BARRIER_MAX, Decision, DeployView, name_hosts, with_detail};
 use crate::{
     barriers::Readiness,
     engine::{
         followers::{Follower, restarted},
-        record::{Deploy, DeployKind, HostState, HostStatus, LIST_MAX},
+        record::{Deploy, DeployKind, Ending, HostState, HostStatus, LIST_MAX},
+        sides::Side,
         transitions::ServiceDeploys,
     },
 };
@@ -24,6 +25,7 @@ pub(super) fn next(
     waited: Duration,
 ) -> Result<Decision, String> {
     let (fleet, orders, timeout) = (view.fleet, &rows.versions.orders, deploy.plan.start_timeout());
+    let (winner, loser) = deploy.winner_and_loser().expect("the deploy is decided");
     if rows.versions.has_candidate {
         if orders.paused && waited < BARRIER_MAX {
             fleet.confirm_pause(view.instant)?;
@@ -38,20 +40,22 @@ pub(super) fn next(
     if let Some(hosts) = stopping(deploy, view).filter(|_| !failpoints::is(Bug::DeployEndsEarly))
         && may_wait
     {
-        return Err(format!("{} to stop on {hosts}", deploy.loser().unwrap_or_default()));
+        return Err(format!("{} to stop on {hosts}", deploy.name(loser)));
     }
     if orders.stops_old {
         return Ok(Decision::order("start_old", rows, |it| it.stops_old = false));
     }
-    if orders.deploy_owns_pause() && deploy.outcome == Some(DeployOutcome::RolledBack) {
-        let from = &deploy.from;
-        let has = |follower: &Follower, state| follower.copy(from, state).is_some();
-        let mut serving =
-            view.hosts.values().filter(|host| !host.is_absent() && host.old.contains(&Readiness::Ready));
-        if orders.paused && serving.any(|host| host.follower.is_some_and(|it| has(it, CopyState::Ready))) {
+    if winner == Side::Old && has_stopped_old(rows, deploy) {
+        let from = deploy.name(Side::Old);
+        let has = |follower: &Follower, state| follower.copy_of(deploy, Side::Old, state).is_some();
+        let mut serving = view.present().filter(|host| host.old.contains(&Readiness::Ready));
+        if orders.paused
+            && orders.deploy_owns_pause()
+            && serving.any(|host| host.follower.is_some_and(|it| has(it, CopyState::Ready)))
+        {
             return Ok(Decision::order("resume", rows, |it| it.paused = false));
         }
-        let starting = fleet.following().filter(|it| {
+        let starting = view.followers().filter(|it| {
             !has(it, CopyState::Ready)
                 && (has(it, CopyState::Starting) || !has(it, CopyState::Failed))
                 && !it.awaits_first_start()
@@ -67,9 +71,16 @@ pub(super) fn next(
     Ok(Decision::End)
 }
 
+/// Returns whether a host may have stopped its old copies before the verdict.
+fn has_stopped_old(rows: &ServiceDeploys, deploy: &Deploy) -> bool {
+    let orders = &rows.versions.orders;
+    orders.deploy_owns_pause()
+        || deploy.plan.stop_first && !deploy.stops_all_first() && orders.step > StartStep::None
+}
+
 /// Returns an instance of the losing version that its follower has stopped, but has failed to deregister.
 fn left_behind<'a>(deploy: &Deploy, view: &DeployView<'a>) -> Option<&'a str> {
-    let loser = deploy.loser()?;
+    let loser = deploy.loser().filter(|_| deploy.kind == DeployKind::Version)?;
     let has_stopped = |follower: &Follower| {
         follower.report.copies.iter().all(|it| it.version != loser || it.state == CopyState::Failed)
     };
@@ -89,6 +100,7 @@ fn stopping(deploy: &Deploy, view: &DeployView<'_>) -> Option<String> {
 
 /// Stores in the latest deploy of `rows` what its result must name.
 pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts: &[HostStatus]) {
+    let has_stopped_old = rows.running().is_some_and(|deploy| has_stopped_old(rows, deploy));
     let (fleet, orders, deploy) = (view.fleet, rows.versions.orders.clone(), rows.latest());
     deploy.hosts = hosts.iter().take(LIST_MAX).cloned().collect();
     let is_named =
@@ -97,7 +109,9 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts:
         deploy.note(format!("missed {hosts}, whose supervisor is stopped or unreachable"));
     }
     fleet.note_unreplaced(deploy);
-    if let Some(assigned) = &orders.assigned {
+    if let Some(assigned) =
+        orders.assigned.as_ref().filter(|it| !it.host.is_empty() && it.task.id != orders.aborted_task)
+    {
         let what =
             if assigned.task.kind == TaskKind::BeforeDeploy { "--before-deploy" } else { "the restart" };
         deploy.note(format!(
@@ -105,19 +119,35 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts:
             assigned.host
         ));
     }
+    let is_rolled_back = deploy.outcome == Some(DeployOutcome::RolledBack);
+    if deploy.kind == DeployKind::Version || deploy.is_renewal() {
+        summarise_hosts(deploy, view);
+    } else if is_rolled_back && deploy.replaced > 0 {
+        deploy.note("the hosts that had their turn earlier keep their new copies".to_owned());
+    }
     if deploy.kind == DeployKind::Version {
-        summarise_versions(deploy, view);
-    } else if deploy.outcome == Some(DeployOutcome::RolledBack) && deploy.replaced > 0 {
-        let done = hosts.iter().filter(|host| host.state == HostState::Done).map(|host| &*host.name);
-        if let Some(hosts) = name_hosts(done) {
-            deploy.note(match (deploy.kind, deploy.undoes) {
-                (DeployKind::Refresh, 0) => {
-                    format!("the new image stays on {hosts} until the next `registryctl rollback`")
-                }
-                (DeployKind::Refresh, _) => format!("the earlier image runs on {hosts}"),
-                _ => format!("the new copies stay on {hosts}"),
-            });
-        }
+        summarise_other_tools(deploy, view);
+    } else if is_rolled_back && has_stopped_old && !view.followers().all(|it| it.has(|profile| profile.image))
+    {
+        deploy.note(
+            "old copies that had stopped first have started again from the program's present files, which may have changed"
+                .to_owned(),
+        );
+    }
+    // Without shares, a host that has not returned keeps serving the image that the user wants gone.
+    if deploy.is_renewal()
+        && deploy.undoes > 0
+        && !is_rolled_back
+        && let Some(host) =
+            hosts.iter().find(|it| matches!(it.state, HostState::Failed | HostState::Stopping))
+    {
+        (deploy.outcome, deploy.ending) = (Some(DeployOutcome::RolledBack), Some(Ending::Failed));
+        deploy.reason = with_detail(format!("{} has not returned", host.name), &host.detail);
+    }
+    if deploy.refused > 0 {
+        let requests = if deploy.refused == 1 { "request" } else { "requests" };
+        deploy
+            .note(format!("the balancers refused {} {requests} with 503 during the deploy", deploy.refused));
     }
     let mut notes = BTreeMap::<&str, Vec<&str>>::new();
     for follower in fleet.followers.values().filter(|it| it.report.deploy_id == deploy.id) {
@@ -130,7 +160,9 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts:
         hosts.dedup();
         deploy.note(format!("{}: {note}", name_hosts(hosts).unwrap_or_default()));
     }
-    let outdated = fleet.following().filter(|it| it.report.profile.is_none());
+    let is_outdated =
+        |it: &Follower| it.report.profile.is_none() || deploy.is_renewal() && !it.report.state.can_renew;
+    let outdated = fleet.present().filter(|it| deploy.concerns(it) && is_outdated(it));
     if let Some(hosts) = name_hosts(outdated.map(|it| &*it.report.host))
         && deploy.kind != DeployKind::Version
     {
@@ -138,27 +170,31 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts:
     }
 }
 
-fn summarise_versions(deploy: &mut Deploy, view: &DeployView<'_>) {
-    let (fleet, winner) = (view.fleet, deploy.winner().to_owned());
-    let loser = deploy.loser().unwrap_or_default().to_owned();
+fn summarise_hosts(deploy: &mut Deploy, view: &DeployView<'_>) {
+    let Some((winner, loser)) = deploy.winner_and_loser() else { return };
+    let (winner_name, loser_name) = (deploy.name(winner).to_owned(), deploy.name(loser).to_owned());
     if let Some(hosts) = stopping(deploy, view) {
-        deploy.note(format!("{loser} has not stopped on {hosts}"));
+        deploy.note(format!("{loser_name} has not stopped on {hosts}"));
     }
-    for follower in fleet.following() {
-        if let Some(copy) = follower.copy(&winner, CopyState::Failed) {
-            deploy.note(format!("{} cannot run {winner}: {}", follower.report.host, copy.detail));
+    for follower in view.followers() {
+        if let Some(copy) = follower.copy_of(deploy, winner, CopyState::Failed) {
+            deploy.note(format!("{} cannot run {winner_name}: {}", follower.report.host, copy.detail));
         }
     }
-    if deploy.outcome == Some(DeployOutcome::Promoted) {
-        let out = view.hosts.values().filter(|host| !host.is_absent() && host.is_taken_out(&winner));
+    if winner == Side::New {
+        let out = view.present().filter(|host| host.is_taken_out(deploy));
         if let Some(hosts) = name_hosts(out.map(|host| host.name)) {
-            deploy.note(format!("{winner} stays drained or in maintenance on {hosts}"));
+            deploy.note(format!("{winner_name} stays drained or in maintenance on {hosts}"));
         }
-        let restarted = restarted(fleet.followers, deploy.id, view.now);
+        let restarted = restarted(view.fleet.followers, deploy.id, view.now);
         if let Some(hosts) = name_hosts(restarted.iter().map(|it| &*it.report.host)) {
             deploy.note(format!("the supervisor restarted on {hosts} during the deploy"));
         }
     }
+}
+
+fn summarise_other_tools(deploy: &mut Deploy, view: &DeployView<'_>) {
+    let (fleet, loser) = (view.fleet, deploy.loser().unwrap_or_default().to_owned());
     let others = view.hosts.values().filter(|host| host.follower.is_none()).flat_map(|host| &host.records);
     let losing = others.filter(|record| record.spec.version == loser);
     let mut ids: Vec<_> = losing.map(|record| record.spec.id.to_string()).collect();

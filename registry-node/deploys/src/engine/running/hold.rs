@@ -45,7 +45,7 @@ pub struct Hold<'a> {
 impl Hold<'_> {
     /// Returns why the new version looks worse, if it does.
     pub fn doubt(&self) -> Option<Doubt> {
-        let (Hold { deploy, measured, .. }, Deploy { to, from, .. }) = (self, self.deploy);
+        let (Hold { deploy, measured, .. }, (from, to)) = (self, self.deploy.names());
         let of_kind = |kind: usize| {
             let evidence = if self.inherited[kind] && self.passed(kind) < SUCCESSES_MIN {
                 format!("{to} looked worse than {from} before the registry's leader changed")
@@ -57,17 +57,20 @@ impl Hold<'_> {
             Some(Doubt { kind, evidence })
         };
         // A first version has nothing to be worse than.
-        measured.doubt(deploy).or_else(|| KINDS.into_iter().find_map(of_kind)).filter(|_| !from.is_empty())
+        measured.doubt(deploy).or_else(|| KINDS.into_iter().find_map(of_kind)).filter(|_| !deploy.is_first())
     }
 
     /// `doubt` is the result of [`Hold::doubt`].
     pub fn decide(&self, doubt: Option<Doubt>) -> Verdict {
-        let (deploy, Deploy { plan, to, .. }) = (self.deploy, self.deploy);
+        let (deploy, plan, (_, to)) = (self.deploy, &self.deploy.plan, self.deploy.names());
         let may_extend = self.overtime < EXTENSION_MAX && !deploy.awaits_promotion;
         let requests = deploy.requests() + self.measured.totals().1.attempts;
         // The gate is the last step at which the old version has requests, unless there is no such step.
         let gate = plan.steps.iter().rev().nth(1).copied().unwrap_or(100);
-        let at_gate = (deploy.stage().phase, deploy.stage().share) == (Phase::Steps, gate);
+        let at_gate = match deploy.is_renewal() && !deploy.is_direct() {
+            true => deploy.stage().phase == Phase::Trial,
+            false => (deploy.stage().phase, deploy.stage().share) == (Phase::Steps, gate),
+        };
         if let Some(Doubt { evidence, .. }) = doubt {
             match may_extend {
                 true => Verdict::Extend(format!("more requests, because {evidence}")),

@@ -7,7 +7,10 @@ use std::time::Duration;
 use flux_records::follow::{CopyState, TaskKind, TaskState};
 use registry_catalog::deploys::{AssignedTask, StartStep};
 
-use super::view::{Decision, DeployView, name_hosts, with_detail};
+use super::{
+    renewal,
+    view::{Decision, DeployView, name_hosts, with_detail},
+};
 use crate::{
     barriers::Readiness,
     engine::{
@@ -15,6 +18,7 @@ use crate::{
         followers::Follower,
         hosts::{HostKey, HostView, any_healthy},
         record::{Deploy, HostState},
+        sides::Side,
         transitions::ServiceDeploys,
     },
 };
@@ -29,13 +33,13 @@ pub(super) fn next(
     view: &DeployView<'_>,
     (began, waited): (Duration, Duration),
 ) -> Result<Decision, String> {
-    let (fleet, orders, to) = (view.fleet, &rows.versions.orders, &deploy.to);
+    let (fleet, orders, to) = (view.fleet, &rows.versions.orders, deploy.name(Side::New));
     if let Some(host) = fleet.unheard_since(began).filter(|_| fleet.has_orders()) {
         return Err(format!("{host} to report"));
     }
     if !rows.versions.has_candidate {
         return if fleet.has_orders() {
-            prepare(rows, deploy, view)
+            prepare(rows, deploy, view, began)
         } else {
             Ok(Decision::StartCopies(None))
         };
@@ -44,6 +48,8 @@ pub(super) fn next(
         let host = view.hosts.get(&HostKey::Follower(first.clone())).filter(|host| !host.is_absent());
         let Some(status) = host.map(|host| host.status(deploy)) else { return Ok(Decision::StopCopies) };
         return match status.state {
+            // The trial of a renewal is on this host alone.
+            HostState::Ready if deploy.is_renewal() && !deploy.is_direct() => Ok(Decision::Advance),
             HostState::Ready => Ok(Decision::StartCopies(None)),
             _ => Err(with_detail(format!("{to} on {}", status.name), &status.detail)),
         };
@@ -60,34 +66,44 @@ pub(super) fn next(
         }
     }
     let Some(shortage) = shortage else { return Ok(Decision::Advance) };
-    let is_unsure = present(view).flat_map(|host| &host.new).any(|it| matches!(it, Readiness::Unsure(_)));
-    match present(view).find_map(|host| host.failure(deploy)).filter(|_| !is_unsure) {
-        Some(failure) if present(view).all(|host| host.new.is_empty()) => Ok(Decision::RollBack(failure)),
+    let is_unsure = view.present().flat_map(|host| &host.new).any(|it| matches!(it, Readiness::Unsure(_)));
+    match view.present().find_map(|host| host.failure(deploy)).filter(|_| !is_unsure) {
+        Some(failure) if view.present().all(|host| host.new.is_empty()) => Ok(Decision::RollBack(failure)),
         Some(failure) => Ok(Decision::RollBack(format!("{failure}; it needs {shortage}"))),
         None => Err(shortage),
     }
 }
 
-fn present<'a>(view: &DeployView<'a>) -> impl Iterator<Item = &'a HostView<'a>> + use<'a> {
-    view.hosts.values().filter(|host| !host.is_absent())
-}
-
 /// Takes the steps that come before any copy starts.
-fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>) -> Result<Decision, String> {
-    let (fleet, orders, to) = (view.fleet, &rows.versions.orders, &deploy.to);
+fn prepare(
+    rows: &ServiceDeploys,
+    deploy: &Deploy,
+    view: &DeployView<'_>,
+    began: Duration,
+) -> Result<Decision, String> {
+    let (fleet, orders) = (view.fleet, &rows.versions.orders);
     if let Some(assigned) = &orders.assigned {
         let failure = match assigned.task.kind {
-            TaskKind::Prepare => await_preparation(deploy, fleet, assigned)?,
+            _ if assigned.deploy_id != deploy.id => {
+                return Err(format!("--before-deploy on {}", assigned.host));
+            }
+            TaskKind::Load | TaskKind::Prepare => await_preparation(deploy, view, assigned)?,
             _ => await_command(fleet, assigned)?,
         };
-        return Ok(failure
-            .map_or_else(|| Decision::order("end_task", rows, |it| it.assigned = None), Decision::RollBack));
+        return Ok(match failure {
+            Some(reason) => Decision::RollBack(reason),
+            None if assigned.task.kind == TaskKind::Load => renewal::after_load(deploy, view, assigned),
+            None => Decision::order("end_task", rows, |it| it.assigned = None),
+        });
+    }
+    if deploy.is_renewal() && orders.step == StartStep::None {
+        return renewal::begin(rows, deploy, view, began);
     }
     let assign = |name, step, kind, follower: Option<&Follower>| {
-        let assigned = fleet.assign_task(kind, to, follower, deploy.id);
+        let assigned = fleet.assign_task(kind, &deploy.to, follower, deploy.id);
         Ok(Decision::order(name, rows, |it| (it.step, it.assigned) = (step, Some(assigned))))
     };
-    if orders.step == StartStep::None && deploy.undoes == 0 {
+    if orders.step <= StartStep::Load && deploy.undoes == 0 && deploy.changes_code() {
         if let Some(follower) = choose(deploy, view, |it| it.has(|profile| profile.before_deploy)) {
             return assign("before_deploy", StartStep::BeforeDeploy, TaskKind::BeforeDeploy, Some(follower));
         }
@@ -103,8 +119,8 @@ fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>) -> Res
         return shortage(deploy, view).map_or(Ok(Decision::StartCopies(None)), Err);
     };
     match orders.step {
-        _ if !deploy.plan.stop_first => {}
-        StartStep::None | StartStep::BeforeDeploy => {
+        _ if !deploy.stops_all_first() => {}
+        StartStep::None | StartStep::Load | StartStep::BeforeDeploy => {
             return assign("prepare", StartStep::Prepare, TaskKind::Prepare, None);
         }
         StartStep::Prepare => {
@@ -125,26 +141,36 @@ fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>) -> Res
                 !it.awaits_first_start()
                     && it.report.copies.iter().any(|copy| copy.state != CopyState::Failed)
             };
-            let running = present(view).filter(|host| host.is_behind || host.follower.is_some_and(has_copy));
+            let running = view.present().filter(|host| host.is_behind || host.follower.is_some_and(has_copy));
             if let Some(hosts) = name_hosts(running.map(|host| host.name)) {
-                return Err(format!("{} to stop on {hosts}", deploy.from));
+                return Err(format!("{} to stop on {hosts}", deploy.name(Side::Old)));
             }
         }
     }
     Ok(Decision::StartCopies((deploy.undoes == 0).then(|| first.report.id.clone())))
 }
 
-/// Chooses a follower to go first. One with a working old copy can compare the versions.
+/// Chooses a follower to go first. It can compare the releases if it has a working old copy, or has noted that copy's
+/// responses in a task before it stopped.
 fn choose<'a>(
     deploy: &Deploy,
     view: &DeployView<'a>,
     fits: impl Fn(&Follower) -> bool,
 ) -> Option<&'a Follower> {
     let rank = |host: &HostView<'a>, it: &Follower| {
-        let lacks_old = it.copy(&deploy.from, CopyState::Ready).is_none();
-        (lacks_old, !any_healthy(&host.old), it.report.profile.is_none(), host.name)
+        let has_nothing_new = deploy.has_new_image && it.has_task(TaskState::Unchanged);
+        let lacks_old = it.copy_of(deploy, Side::Old, CopyState::Ready).is_none();
+        let lacks_baseline = deploy.stops_all_first() && lacks_old && it.report.state.task.is_none();
+        (
+            lacks_baseline,
+            has_nothing_new,
+            lacks_old,
+            !any_healthy(&host.old),
+            it.report.profile.is_none(),
+            host.name,
+        )
     };
-    let fitting = present(view).filter_map(|host| Some((host, host.follower.filter(|it| fits(it))?)));
+    let fitting = view.present().filter_map(|host| Some((host, host.follower.filter(|it| fits(it))?)));
     fitting.min_by_key(|(host, follower)| rank(host, follower)).map(|it| it.1)
 }
 
@@ -161,14 +187,15 @@ fn await_command(fleet: Fleet<'_>, assigned: &AssignedTask) -> Result<Option<Str
     }
 }
 
-/// Waits until every host is ready to stop its old copies, and returns a failure that ends the deploy.
+/// Waits until every host has done a task that they all have, and returns a failure that ends the deploy.
 fn await_preparation(
     deploy: &Deploy,
-    fleet: Fleet<'_>,
+    view: &DeployView<'_>,
     assigned: &AssignedTask,
 ) -> Result<Option<String>, String> {
     let (mut failure, mut pending, mut able) = (None, Vec::new(), 0_u32);
-    for follower in fleet.following() {
+    let fleet = view.fleet;
+    for follower in view.followers().filter(|it| it.report.seq > 0) {
         let host = follower.report.host.as_str();
         match follower.task(assigned.task.id).filter(|it| it.state != TaskState::Running) {
             Some(task) if task.state == TaskState::Failed => {
@@ -180,25 +207,25 @@ fn await_preparation(
     }
     match name_hosts(pending) {
         _ if deploy.undoes == 0 && failure.is_some() => Ok(failure),
-        Some(hosts) => Err(format!("{hosts} to prepare {}", deploy.to)),
+        Some(hosts) => Err(format!("{hosts} to prepare {}", deploy.name(Side::New))),
         None => Ok(failure.filter(|_| able < fleet.catalog.settings().min_ready(fleet.service).max(1))),
     }
 }
 
 /// Describes the ready copies that the new version lacks.
 fn shortage(deploy: &Deploy, view: &DeployView<'_>) -> Option<String> {
-    let (fleet, to) = (view.fleet, &deploy.to);
-    let ready = present(view).flat_map(|host| &host.new).filter(|it| **it == Readiness::Ready).count();
+    let (fleet, to) = (view.fleet, deploy.name(Side::New));
+    let ready = view.present().flat_map(|host| &host.new).filter(|it| **it == Readiness::Ready).count();
     let before = |host: &HostView<'_>| match host.follower {
         // The old copies are gone. A host that has failed would have had its full number.
         Some(it) if deploy.plan.stop_first && host.failure(deploy).is_some() => it.wanted_copies() as usize,
         _ if deploy.plan.stop_first => host.new.len(),
         _ => host.old.len(),
     };
-    let old: usize = present(view).map(before).sum();
+    let old: usize = view.present().map(before).sum();
     match old.min(fleet.catalog.settings().min_ready(fleet.service) as usize).max(1) {
         needed if ready >= needed => None,
-        1 if present(view).all(|host| host.follower.is_none() && host.new.is_empty()) => {
+        1 if view.present().all(|host| host.follower.is_none() && host.new.is_empty()) => {
             Some(match name_hosts(fleet.missing().into_iter().map(|it| it.0)) {
                 Some(hosts) => format!("a host to run {to}: no supervisor reports from {hosts}"),
                 None => format!("an instance of {to} to register: no host runs `registryctl run --follow`"),

@@ -4,7 +4,13 @@ use std::time::{Duration, Instant};
 
 use registry_catalog::deploys::ServiceOrders;
 
-use crate::engine::{fleet::Fleet, hosts::Hosts, record::Deploy, transitions::ServiceDeploys};
+use crate::engine::{
+    fleet::Fleet,
+    followers::Follower,
+    hosts::{HostView, Hosts},
+    record::Deploy,
+    transitions::ServiceDeploys,
+};
 
 /// How long a barrier may take. It is far longer than it takes to declare a silent balancer lost.
 pub(super) const BARRIER_MAX: Duration = Duration::from_secs(120);
@@ -19,6 +25,18 @@ pub(in crate::engine) struct DeployView<'a> {
     pub at_ms: u64,
 }
 
+impl<'a> DeployView<'a> {
+    /// Iterates over the hosts that the deploy waits for.
+    pub fn present(&self) -> impl Iterator<Item = &'a HostView<'a>> + use<'a> {
+        self.hosts.values().filter(|host| !host.is_absent())
+    }
+
+    /// Iterates over their followers.
+    pub fn followers(&self) -> impl Iterator<Item = &'a Follower> + use<'a> {
+        self.present().filter_map(|host| host.follower)
+    }
+}
+
 /// The next transition.
 pub(super) enum Decision {
     /// Tell this follower, or all, to start the new version.
@@ -26,7 +44,13 @@ pub(super) enum Decision {
     StopCopies,
     /// Change what the hosts are told. The text names the transition.
     Order(&'static str, Box<ServiceOrders>),
-    /// A restart's host has replaced its copies.
+    /// A renewal has loaded its release on all hosts, and has something to replace.
+    Loaded {
+        has_new_image: bool,
+    },
+    /// It has nothing to replace.
+    Unchanged,
+    /// A host of 0.1.3 or earlier has replaced its copies.
     Replaced,
     Advance,
     /// Store that this kind of request is in doubt, for the next leader.

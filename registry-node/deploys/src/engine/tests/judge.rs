@@ -194,7 +194,7 @@ fn the_margin_and_the_latency_limit_decide() {
         let mut counts = Counts { safe: tally(0, 200), ..Counts::default() };
         counts.latency.record(Duration::from_millis(400), 200 - slow);
         counts.latency.record(Duration::from_millis(600), slow);
-        Measured::of(deploy, "v2", &counts)
+        Measured::of(deploy, deploy.side("v2", 0), &counts)
     };
     assert_eq!(findings(timed(&limited, 10), &limited), (None, None));
     assert_eq!(findings(timed(&started(plan()), 200), &started(plan())), (None, None));

@@ -1,12 +1,11 @@
 //! Deploys, restarts and placements with hosts that take orders.
 
-use flux_plan::Cause;
 use flux_records::{Pause, follow::Profile};
 use registry_catalog::{SettingsChange, tables::RowWrite};
 
 use super::{supervisor::profile, *};
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const ROLL_BACK: Request = Request::RollBack { id: 0, to: None };
 
 pub(super) fn deploy(version: &str, plan: DeployPlan) -> Request {
@@ -29,7 +28,7 @@ impl World {
     }
 
     #[track_caller]
-    fn fails(&mut self, request: Request, reason: &str) -> String {
+    pub(super) fn fails(&mut self, request: Request, reason: &str) -> String {
         self.events.clear();
         self.request(request).unwrap();
         self.reach(Phase::Done, 0);
@@ -38,7 +37,7 @@ impl World {
         self.events.join(", ")
     }
 
-    fn placements(&self) -> Vec<String> {
+    pub(super) fn placements(&self) -> Vec<String> {
         let all = self.engine.placements((&self.catalog, &self.tracker), None, "");
         all.map(|it| format!("{} {}/{} {}", it.host, it.ready, it.copies, it.problem).trim().to_owned())
             .collect()
@@ -258,79 +257,6 @@ fn a_deploy_and_an_operator_do_not_lift_each_others_pause() {
     world.host("a").hangs.clear();
     world.reach(Phase::Done, 100);
     assert_eq!(row(&world), stop);
-}
-
-#[test]
-fn a_restart_goes_host_by_host_and_stops_at_the_first_failure() {
-    let mut world = World::supervised(&["a", "b", "c"], &profile());
-    world.succeeds(deploy("v2", plan()));
-    let set = |traffic| Command::SetSettings {
-        service: web(),
-        change: SettingsChange { traffic: Some(traffic), ..SettingsChange::default() },
-    };
-    world.apply(set(shares(&[("v2", 100)])));
-    assert_eq!(
-        world.succeeds(restart()),
-        "a start v2, a stop v2, b start v2, b stop v2, c start v2, c stop v2"
-    );
-    assert_eq!(world.shares(), shares(&[("v2", 100)]));
-    world.host("b").fails = vec!["start v2"];
-    assert_eq!(world.fails(restart(), "b: exited with 3"), "a start v2, a stop v2, b start v2");
-    assert_eq!(world.latest().notes, ["the new copies stay on a"]);
-    world.apply(set(Traffic::new()));
-    world.succeeds(ROLL_BACK);
-    assert_eq!(world.catalog.versions(&web()).current, "v1");
-}
-
-#[test]
-fn a_restart_with_stop_first_pauses_only_if_no_other_host_serves() {
-    let profile = Profile { stop_first: true, fixed: true, ..profile() };
-    assert_eq!(
-        World::supervised(&["a"], &profile).succeeds(restart()),
-        "pause, a stop v1, a start v1, resume"
-    );
-    assert_eq!(
-        World::supervised(&["a", "b"], &profile).succeeds(restart()),
-        "a stop v1, a start v1, b stop v1, b start v1"
-    );
-}
-
-#[test]
-fn deploying_the_running_version_replaces_only_a_moved_tag() {
-    let mut world =
-        World::supervised(&["a", "b"], &Profile { image: true, before_deploy: true, ..profile() });
-    assert_eq!(world.succeeds(deploy("v1", plan())), "");
-    world.supervisors.values_mut().for_each(|host| host.has_new_image = true);
-    assert_eq!(
-        world.succeeds(deploy("v1", plan())),
-        "a migrate v1, a start v1, a stop v1, b start v1, b stop v1"
-    );
-    assert_eq!(world.host("b").last_load, Some(Cause::Refresh(2)));
-    assert_eq!(world.succeeds(ROLL_BACK), "a start v1, a stop v1, b start v1, b stop v1");
-    assert_eq!(world.host("b").last_load, Some(Cause::Revert(2)));
-    assert_eq!(world.request(ROLL_BACK), Ok((3, false)));
-}
-
-#[test]
-fn the_rollback_of_a_moved_tag_covers_failed_attempts_and_passes_a_failing_host() {
-    let mut world = World::supervised(&["a", "b"], &Profile { image: true, ..profile() });
-    world.supervisors.values_mut().for_each(|host| host.has_new_image = true);
-    world.succeeds(deploy("v1", plan()));
-    world.host("b").fails = vec!["start v1"];
-    world.fails(deploy("v1", plan()), "b: exited with 3");
-    world.host("b").fails.clear();
-    world.succeeds(deploy("v1", plan()));
-    assert!(world.request(Request::RollBack { id: 1, to: None }).unwrap_err().contains("followed it"));
-
-    world.host("a").fails = vec!["start v1"];
-    assert_eq!(world.fails(ROLL_BACK, "a: exited with 3"), "a start v1, b start v1, b stop v1");
-    assert_eq!(world.latest().notes[1], "the earlier image runs on b");
-    world.host("a").fails.clear();
-    world.supervisors.values_mut().for_each(|host| host.has_new_image = false);
-    world.fails(ROLL_BACK, "no host that reports has one to return to");
-    world.host("a").has_new_image = true;
-    assert_eq!(world.succeeds(ROLL_BACK), "a start v1, a stop v1");
-    assert_eq!(world.host("a").last_load, Some(Cause::Revert(2)));
 }
 
 #[test]

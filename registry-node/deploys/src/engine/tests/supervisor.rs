@@ -1,7 +1,10 @@
 //! Hosts that run the supervisor's plan. Their copies and commands take one tick, unless a test says otherwise.
 
 use flux_plan::{self as plan, Action, Failure, Settings, Work};
-use flux_records::follow::{Profile, Report};
+use flux_records::{
+    GENERATION_KEY, PinnedImage,
+    follow::{Profile, Report},
+};
 
 use super::*;
 
@@ -16,6 +19,11 @@ pub(super) struct Supervisor {
     pub hangs: Vec<&'static str>,
     pub has_new_image: bool,
     pub last_load: Option<plan::Cause>,
+    /// The image that its tag stands for, and the pin of its last load.
+    pub tag: Option<PinnedImage>,
+    pub last_pin: Option<PinnedImage>,
+    /// Whether it reports as a supervisor of 0.1.3.
+    pub is_old: bool,
     pub is_silent: bool,
     /// Whether a lost balancer has not seen the drains of its copies.
     pub keeps: bool,
@@ -59,6 +67,16 @@ impl World {
         *self.host(name) = host;
     }
 
+    /// Makes the copy that a host has started last exit.
+    pub(super) fn crash_newest(&mut self, name: &str) {
+        let now = self.now;
+        let host = self.host(name);
+        let (id, _) = host.versions.pop_last().unwrap();
+        host.plan.failed(id, Failure::new("exited with 3"), now);
+        host.plan.ended(id);
+        self.deregister(&format!("{name}-{id}"));
+    }
+
     /// Ends a supervisor and its copies.
     pub(super) fn shut_down(&mut self, name: &str, gave_up: bool) {
         let host = self.supervisors.remove(name).unwrap();
@@ -79,7 +97,8 @@ impl World {
                 host.pending.extend(host.plan.actions(self.now));
             }
             let (acted_on, profile) = (assignment.unwrap_or_default(), Some(host.plan.profile().clone()));
-            self.hear(&FollowerReport::new(&host.id, name, self.seq, &acted_on, profile, host.plan.report()));
+            let report = Report { can_renew: !host.is_old, ..host.plan.report() };
+            self.hear(&FollowerReport::new(&host.id, name, self.seq, &acted_on, profile, report));
         }
         self.supervisors = all;
         let is_paused = self.catalog.table(Table::Pauses).get("web").is_some();
@@ -89,8 +108,11 @@ impl World {
     }
 
     fn perform(&mut self, name: &str, host: &mut Supervisor, action: Action) {
-        if let Action::Work { work: Work::Load(cause), .. } = action {
-            host.last_load = Some(cause);
+        if let Action::Work { work: Work::Load(cause), release, .. } = action
+            && host.plan.uses(release)
+        {
+            (host.last_load, host.last_pin) = (Some(cause), host.plan.pinned_image(release).cloned());
+            host.plan.set_image(release, host.last_pin.clone().or(host.tag.clone()));
         }
         let (id, event) = match &action {
             Action::Work { release, version, work: Work::BeforeDeploy } => {
@@ -111,6 +133,10 @@ impl World {
             }
             Action::Stop { id, .. } | Action::Release(id) => (*id, format!("stop {}", host.versions[id])),
             Action::Resume(id) => (*id, format!("keep {}", host.versions[id])),
+            Action::AbortCommand => {
+                host.fails.append(&mut host.hangs);
+                return;
+            }
             other => panic!("{other:?}"),
         };
         // A later action for a copy replaces the one that hangs.
@@ -139,9 +165,10 @@ impl World {
         } else {
             let mut spec = Spec::new(super::id(&format!("{name}-{id}")), web(), format!("http://{name}:80"));
             (spec.version, spec.status) = (host.versions[&id].as_str().into(), self.status);
-            if !host.plan.profile().fixed {
-                spec.metadata = [(FOLLOWER_KEY, host.id.as_str())].into_iter().collect();
-            }
+            let generation =
+                if let Action::Start(start) = &action { start.generation } else { 0 }.to_string();
+            let follower = (!host.plan.profile().fixed).then_some((FOLLOWER_KEY, host.id.as_str()));
+            spec.metadata = follower.into_iter().chain([(GENERATION_KEY, &*generation)]).collect();
             if !host.plan.profile().worker {
                 self.apply(Command::Register { spec: spec.into(), expected: None });
             }

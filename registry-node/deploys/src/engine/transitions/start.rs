@@ -2,13 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use flux_records::follow::{Checks, TaskKind, TaskState};
+use flux_records::follow::TaskKind;
 use registry_catalog::{
     Catalog, Provenance, Status,
     deploys::{DeployOutcome, Phase, Versions},
 };
 
-use super::{ServiceDeploys, stage};
+use super::{
+    ServiceDeploys,
+    flags::{fit, require_orders},
+    stage,
+};
 use crate::engine::{
     fleet::Fleet,
     followers::FOLLOWER_KEY,
@@ -19,7 +23,14 @@ use crate::engine::{
 const LOSERS_MAX: usize = 8;
 
 impl ServiceDeploys {
-    pub(super) fn draft(&self, version: &str, plan: DeployPlan, cause: &Provenance) -> Deploy {
+    pub(super) fn draft(
+        &self,
+        fleet: Fleet<'_>,
+        version: &str,
+        plan: DeployPlan,
+        cause: &Provenance,
+    ) -> Deploy {
+        let reported = || fleet.following().find_map(|it| it.report.state.image.clone());
         Deploy {
             id: self.versions.latest + 1,
             from: self.versions.current.clone(),
@@ -42,6 +53,11 @@ impl ServiceDeploys {
             replaced: 0,
             workers: false,
             findings: Default::default(),
+            ending: None,
+            release: Default::default(),
+            old_image: self.versions.orders.recorded.image.clone().or_else(reported),
+            has_new_image: false,
+            refused: 0,
         }
     }
 
@@ -57,12 +73,8 @@ impl ServiceDeploys {
                 Some(format!("--before-deploy on {}", assigned.host))
             }
             (None, Some(assigned)) => Some(format!("the restart on {}", assigned.host)),
-            // A host that had vanished may have returned with its command still running.
             (None, None) => {
-                let busy = fleet
-                    .present()
-                    .find(|it| it.has(|it| it.before_deploy) && it.has_task(TaskState::Running))?;
-                Some(format!("the work of an earlier deploy on {}", busy.report.host))
+                Some(format!("the work of an earlier deploy on {}", self.running_command(fleet, 0)?.host))
             }
         }
     }
@@ -74,9 +86,11 @@ impl ServiceDeploys {
                 "{obstacle} has not ended: wait with --queue or `registryctl deploys {service} --wait`, or end it with \
                  `registryctl rollback {service}`"
             ),
-            None => {
-                format!("{obstacle} has not ended: wait for it, as with --queue, or stop it on that host")
-            }
+            None if self.running_command(fleet, 0).is_some() => format!(
+                "{obstacle} has not ended: wait for it, as with --queue, or stop it with `registryctl rollback {service} \
+                 --abort-command`"
+            ),
+            None => format!("{obstacle} has not ended: wait for it, as with --queue"),
         })
     }
 
@@ -93,7 +107,46 @@ impl ServiceDeploys {
             let fixed = || fleet.present().find_map(|it| Some(it.report.profile.as_ref()?.version.clone()));
             deploy.to = fleet.own_version().or_else(fixed).unwrap_or_default();
         }
-        Ok(self.add(Deploy { kind: DeployKind::Restart, from: deploy.to.clone(), ..deploy }))
+        self.renew(fleet, Deploy { kind: DeployKind::Restart, ..deploy })
+    }
+
+    /// Starts a deploy that keeps the version.
+    pub(super) fn renew(&mut self, fleet: Fleet<'_>, mut deploy: Deploy) -> Result<u64, String> {
+        let hosts: Vec<_> = fleet.present().filter(|it| deploy.concerns(it)).collect();
+        deploy.from = deploy.to.clone();
+        deploy.workers = !hosts.is_empty() && hosts.iter().all(|it| it.has(|profile| profile.worker));
+        if let Some(why) = fleet.too_old_to_renew() {
+            if deploy.kind == DeployKind::Restart || hosts.iter().any(|it| it.has(|profile| profile.image)) {
+                let is_kept = hosts.iter().all(|it| !it.has(|profile| profile.image && !profile.stop_first));
+                if let Some(flag) = deploy.flag_that_needs_a_trial(is_kept) {
+                    return Err(format!(
+                        "{flag} needs a new version, because {why}: upgrade it, or leave out the flag"
+                    ));
+                }
+                deploy
+                    .note(format!("each host replaces its copies by itself, without a trial, because {why}"));
+            }
+            if deploy.kind == DeployKind::Restart {
+                self.versions.orders.end_standby();
+            }
+            // Each host pulls the tag by itself.
+            (self.versions.orders.recorded.image, deploy.plan.standby_ms) = (None, 0);
+            return Ok(self.add(deploy));
+        }
+        deploy.release.generation = deploy.stage().at_ms.max(self.last_generation() + 1);
+        deploy.plan.stop_first |= hosts.iter().any(|it| it.has(|profile| profile.stop_first));
+        match deploy.unhonoured_flag(fleet) {
+            // A deploy of the running version changes nothing unless the tag has moved, whatever its flags are.
+            Some(why) if deploy.kind == DeployKind::Restart => Err(why),
+            _ => Ok(self.add(deploy)),
+        }
+    }
+
+    fn last_generation(&self) -> u64 {
+        self.deploys
+            .iter()
+            .map(|it| it.release.generation)
+            .fold(self.versions.orders.recorded.generation, u64::max)
     }
 
     pub(super) fn start(&mut self, fleet: Fleet<'_>, mut deploy: Deploy) -> Result<u64, String> {
@@ -134,18 +187,8 @@ impl ServiceDeploys {
         }
         let at_ms = deploy.stage().at_ms;
         if refreshes {
-            if deploy.plan.stop_first && fleet.profiles().iter().any(|it| it.image && !it.stop_first) {
-                return Err(format!(
-                    "{} is the running version, so each host replaces it by itself: give --stop-first to `run` or \
-                     `install`, or deploy a new tag",
-                    deploy.to
-                ));
-            }
-            if std::mem::take(&mut deploy.plan.standby_ms) > 0 {
-                deploy.note("nothing is kept on standby, because the version stays the same".to_owned());
-            }
             self.record(&deploy.to);
-            (deploy.kind, deploy.from) = (DeployKind::Refresh, deploy.to.clone());
+            return self.renew(fleet, Deploy { kind: DeployKind::Refresh, ..deploy });
         } else if is_running {
             deploy.note(match serving {
                 Some(version) => {
@@ -208,50 +251,4 @@ impl ServiceDeploys {
         }
         Ok(versions.first().map(|version| (*version).to_owned()))
     }
-}
-
-/// Adapts a deploy to how the hosts run the service, and refuses the settings that they cannot honour.
-fn fit(deploy: &mut Deploy, fleet: Fleet<'_>) -> Result<(), String> {
-    let (service, profiles) = (fleet.service, fleet.profiles());
-    let is_outdated = fleet.following().any(|it| it.report.profile.is_none());
-    deploy.workers = !profiles.is_empty() && !is_outdated && profiles.iter().all(|it| it.worker);
-    let plan = &mut deploy.plan;
-    plan.stop_first |= profiles.iter().any(|it| it.stop_first);
-    if plan.standby_ms > 0 && (plan.stop_first || profiles.iter().any(|it| it.worker)) {
-        let why = if plan.stop_first { "--stop-first stops it" } else { "a worker would keep taking jobs" };
-        return Err(format!("the old version of {service} cannot stay, because {why}: leave out --standby"));
-    }
-    let has_paths = matches!(&plan.checks, Checks::Paths(paths) if !paths.is_empty());
-    if deploy.workers && (has_paths || plan.min_requests > 0 || plan.max_latency_ms > 0) {
-        return Err(format!(
-            "{service} is a worker, which gets no requests: leave out --check, --min-requests and --max-latency"
-        ));
-    }
-    if let Some(flag) = plan.level_5_flag() {
-        require_orders(fleet, flag)?;
-    }
-    let mut instances = fleet.catalog.members(service);
-    let foreign =
-        instances.find(|it| it.spec.version == deploy.from && it.spec.metadata.get(FOLLOWER_KEY).is_none());
-    if let Some(record) = foreign.filter(|_| plan.stop_first || (has_paths && profiles.is_empty())) {
-        let (id, flag) = (&record.spec.id, if plan.stop_first { "--stop-first" } else { "--check" });
-        return Err(format!("{flag} does not reach instance {id}: run it with `registryctl run --follow`"));
-    }
-    if deploy.from.is_empty() {
-        // There is nothing to compare with, to stop or to return to.
-        (plan.hold_ms, plan.standby_ms, plan.stop_first) = (0, 0, false);
-    }
-    if deploy.is_direct() {
-        (deploy.plan.steps, deploy.plan.pin) = (vec![100], false);
-    }
-    Ok(())
-}
-
-/// Refuses `feature` if a follower would ignore it.
-fn require_orders(fleet: Fleet<'_>, feature: &str) -> Result<(), String> {
-    let Some(old) = fleet.present().find(|it| it.report.profile.is_none()) else { return Ok(()) };
-    Err(format!(
-        "the supervisor on {} is too old for {feature}: upgrade registryctl there, and start it again",
-        old.report.host
-    ))
 }

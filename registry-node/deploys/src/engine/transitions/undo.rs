@@ -7,11 +7,15 @@ use registry_catalog::{Provenance, deploys::DeployOutcome};
 use super::{ServiceDeploys, actor};
 use crate::engine::{
     fleet::Fleet,
-    record::{Deploy, DeployKind, DeployPlan},
+    record::{Deploy, DeployKind, DeployPlan, Ending},
 };
 
-/// Starts the reason of a deploy that a user has rolled back.
-const REQUESTED: &str = "requested by";
+impl Deploy {
+    /// Returns whether it keeps the version, and a host may now run another image because of it.
+    fn has_replaced_image(&self) -> bool {
+        self.replaced > 0 && (self.kind == DeployKind::Refresh || self.has_new_image)
+    }
+}
 
 impl ServiceDeploys {
     /// Returns the deploy that a rollback of `id` means. It looks past the restarts that have left the release as it was.
@@ -20,7 +24,12 @@ impl ServiceDeploys {
         let is_passed = |it: &Deploy| match it.kind {
             DeployKind::Version => false,
             // Repeating the rollback that ended a restart must change nothing.
-            DeployKind::Restart => it.outcome.is_some() && !it.reason.starts_with(REQUESTED),
+            DeployKind::Restart => {
+                it.outcome.is_some()
+                    && it.ending != Some(Ending::Requested)
+                    && !it.has_replaced_image()
+                    && it.undoes == 0
+            }
             DeployKind::Refresh => it.outcome == Some(DeployOutcome::Promoted) && it.replaced == 0,
         };
         let found = self.deploys.iter().find(|it| it.id <= id && !is_passed(it));
@@ -37,15 +46,16 @@ impl ServiceDeploys {
         if let Some(later) = self.deploys.iter().find(|later| later.undoes == deploy.id) {
             return Ok(later.id);
         }
-        let is_refresh = deploy.kind == DeployKind::Refresh;
         match (deploy.undoes > 0, deploy.outcome) {
-            (false, Some(_)) if is_refresh && deploy.replaced > 0 => self.revert(fleet, &deploy, cause),
-            (true, Some(DeployOutcome::RolledBack)) if is_refresh => self.revert(fleet, &deploy, cause),
+            (false, Some(_)) if deploy.has_replaced_image() => self.revert(fleet, &deploy, cause),
+            (true, Some(DeployOutcome::RolledBack)) if deploy.kind != DeployKind::Version => {
+                self.revert(fleet, &deploy, cause)
+            }
             // The return to the earlier version has failed, so try it again.
             (true, Some(DeployOutcome::RolledBack)) => self.start_return(fleet, &deploy, &deploy.to, cause),
             (true, _) | (false, Some(DeployOutcome::RolledBack)) => Ok(deploy.id),
             (false, None) => {
-                self.roll_back(format!("{REQUESTED} {}", actor(cause)), cause.at_ms);
+                self.roll_back_on_request(cause);
                 Ok(deploy.id)
             }
             (false, Some(DeployOutcome::Promoted)) if deploy.from.is_empty() => Err(format!(
@@ -62,17 +72,24 @@ impl ServiceDeploys {
             return Err(self.superseded(undone));
         }
         self.require_idle(fleet)?;
-        let plan = DeployPlan { start_timeout_ms: undone.plan.start_timeout_ms, ..DeployPlan::default() };
-        let mut deploy =
-            Deploy { kind: DeployKind::Refresh, undoes: undone.id, ..self.draft(&undone.to, plan, cause) };
+        let DeployPlan { start_timeout_ms, stop_first, .. } = undone.plan;
+        let plan = DeployPlan { start_timeout_ms, stop_first, hold_ms: 0, ..DeployPlan::default() };
+        let draft = self.draft(fleet, &undone.to, plan, cause);
+        let mut deploy = Deploy { kind: undone.kind, undoes: undone.id, skips_holds: true, ..draft };
+        // A return that has failed is tried again.
+        deploy.release.image =
+            if undone.undoes > 0 { &undone.release.image } else { &undone.old_image }.clone();
         deploy
             .note("the next restart or deploy pulls the tag again, so move it back or push a fix".to_owned());
-        Ok(self.add(deploy))
+        self.renew(fleet, deploy)
     }
 
     /// Returns the first deploy that a return from `undone` reverts. Failed attempts before it may have reached some hosts.
     pub(in crate::engine) fn first_reverted(&self, undone: u64) -> u64 {
-        let earlier = self.deploys.iter().filter(|it| it.id <= undone && it.kind != DeployKind::Restart);
+        let earlier = self
+            .deploys
+            .iter()
+            .filter(|it| it.id <= undone && (it.kind != DeployKind::Restart || it.has_new_image));
         let mut earlier = earlier.skip_while(|it| it.undoes > 0 || it.replaced == 0);
         let last = earlier.next();
         let attempts = earlier.take_while(|it| {
@@ -99,7 +116,7 @@ impl ServiceDeploys {
         }
         if self.running().is_some() && latest.id == deploy.id && latest.from == version {
             if latest.outcome.is_none() {
-                self.roll_back(format!("{REQUESTED} {}", actor(cause)), cause.at_ms);
+                self.roll_back_on_request(cause);
             }
             if latest.outcome != Some(DeployOutcome::Promoted) {
                 return Ok(latest.id);
@@ -148,7 +165,9 @@ impl ServiceDeploys {
         let last = self.deploys.iter().find(|it| it.kind == DeployKind::Version);
         let stop_first = last.is_some_and(|it| it.plan.stop_first);
         let plan = DeployPlan { start_timeout_ms: undone.plan.start_timeout_ms, stop_first, ..plan };
-        let deploy = self.draft(version, plan, cause);
+        let mut deploy = self.draft(fleet, version, plan, cause);
+        let replaced = self.deploys.iter().find(|it| it.from == version && it.winner() != version);
+        deploy.release.image = replaced.and_then(|it| it.old_image.clone());
         let id = self.start(fleet, Deploy { undoes: undone.id, skips_holds: true, ..deploy })?;
         self.versions.has_candidate = has_copies && self.running().is_some_and(|it| !it.plan.stop_first);
         Ok(id)

@@ -1,8 +1,11 @@
 //! Conversions of the messages of the call `Follow`.
 
-use flux_records::follow::{
-    Assignment, CopyReport, CopyState, ENTRIES_MAX, Orders, Profile, Report, Task, TaskKind, TaskReport,
-    TaskState,
+use flux_records::{
+    PinnedImage, ReleaseId,
+    follow::{
+        Assignment, CopyReport, CopyState, ENTRIES_MAX, Orders, Profile, Report, Task, TaskKind, TaskReport,
+        TaskState,
+    },
 };
 use proto::registry::v1 as pb;
 use registry_catalog::{Invalid, check_label};
@@ -19,7 +22,21 @@ pub(super) fn report(request: pb::FollowRequest) -> Result<FollowerReport, Inval
     }
     let copies = copies.into_iter().map(copy).collect::<Result<_, _>>()?;
     let task = request.task.map(task_report).transpose()?;
-    let state = Report { copies, has_started, task, wants_pause, notes, output, can_keep };
+    let [image, next_image] = [&request.image, &request.next_image].map(|text| PinnedImage::parse(text));
+    let (can_renew, restarts) = (request.can_renew, request.restarts);
+    let state = Report {
+        copies,
+        has_started,
+        task,
+        wants_pause,
+        notes,
+        output,
+        can_keep,
+        can_renew,
+        image,
+        next_image,
+        restarts,
+    };
     let mut acted_on = Assignment::default();
     (acted_on.revision, acted_on.deploy_id) = (request.revision, request.deploy_id);
     let (host, profile) =
@@ -40,7 +57,7 @@ fn copy(from: pb::FollowerCopy) -> Result<CopyReport, Invalid> {
     };
     check_label("version", &from.version)?;
     let mut copy = CopyReport::new(&from.version, state).detail(from.detail);
-    copy.others = from.others;
+    (copy.others, copy.generation) = (from.others, from.generation);
     Ok(copy)
 }
 
@@ -89,6 +106,15 @@ fn orders(from: Orders) -> pb::FollowerOrders {
     (to.lost_balancers, to.all_balancers_lost) =
         from.lost.map(|it| (it.names, it.are_all)).unwrap_or_default();
     (to.checks, to.no_checks) = from.checks.into_fields();
+    to.recorded = Some(from.recorded).filter(|it| *it != ReleaseId::default()).map(release);
+    (to.next, to.renews, to.is_paused) = (from.next.map(release), from.renews, from.is_paused);
+    (to.checks_first, to.aborted_task) = (from.checks_first, from.aborted_task);
+    to
+}
+
+fn release(from: ReleaseId) -> pb::FollowerRelease {
+    let mut to = pb::FollowerRelease::default();
+    (to.generation, to.image) = (from.generation, PinnedImage::text(from.image.as_ref()));
     to
 }
 
@@ -99,6 +125,7 @@ fn task(from: Task) -> pb::FollowerTask {
     to.set_kind(match from.kind {
         TaskKind::BeforeDeploy => Kind::BeforeDeploy,
         TaskKind::Prepare => Kind::Prepare,
+        TaskKind::Load => Kind::Load,
         TaskKind::Restart => Kind::Restart,
         TaskKind::Refresh => Kind::Refresh,
         TaskKind::RefreshFirst => Kind::RefreshFirst,

@@ -234,8 +234,8 @@ fn report(deploy: &Deploy, requests: &[(usize, bool, Reply, Reply)]) -> Measured
             }
         }
     }
-    let mut measured = Measured::of(deploy, &deploy.from, &counts[0]);
-    measured += Measured::of(deploy, &deploy.to, &counts[1]);
+    let mut measured = Measured::of(deploy, deploy.side(&deploy.from, 0), &counts[0]);
+    measured += Measured::of(deploy, deploy.side(&deploy.to, 0), &counts[1]);
     measured
 }
 

@@ -1,0 +1,65 @@
+//! A renewal that has begun while the cluster had a node or a supervisor of 0.1.3 or earlier. Those cannot try new copies of
+//! the running version, so one host after the other reloads. It can go once upgrades from 0.1.3 are no longer supported.
+
+use std::time::Duration;
+
+use flux_records::follow::{TaskKind, TaskState};
+
+use super::{
+    renewal,
+    view::{Decision, DeployView, with_detail},
+};
+use crate::{
+    barriers::State,
+    engine::{
+        record::{Deploy, DeployKind},
+        transitions::ServiceDeploys,
+    },
+};
+
+/// Returns the next transition, or what the deploy waits for. `began` is when the leader first saw it.
+pub(super) fn next(
+    rows: &ServiceDeploys,
+    deploy: &Deploy,
+    view: &DeployView<'_>,
+    began: Duration,
+) -> Result<Decision, String> {
+    let (fleet, orders) = (view.fleet, &rows.versions.orders);
+    if let Some(assigned) = &orders.assigned {
+        let host = &assigned.host;
+        return match fleet.progress(assigned).map_or((TaskState::Running, ""), |it| (it.state, &*it.detail)) {
+            _ if assigned.deploy_id != deploy.id => Err(format!("--before-deploy on {host}")),
+            (TaskState::Done, _) => Ok(Decision::Replaced),
+            (TaskState::Unchanged, _) => Ok(Decision::order("end_task", rows, |it| it.assigned = None)),
+            (TaskState::Failed, detail) => Ok(Decision::RollBack(format!("{host}: {detail}"))),
+            (TaskState::Running, _) if fleet.is_abandoned(assigned) => {
+                Ok(Decision::RollBack(format!("{host} vanished, so the outcome there is unknown")))
+            }
+            (TaskState::Running, detail) => Err(with_detail(format!("the new copies on {host}"), detail)),
+        };
+    }
+    if let Some(host) = fleet.unheard_since(began) {
+        return Err(format!("{host} to report"));
+    }
+    let members =
+        view.followers().filter(|it| it.has(|profile| deploy.kind == DeployKind::Restart || profile.image));
+    let Some(follower) = members.filter(|it| Some(it.turn()) > orders.turn).min_by_key(|it| it.turn()) else {
+        return if deploy.replaced > 0 {
+            Ok(Decision::Advance)
+        } else {
+            renewal::without_change(deploy, view, began)
+        };
+    };
+    if let Some(reason) = fleet.objection(deploy, &[State::Lost]) {
+        return Ok(Decision::RollBack(reason));
+    }
+    let kind = match deploy.kind {
+        DeployKind::Refresh if deploy.replaced == 0 && deploy.undoes == 0 => TaskKind::RefreshFirst,
+        DeployKind::Restart if deploy.undoes == 0 => TaskKind::Restart,
+        _ => TaskKind::Refresh,
+    };
+    let assigned = fleet.assign_task(kind, &rows.versions.current, Some(follower), deploy.id);
+    Ok(Decision::order("restart_host", rows, |it| {
+        (it.turn, it.assigned) = (Some(follower.turn()), Some(assigned))
+    }))
+}

@@ -1,0 +1,102 @@
+//! Adapts a deploy to how the hosts run the service, and finds the flags that they cannot honour.
+
+use std::sync::Arc;
+
+use flux_records::follow::Checks;
+use registry_catalog::Record;
+
+use crate::engine::{
+    fleet::Fleet,
+    followers::FOLLOWER_KEY,
+    record::{Deploy, DeployPlan},
+};
+
+/// Adapts the deploy of a new version, or refuses it.
+pub(super) fn fit(deploy: &mut Deploy, fleet: Fleet<'_>) -> Result<(), String> {
+    let (service, profiles) = (fleet.service, fleet.profiles());
+    let is_outdated = fleet.following().any(|it| it.report.profile.is_none());
+    deploy.workers = !profiles.is_empty() && !is_outdated && profiles.iter().all(|it| it.worker);
+    let plan = &mut deploy.plan;
+    plan.stop_first |= profiles.iter().any(|it| it.stop_first);
+    if plan.standby_ms > 0 && (plan.stop_first || profiles.iter().any(|it| it.worker)) {
+        let why = if plan.stop_first { "--stop-first stops it" } else { "a worker would keep taking jobs" };
+        return Err(format!("the old version of {service} cannot stay, because {why}: leave out --standby"));
+    }
+    if let Some(flag) = plan.level_5_flag() {
+        require_orders(fleet, flag)?;
+    }
+    deploy.flag_for_requests(fleet).or_else(|| deploy.flag_for_followers(fleet)).map_or(Ok(()), Err)?;
+    let plan = &mut deploy.plan;
+    if deploy.from.is_empty() {
+        // There is nothing to compare with, to stop or to return to.
+        (plan.hold_ms, plan.standby_ms, plan.stop_first) = (0, 0, false);
+    }
+    if deploy.is_direct() {
+        (deploy.plan.steps, deploy.plan.pin) = (vec![100], false);
+    }
+    Ok(())
+}
+
+impl Deploy {
+    fn has_paths(&self) -> bool {
+        matches!(&self.plan.checks, Checks::Paths(paths) if !paths.is_empty())
+    }
+
+    /// Returns why a flag of this renewal cannot be honoured, if one cannot.
+    pub(in crate::engine) fn unhonoured_flag(&self, fleet: Fleet<'_>) -> Option<String> {
+        let of_shares = self.flag_for_shares().map(|flag| {
+            format!("{flag} needs a new version, because the balancers tell copies apart by it: push a new tag, or leave out the flag")
+        });
+        let of_followers = || self.flag_for_followers(fleet).filter(|_| self.stops_all_first());
+        of_shares.or_else(|| self.flag_for_requests(fleet)).or_else(of_followers)
+    }
+
+    fn flag_for_shares(&self) -> Option<&'static str> {
+        let has_steps = self.plan.steps != [100] && self.plan.steps != DeployPlan::default().steps;
+        [(has_steps, "--steps"), (self.plan.standby_ms > 0, "--standby")]
+            .into_iter()
+            .find(|it| it.0)
+            .map(|it| it.1)
+    }
+
+    /// `stops_first` is set if the hosts honour `--stop-first` by themselves.
+    pub(super) fn flag_that_needs_a_trial(&self, stops_first: bool) -> Option<&'static str> {
+        let DeployPlan { manual, min_requests, max_latency_ms, max_errors_ppm, stop_first, .. } = self.plan;
+        let flags = [
+            (manual, "--manual"),
+            (min_requests > 0, "--min-requests"),
+            (max_latency_ms > 0, "--max-latency"),
+            (max_errors_ppm != DeployPlan::default().max_errors_ppm, "--max-errors"),
+            (stop_first && !stops_first, "--stop-first"),
+        ];
+        self.flag_for_shares().or(flags.into_iter().find(|it| it.0).map(|it| it.1))
+    }
+
+    fn flag_for_requests(&self, fleet: Fleet<'_>) -> Option<String> {
+        (self.workers && (self.has_paths() || self.plan.min_requests > 0 || self.plan.max_latency_ms > 0)).then(|| {
+            format!("{} is a worker, which gets no requests: leave out --check, --min-requests and --max-latency", fleet.service)
+        })
+    }
+
+    fn flag_for_followers(&self, fleet: Fleet<'_>) -> Option<String> {
+        let is_foreign = |record: &&Arc<Record>| {
+            let is_fixed = || fleet.present().any(|it| self.concerns(it) && it.owns(record));
+            record.spec.version == self.from
+                && record.spec.metadata.get(FOLLOWER_KEY).is_none()
+                && !is_fixed()
+        };
+        let needs_followers = self.plan.stop_first || (self.has_paths() && fleet.profiles().is_empty());
+        let record = fleet.catalog.members(fleet.service).filter(|_| needs_followers).find(is_foreign)?;
+        let (id, flag) = (&record.spec.id, if self.plan.stop_first { "--stop-first" } else { "--check" });
+        Some(format!("{flag} does not reach instance {id}: run it with `registryctl run --follow`"))
+    }
+}
+
+/// Refuses `feature` if a follower would ignore it.
+pub(super) fn require_orders(fleet: Fleet<'_>, feature: &str) -> Result<(), String> {
+    let Some(old) = fleet.present().find(|it| it.report.profile.is_none()) else { return Ok(()) };
+    Err(format!(
+        "the supervisor on {} is too old for {feature}: upgrade registryctl there, and start it again",
+        old.report.host
+    ))
+}
