@@ -50,6 +50,7 @@ mod priority;
 #[doc(hidden)]
 pub mod refusals;
 mod reload;
+#[doc(hidden)]
 pub mod report;
 #[doc(hidden)]
 pub mod route;

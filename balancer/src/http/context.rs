@@ -371,7 +371,7 @@ impl RequestContext {
     /// Records and counts that the balancer rejects the request.
     pub fn reject(&mut self, reason: Reason) {
         self.worker.count_rejection(reason);
-        if matches!(reason, Reason::Paused | Reason::Full | Reason::Waited | Reason::NoEndpoint) {
+        if matches!(reason, Reason::Full | Reason::Waited | Reason::NoEndpoint) {
             self.service()
                 .into_iter()
                 .for_each(|service| self.worker.local_metrics.reporter.refusals.count(service));

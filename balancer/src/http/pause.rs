@@ -89,6 +89,9 @@ pub async fn wait(
         }
     })
     .await;
+    if matches!(verdict, Verdict::Reply(Some(Reason::Paused), _)) {
+        worker.local_metrics.reporter.refusals.count(service);
+    }
     if matches!(verdict, Verdict::Resumed(_)) {
         let release_at = worker.last_release.get().max(Instant::now()) + RELEASE_GAP;
         worker.last_release.set(release_at);

@@ -96,7 +96,9 @@ async fn pause_waits_for_requests_and_holds_new_ones_across_a_replacement() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn held_requests_and_those_behind_them_wait_for_a_slot_beyond_the_limits_of_the_queue() {
-    let (registry, backend, lb) = system("maxRequestsPerEndpoint: 1\nqueue: {size: 2, timeout: 50ms}").await;
+    let (registry, backend, lb) =
+        system("routes: [{ service: web }]\nmaxRequestsPerEndpoint: 1\nqueue: {size: 2, timeout: 50ms}")
+            .await;
     set(&registry, "web", paused(60_000)).await;
     let mut requests = vec![tokio::spawn(client::get(lb.http, "/held"))];
     wait_for_held(&lb, 1).await;

@@ -106,7 +106,7 @@ def main(base: str, work: str, packages: str) -> None:
             image.add(host.root / "srv", "srv")
         with Engine(site, host) as engine:
             engine.start()
-            host.run("dpkg --force-unsafe-io -i flux_*.deb; registryctl init")
+            host.run("dpkg --force-unsafe-io -i flux_*.deb; registryctl init --address 10.0.0.1")
             for row in rows:
                 if row.name.startswith("tag"):
                     host.run(import_image(row.name, "good"))

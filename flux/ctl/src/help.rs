@@ -20,7 +20,7 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 6] = [
             ("install", "Run a program or an image as a service of this host"),
             ("deploy", "Deploy a new version step by step, and roll it back if it fails"),
             ("rollback", "Undo the running deploy, or return to the previous version"),
-            ("restart", "Replace the copies of a service, and keep the old ones if that fails"),
+            ("restart", "Replace the copies of a service, unless the new ones fail"),
             ("services", "List the services and their problems"),
             ("logs", "Print the output of a service"),
             ("doctor", "Check the cluster, and say how to fix each problem"),

@@ -290,7 +290,8 @@ impl HostPlan {
     pub fn report(&self) -> Report {
         let entry = |release, state, detail: &str| self.releases[&release].report(state, detail);
         let describe = |copy: &PlannedCopy| match copy.kept_for() {
-            Some(balancers) => entry(copy.release, Kept, balancers),
+            // Without a generation, the kept copies of one version are counted together.
+            Some(balancers) => CopyReport::new(&self.releases[&copy.release].version, Kept).detail(balancers),
             None => entry(copy.release, copy.state, &copy.detail),
         };
         let mut copies: Vec<_> = self.copies.iter().map(describe).collect();

@@ -74,9 +74,11 @@ impl HostPlan {
         }
     }
 
-    /// Replaces the wanted release if it has another image than the recorded one.
+    /// Replaces the wanted release if it has another image than the recorded one. A release that a host has fallen back on
+    /// starts first, because the recorded image may be out of reach.
     pub(super) fn follow_image(&mut self) {
-        let lacks = |id| self.is_loaded(id) && self.releases[&id].lacks(self.orders.recorded.image.as_ref());
+        let lacks =
+            |id| self.releases[&id].has_run && self.releases[&id].lacks(self.orders.recorded.image.as_ref());
         if self.job.is_none()
             && self.candidate.is_none()
             && self.wanted.is_some_and(lacks)

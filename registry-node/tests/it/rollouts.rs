@@ -245,7 +245,7 @@ async fn orders_output_and_placements_pass_through_another_node_and_a_backup() {
     run(url, "deploy jbos v2", 0, r#"did you mean "jobs"?"#).await;
     run(url, "restart jbos", 6, "no `registryctl run` or `install` of jbos").await;
     run(url, "restart jobs --check login", 2, "--check takes paths").await;
-    run(url, "restart jobs --check /login", 0, "jobs: restarted v1\nnote: a: /login").await;
+    run(url, "restart jobs --check /login", 0, "of 0.1.3 or earlier\nnote: a: /login").await;
     run(url, "deploy jobs v2 --standby 1m", 6, "keep taking jobs").await;
     run(url, "deploy jobs v2", 7, "last output on a:\n  line 11\n").await;
     assert!(!run(url, "deploys -o json", 0, "exited with 1").await.out.contains("line 30"));

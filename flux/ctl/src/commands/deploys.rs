@@ -119,9 +119,12 @@ pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
         {
             follow(session, deploy).await?;
         }
-        return abort::report(session, service, &host);
+        return abort::report(session, service, Some(&host));
     }
     let mut latest = latest(session, service).await?;
+    if what.abort_command && to.is_none() && latest.outcome == Some(DeployOutcome::RolledBack) {
+        return abort::report(session, service, None);
+    }
     let undone = latest.id;
     // A further return can start only when the running deploy has ended.
     let goes_further =

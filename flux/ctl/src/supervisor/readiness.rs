@@ -76,7 +76,8 @@ impl Readiness {
 
     /// Sets the status, and ends the start.
     pub fn announce(&mut self, status: UnitStatus) {
-        if status != self.status {
+        // After a handover, the unit still has the predecessor's status.
+        if status != self.status || !self.has_started {
             systemd::status(&status.to_string());
             self.status = status;
         }

@@ -57,6 +57,15 @@ fn host_with_another_image_changes_to_the_recorded_one() {
 }
 
 #[test]
+fn host_that_has_fallen_back_on_another_image_serves_before_it_catches_up() {
+    let mut host = Host::new("v1", |_| {});
+    let orders = Orders { recorded: ReleaseId { generation: 0, image: image("b") }, ..Orders::default() };
+    assert_eq!(host.order("v1", None, 0, orders), "first 1 v1");
+    host.plan.set_image(host.plan.wanted().unwrap(), image("a"));
+    assert_eq!([host.act(), host.ready(1)], ["", "start 2 v1"]);
+}
+
+#[test]
 fn candidate_that_cannot_overlap_is_tried_under_a_pause_and_undone_under_another() {
     let mut host = Host::serving(|it| it.profile.stop_first = true);
     assert_eq!([host.order("v1", None, 7, trying()), host.finish()], ["prepare v1", ""]);

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use flux_records::{follow::TaskState, level_5};
 use registry_catalog::{
-    LEVEL_5,
+    LEVEL_5, LEVEL_8,
     deploys::{DeployOutcome, Phase, StartStep},
 };
 use serde::{Deserialize, Serialize};
@@ -334,12 +334,12 @@ impl RunningDeploy {
         match (renewal::widen(rows, deploy, view), late) {
             (Some(next), _) => Ok(next),
             (None, Some(host)) => {
-                (self.last_healthy, self.last_unblocked) = (view.now, view.now);
+                self.last_healthy = view.now;
                 let what = with_detail(
                     format!("{} on {}", deploy.name(Side::New), host.name),
                     &host.status(deploy).detail,
                 );
-                time_out(deploy, view.now - self.ordered.1, what)
+                time_out(deploy, view.now - self.ordered.1.max(self.last_unblocked), what)
             }
             (None, None) => self.hold(deploy, view, view.now - self.last_incomplete, None),
         }
@@ -456,7 +456,8 @@ impl RunningDeploy {
 
 /// Stores the image that a host has loaded, so that the other hosts run the same one even if its tag moves again.
 fn pin_image(deploy: &mut Deploy, view: &DeployView<'_>) {
-    if deploy.release.image.is_none() && deploy.outcome.is_none() && deploy.undoes == 0 {
+    let is_open = deploy.release.image.is_none() && deploy.outcome.is_none() && deploy.undoes == 0;
+    if is_open && view.fleet.catalog.feature_level() >= LEVEL_8 {
         let loaded = view
             .followers()
             .filter(|it| it.report.deploy_id == deploy.id && it.report.state.next_image.is_some());

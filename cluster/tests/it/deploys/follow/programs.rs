@@ -57,6 +57,7 @@ fn hung_command_is_named_by_doctor_and_stopped_by_a_rollback() {
         site.expect(6, "restart web").await;
         assert!(site.expect(1, "doctor").await.contains("rollback web --abort-command"));
         assert!(site.expect(0, "rollback web --abort-command").await.contains("stopped --before-deploy"));
+        assert!(site.expect(0, "rollback web --abort-command").await.contains("no --before-deploy"));
         site.expect(0, "restart web --hold 0s").await;
         assert_eq!(site.versions().await, ["good1"]);
     });

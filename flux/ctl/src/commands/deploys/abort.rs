@@ -45,12 +45,17 @@ pub(super) async fn command(session: &Session<'_>, what: &RollBack) -> Result<Op
     }
 }
 
-pub(super) fn report(session: &mut Session<'_>, service: &str, host: &str) -> Result<(), CliError> {
-    let text = format!(
-        "{service}: stopped --before-deploy on {host}, and its work may be half done; the version is unchanged"
-    );
+/// `host` is where the command was stopped, if one was running.
+pub(super) fn report(session: &mut Session<'_>, service: &str, host: Option<&str>) -> Result<(), CliError> {
+    let (outcome, what) = match host {
+        Some(host) => {
+            ("command_aborted", format!("stopped --before-deploy on {host}, and its work may be half done"))
+        }
+        None => ("unchanged", "no --before-deploy is running".to_owned()),
+    };
+    let text = format!("{service}: {what}; the version is unchanged");
     session.print(&match session.output.json {
-        true => line(&json!({ "service": service, "outcome": "command_aborted", "host": host })),
+        true => line(&json!({ "service": service, "outcome": outcome, "host": host })),
         false => format!("{}\n", printable(&text)),
     })
 }

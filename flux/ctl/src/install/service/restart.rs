@@ -86,8 +86,13 @@ impl Restarts<'_> {
 
     pub async fn upgrade(&self, session: &Session<'_>, name: &str) -> Result<State, CliError> {
         let service = Service::new(self.layout, name)?;
+        let earlier = service.status().await;
         let state = Box::pin(self.replace_supervisor(session, &service)).await?;
-        let status = service.status().await;
+        let status = match (earlier, service.status().await) {
+            // A new supervisor counts from 0.
+            (earlier @ UnitStatus::Restarted(_), UnitStatus::Ready) if state == State::Upgraded => earlier,
+            (_, status) => status,
+        };
         let is_failing =
             status.has_failed() || matches!(status, UnitStatus::Restarted(running::CRASHES_MAX..));
         if matches!(state, State::Stopped | State::Failing) || !is_failing && !status.is_problem() {

@@ -222,18 +222,24 @@ impl Image {
         self.has_unlimited_log = driver == Some("json-file")
             && !self.words.values(&["--log-opt"]).any(|it| it.starts_with("max-size"));
         let (ledger, note) = (Ledger::read(&self.engine.launch).await, &mut None);
-        (self.entry.id, self.digest) = match Box::pin(self.obtain_pinned(session, pin, &ledger)).await {
+        let pin = pin.filter(|it| it.name == self.entry.name);
+        // A reload applies what the operator has put on this host.
+        let binding = pin.filter(|_| cause != Cause::Reload);
+        (self.entry.id, self.digest) = match Box::pin(self.obtain_pinned(session, binding, &ledger)).await {
             Ok(Some(id)) => (id, pin.map(|it| it.digest.clone())),
             Err(error) if matches!(cause, Cause::Deploy | Cause::Renewal(_) | Cause::CatchUp) => {
                 return Err(error);
             }
             // A service that is down, or must leave a bad release, is better off with the image that this host has.
             result => {
+                let is_exempt = result.is_ok() && pin.is_some();
                 *note = result.err().map(|error| error.explain(&[]).1);
                 let (id, is_pulled) = Box::pin(self.choose(session, cause, &ledger, note)).await?;
                 let is_known = is_pulled || ledger.has_pulled(&self.entry.name, &id);
-                let found = if is_known { self.inspect(&id).await } else { None };
-                (id, found.and_then(|it| it.digest(&self.entry.name)))
+                let found = if is_known && !id.is_empty() { self.inspect(&id).await } else { None };
+                // Without a digest, the plan does not replace an image that the operator has chosen.
+                let digest = found.and_then(|it| it.digest(&self.entry.name));
+                (id, digest.filter(|it| !is_exempt || pin.is_some_and(|pin| pin.digest == *it)))
             }
         };
         self.earlier = ledger.pulled;
@@ -264,7 +270,7 @@ impl Image {
         ledger: &Ledger,
     ) -> Result<Option<String>, CliError> {
         let name = &self.entry.name;
-        let Some(pin) = pin.filter(|it| it.name == *name) else { return Ok(None) };
+        let Some(pin) = pin else { return Ok(None) };
         let reference = format!("{}@{}", without_tag(name), pin.digest);
         if let Some(found) = self.inspect(&reference).await {
             return Ok(Some(found.id));

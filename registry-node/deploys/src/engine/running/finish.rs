@@ -130,7 +130,7 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts:
     } else if is_rolled_back && has_stopped_old && !view.followers().all(|it| it.has(|profile| profile.image))
     {
         deploy.note(
-            "old copies that had stopped first have started again from the program's present files, which may have changed"
+            "any old copy that had stopped first has started again from the program's present files, which may have changed"
                 .to_owned(),
         );
     }

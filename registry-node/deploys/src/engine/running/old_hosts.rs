@@ -12,6 +12,7 @@ use super::{
 use crate::{
     barriers::State,
     engine::{
+        followers::Follower,
         record::{Deploy, DeployKind},
         transitions::ServiceDeploys,
     },
@@ -31,6 +32,10 @@ pub(super) fn next(
             _ if assigned.deploy_id != deploy.id => Err(format!("--before-deploy on {host}")),
             (TaskState::Done, _) => Ok(Decision::Replaced),
             (TaskState::Unchanged, _) => Ok(Decision::order("end_task", rows, |it| it.assigned = None)),
+            // A rollback goes ahead on the other hosts.
+            (TaskState::Failed, _) if deploy.undoes > 0 => {
+                Ok(Decision::order("end_task", rows, |it| it.assigned = None))
+            }
             (TaskState::Failed, detail) => Ok(Decision::RollBack(format!("{host}: {detail}"))),
             (TaskState::Running, _) if fleet.is_abandoned(assigned) => {
                 Ok(Decision::RollBack(format!("{host} vanished, so the outcome there is unknown")))
@@ -41,10 +46,18 @@ pub(super) fn next(
     if let Some(host) = fleet.unheard_since(began) {
         return Err(format!("{host} to report"));
     }
-    let members =
-        view.followers().filter(|it| it.has(|profile| deploy.kind == DeployKind::Restart || profile.image));
-    let Some(follower) = members.filter(|it| Some(it.turn()) > orders.turn).min_by_key(|it| it.turn()) else {
-        return if deploy.replaced > 0 {
+    let members = || {
+        view.followers().filter(|it| it.has(|profile| deploy.kind == DeployKind::Restart || profile.image))
+    };
+    let Some(follower) = members().filter(|it| Some(it.turn()) > orders.turn).min_by_key(|it| it.turn())
+    else {
+        let failure = |it: &Follower| {
+            let task = it.report.state.task.as_ref().filter(|task| task.state == TaskState::Failed)?;
+            Some(format!("{}: {}", it.report.host, task.detail))
+        };
+        return if let Some(failure) = members().filter(|_| deploy.undoes > 0).find_map(failure) {
+            Ok(Decision::RollBack(failure))
+        } else if deploy.replaced > 0 {
             Ok(Decision::Advance)
         } else {
             renewal::without_change(deploy, view, began)

@@ -29,7 +29,10 @@ pub(super) fn begin(
     view: &DeployView<'_>,
     began: Duration,
 ) -> Result<Decision, String> {
-    if view.followers().any(has_image) {
+    // It has first reported to this leader after the request.
+    if let Some(why) = view.fleet.too_old_to_renew() {
+        Ok(Decision::RollBack(format!("{why}, which the leader did not know yet: repeat the command")))
+    } else if view.followers().any(has_image) {
         let assigned = view.fleet.assign_task(TaskKind::Load, &rows.versions.current, None, deploy.id);
         Ok(Decision::order("load", rows, |it| (it.step, it.assigned) = (StartStep::Load, Some(assigned))))
     } else if deploy.kind == DeployKind::Restart && view.followers().next().is_some() {

@@ -181,7 +181,13 @@ fn await_command(fleet: Fleet<'_>, assigned: &AssignedTask) -> Result<Option<Str
         (TaskState::Done | TaskState::Unchanged, _) => Ok(None),
         (TaskState::Failed, detail) => Ok(Some(format!("{host}: {detail}"))),
         (TaskState::Running, _) if fleet.is_abandoned(assigned) => {
-            Ok(Some(format!("{host} vanished during --before-deploy, whose outcome is unknown")))
+            let follower = assigned.follower.as_ref().and_then(|id| fleet.followers.get(id));
+            Ok(Some(match follower.is_some_and(|it| it.report.leaving) {
+                true => format!(
+                    "the supervisor on {host} was stopped during --before-deploy; its log says how the command ended"
+                ),
+                false => format!("{host} vanished during --before-deploy, whose outcome is unknown"),
+            }))
         }
         (TaskState::Running, detail) => Err(with_detail(format!("--before-deploy on {host}"), detail)),
     }

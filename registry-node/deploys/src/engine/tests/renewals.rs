@@ -115,6 +115,32 @@ fn hosts_that_stop_first_take_turns_and_pause_only_if_no_other_serves() {
 }
 
 #[test]
+fn a_restart_stops_first_although_no_host_has_reported_to_the_new_leader() {
+    let mut world = World::supervised(&["a", "b", "c"], &Profile { stop_first: true, ..profile() });
+    world.change_leader();
+    assert_eq!(
+        world.succeeds(restart()),
+        "a stop v1, a start v1, b stop v1, b start v1, c stop v1, c start v1"
+    );
+}
+
+#[test]
+fn a_host_that_joins_late_in_a_long_hold_gets_the_whole_start_timeout() {
+    let mut world = World::supervised(&["a", "b"], &profile());
+    let plan = DeployPlan { hold_ms: 30_000, start_timeout_ms: 10_000, ..plan() };
+    world.request(Request::Restart { plan, request_id: String::new(), queued_ms: None }).unwrap();
+    world.reach(Phase::Steps, 100);
+    world.pass(20 * SECOND);
+    world.boot("c", &profile());
+    world.host("c").hangs = vec!["start v1"];
+    world.pass(5 * SECOND);
+    assert!(world.engine.progress(&web()).unwrap().waiting_for.starts_with("the new release on c"));
+    world.host("c").hangs.clear();
+    world.reach(Phase::Done, 100);
+    assert_eq!(world.latest().outcome, Some(DeployOutcome::Promoted));
+}
+
+#[test]
 fn a_restart_ends_the_standby_and_a_rollback_looks_past_it() {
     let mut world = World::supervised(&["a"], &profile());
     world.features.push("standby".to_owned());
@@ -210,6 +236,7 @@ fn hosts_reload_in_turn_while_one_is_of_0_1_3() {
         "a migrate v1, a start v1, a stop v1, b start v1, b stop v1"
     );
     world.host("a").fails = vec!["start v1"];
+    assert_eq!(world.fails(ROLL_BACK, "a: exited with 3"), "a start v1, b start v1, b stop v1");
     assert_eq!(world.fails(restart(), "a: exited with 3"), "a start v1");
 }
 

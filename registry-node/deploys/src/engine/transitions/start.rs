@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flux_records::follow::TaskKind;
 use registry_catalog::{
-    Catalog, Provenance, Status,
+    Catalog, LEVEL_8, Provenance, Status,
     deploys::{DeployOutcome, Phase, Versions},
 };
 
@@ -30,7 +30,8 @@ impl ServiceDeploys {
         plan: DeployPlan,
         cause: &Provenance,
     ) -> Deploy {
-        let reported = || fleet.following().find_map(|it| it.report.state.image.clone());
+        let can_pin = fleet.catalog.feature_level() >= LEVEL_8;
+        let reported = || fleet.following().find_map(|it| it.report.state.image.clone()).filter(|_| can_pin);
         Deploy {
             id: self.versions.latest + 1,
             from: self.versions.current.clone(),
@@ -112,12 +113,15 @@ impl ServiceDeploys {
 
     /// Starts a deploy that keeps the version.
     pub(super) fn renew(&mut self, fleet: Fleet<'_>, mut deploy: Deploy) -> Result<u64, String> {
-        let hosts: Vec<_> = fleet.present().filter(|it| deploy.concerns(it)).collect();
+        // After an election, only the placements tell how the hosts run the service.
+        let present = fleet.present().filter_map(|it| it.report.profile.clone());
+        let all = present.chain(fleet.missing().into_iter().map(|it| it.1));
+        let hosts: Vec<_> = all.filter(|it| deploy.kind == DeployKind::Restart || !it.fixed).collect();
         deploy.from = deploy.to.clone();
-        deploy.workers = !hosts.is_empty() && hosts.iter().all(|it| it.has(|profile| profile.worker));
+        deploy.workers = !hosts.is_empty() && hosts.iter().all(|it| it.worker);
         if let Some(why) = fleet.too_old_to_renew() {
-            if deploy.kind == DeployKind::Restart || hosts.iter().any(|it| it.has(|profile| profile.image)) {
-                let is_kept = hosts.iter().all(|it| !it.has(|profile| profile.image && !profile.stop_first));
+            if deploy.kind == DeployKind::Restart || hosts.iter().any(|it| it.image) {
+                let is_kept = hosts.iter().all(|it| !it.image || it.stop_first);
                 if let Some(flag) = deploy.flag_that_needs_a_trial(is_kept) {
                     return Err(format!(
                         "{flag} needs a new version, because {why}: upgrade it, or leave out the flag"
@@ -134,7 +138,7 @@ impl ServiceDeploys {
             return Ok(self.add(deploy));
         }
         deploy.release.generation = deploy.stage().at_ms.max(self.last_generation() + 1);
-        deploy.plan.stop_first |= hosts.iter().any(|it| it.has(|profile| profile.stop_first));
+        deploy.plan.stop_first |= hosts.iter().any(|it| it.stop_first);
         match deploy.unhonoured_flag(fleet) {
             // A deploy of the running version changes nothing unless the tag has moved, whatever its flags are.
             Some(why) if deploy.kind == DeployKind::Restart => Err(why),
