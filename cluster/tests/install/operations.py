@@ -164,6 +164,12 @@ class Cluster:
         file.write_text(text)
         self.repeat_upgrade(self.second)
 
+    def upgrade_with_a_program_that_keeps_crashing(self) -> None:
+        self.first.run("registryctl install brief --port none -- sleep 2")
+        eventually("three restarts", lambda: "ten minutes: 3" in self.first.unit("flux-run@brief", "StatusText"))
+        assert "repair or disable flux-run@brief.service" in failure(self.first, UPGRADE)
+        self.first.run("registryctl uninstall brief")
+
     def upgrade_with_a_node_that_keeps_crashing(self) -> None:
         drop_ins = "/run/systemd/system/flux-registry.service.d"
         self.first.run(f"mkdir -p {drop_ins}; printf '[Service]\\nExecStartPre=false\\nRestartSec=1\\n' >{drop_ins}/fault.conf")
@@ -182,6 +188,7 @@ def main(base: str, work: str, packages: str) -> None:
         cluster.step(cluster.kill_upgrade_after_the_node, "web")
         cluster.step(cluster.kill_upgrade_after_the_balancer, "web")
         cluster.step(cluster.upgrade_to_a_program_that_rejects_the_flags, "web")
+        cluster.step(cluster.upgrade_with_a_program_that_keeps_crashing, "web")
         cluster.step(cluster.upgrade_with_a_node_that_keeps_crashing, "web")
         install_without_handover(cluster.second, "solo")
         cluster.step(cluster.kill_upgrade_of_an_only_copy, "solo")

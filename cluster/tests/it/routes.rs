@@ -262,7 +262,7 @@ fn rollback_of_the_registry_publishes_nothing_that_was_private() {
         );
         set("--max-requests 9").await;
         for flags in ["--internal=false", "--route shop.test"] {
-            expect(cluster, &format!("service set hello {flags} --wait"), 6, "these balancers keep").await;
+            expect(cluster, &format!("service set hello {flags} --wait"), 4, "these balancers keep").await;
         }
         assert_eq!(both().await, [403, 403, 503, 503]);
 

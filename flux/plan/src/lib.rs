@@ -62,7 +62,7 @@ pub struct HostPlan {
     copies: Vec<PlannedCopy>,
     /// The failures of the wanted release, by slot.
     setbacks: BTreeMap<u32, Setback>,
-    /// When wanted copies that had been healthy have exited, oldest first.
+    /// When copies of the wanted release have exited or failed to start, oldest first.
     crashes: VecDeque<Instant>,
     job: Option<Job>,
     task: Option<TaskReport>,
@@ -246,7 +246,7 @@ impl HostPlan {
             if healthy_since.is_some_and(|since| now >= since + RETRY_PAUSES.1) {
                 self.setbacks.remove(&slot);
             }
-            self.crashes.extend(healthy_since.map(|_| now));
+            self.crashes.extend((id != release).then_some(now));
             self.set_back(id, slot, failure, now);
         } else {
             self.fail_job(release, failure, now);

@@ -106,7 +106,9 @@ impl HostPlan {
     }
 
     pub(super) fn want(&mut self, release: u64) {
-        self.wanted = Some(release);
+        if self.wanted.replace(release) != Some(release) {
+            self.crashes.clear();
+        }
         self.setbacks.clear();
         for copy in self.copies.iter_mut().filter(|copy| copy.release == release) {
             (copy.is_on_trial, copy.is_exclusive, self.has_started) = (false, false, true);

@@ -191,7 +191,7 @@ pub struct Report {
     pub image: Option<PinnedImage>,
     /// The image that it has loaded for the running deploy.
     pub next_image: Option<PinnedImage>,
-    /// How often a copy that had been healthy has exited in the last [`RESTARTS_PERIOD`].
+    /// How often a copy of the wanted release has exited or failed to start in the last [`RESTARTS_PERIOD`].
     pub restarts: u32,
 }
 

@@ -12823,7 +12823,7 @@ pub struct FollowRequest {
     pub image: ::prost::alloc::string::String,
     #[prost(string, tag = "20")]
     pub next_image: ::prost::alloc::string::String,
-    /// How often a copy that had been healthy has exited in the last ten minutes.
+    /// How often a copy of the release that should serve has exited or failed to start in the last ten minutes.
     #[prost(uint32, tag = "21")]
     pub restarts: u32,
 }
@@ -14139,7 +14139,7 @@ pub struct Placement {
     /// Describes the replaced copies that it keeps running for lost balancers, or is empty.
     #[prost(string, tag = "10")]
     pub kept: ::prost::alloc::string::String,
-    /// How often its copies have exited and been started again in the last ten minutes.
+    /// How often the copies of its current release have exited or failed to start in the last ten minutes.
     #[prost(uint32, tag = "11")]
     pub restarts: u32,
     /// Whether it still runs the command of a deploy that was rolled back, which keeps the next deploy from starting.

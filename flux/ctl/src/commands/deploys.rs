@@ -122,7 +122,7 @@ pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
         return abort::report(session, service, Some(&host));
     }
     let mut latest = latest(session, service).await?;
-    if what.abort_command && to.is_none() && latest.outcome == Some(DeployOutcome::RolledBack) {
+    if what.abort_command && to.is_none() && latest.outcome.is_some() {
         return abort::report(session, service, None);
     }
     let undone = latest.id;
@@ -153,12 +153,20 @@ pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
             .filter(|it| it.to_version == change.current_version)
             .map(|it| it.from_version)
             .find(|it| !it.is_empty() && *it != change.current_version);
-        let text = format!(
-            "{service}: nothing changed: its last deploy has been undone already, and it stays on {}; `registryctl \
-             rollback {service} --to {}` goes further back",
-            change.current_version,
-            earlier.as_deref().unwrap_or("VERSION")
-        );
+        let kind =
+            if deploy.restart && deploy.undoes == 0 && deploy.outcome == Some(DeployOutcome::RolledBack) {
+                "restart"
+            } else {
+                "deploy"
+            };
+        let mut text = format!("{service}: nothing changed: its last {kind} has been undone already");
+        if !change.current_version.is_empty() {
+            text += &format!(
+                ", and it stays on {}; `registryctl rollback {service} --to {}` goes further back",
+                change.current_version,
+                earlier.as_deref().unwrap_or("VERSION")
+            );
+        }
         // A repeated return prints its result again.
         if !session.output.json && deploy.undoes == 0 {
             return session.print(&format!("{}\n", printable(&text)));

@@ -263,10 +263,10 @@ async fn require_none_keeps(
         return Ok(());
     }
     let what = format!(
-        "the registry has lost {what} of {service}, which these balancers keep: {}",
+        "the change is stored, but these balancers keep {what} of {service}, which the registry had lost: {}",
         names.join(", ")
     );
-    Err(CliError::Refused { what, hint })
+    Err(CliError::TimedOut { what, hint })
 }
 
 /// Names the routes by which the public still reaches an internal service.

@@ -41,6 +41,10 @@ impl UnitStatus {
         }
     }
 
+    pub fn restarts(&self) -> u32 {
+        if let UnitStatus::Restarted(count) = self { *count } else { 0 }
+    }
+
     pub fn has_failed(&self) -> bool {
         matches!(self, UnitStatus::Failed(_))
     }

@@ -2,16 +2,20 @@
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
+use std::time::Duration;
 
 use clap::Args;
 use flux_records::LostBalancers;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use tokio::time::timeout;
 
 use super::control::{self, Order};
 use super::launch::working_directory;
 use super::processes::Process;
 use crate::{CliError, Session};
+
+const EXPLAIN_AFTER: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
 pub(crate) struct Reload {
@@ -42,7 +46,7 @@ pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), C
     }
     let result = match what.supervisor {
         true => control::ask_for_handover(pid).await.map(|outcome| outcome.map_err(|why| why.to_string())),
-        false => control::call(pid, order).await,
+        false => Box::pin(call(session, pid, order)).await,
     };
     match result {
         Ok(Err(what)) if what.ends_with(LostBalancers::REMEDY) => {
@@ -70,6 +74,20 @@ pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), C
         }
         Err(error) => Err(CliError::Other(format!("cannot reload process {pid}: {error}"))),
     }
+}
+
+/// Asks for the reload, and explains a long wait.
+async fn call(
+    session: &Session<'_>,
+    pid: u32,
+    order: Option<Order>,
+) -> std::io::Result<Result<String, String>> {
+    let mut call = Box::pin(control::call(pid, order));
+    if let Ok(result) = timeout(EXPLAIN_AFTER, &mut call).await {
+        return result;
+    }
+    session.log(&format!("still waiting for process {pid}: its new copies may be slow, or a deploy or its --before-deploy has not ended"));
+    call.await
 }
 
 /// Returns whether `pid` is a `registryctl run` that handles SIGHUP.

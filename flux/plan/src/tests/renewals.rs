@@ -115,3 +115,12 @@ fn restarts_are_counted_for_ten_minutes() {
     host.wait(RESTARTS_PERIOD);
     assert_eq!(host.plan.report().restarts, 0);
 }
+
+#[test]
+fn restarts_include_failed_starts_and_end_with_their_release() {
+    let mut host = Host::serving(|it| it.restarts = true);
+    assert_eq!([host.crash(1), host.wait(RETRY_PAUSES.0), host.crash(2)], ["", "first 2 v1", ""]);
+    assert_eq!(host.plan.report().restarts, 2);
+    host.assign("v2", None, 0);
+    assert_eq!(host.plan.report().restarts, 0);
+}

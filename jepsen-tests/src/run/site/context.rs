@@ -1,6 +1,6 @@
 //! What the parts of a site test share: the record, the addresses, the hosts' files and their processes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -98,6 +98,8 @@ pub(super) struct Site<'a> {
     pub reports: SocketAddr,
     /// The help of each subcommand that has been used.
     pub help: Mutex<BTreeMap<&'static str, String>>,
+    /// Where `up` has passed over an older copy that was not up. A rollback may make that one the newest again.
+    pub passed_over: Mutex<BTreeSet<(Service, Host)>>,
     exe: PathBuf,
     _recording_copies: AbortOnDropHandle<()>,
 }
@@ -127,6 +129,7 @@ impl<'a> Site<'a> {
             dir: dir.join(CLUSTER),
             reports,
             help: Mutex::default(),
+            passed_over: Mutex::default(),
             exe: exe.canonicalize().with_context(|| format!("cannot open {}", exe.display()))?,
             _recording_copies: AbortOnDropHandle::new(tokio::spawn(recording)),
         };

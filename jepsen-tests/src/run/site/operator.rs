@@ -1,6 +1,7 @@
 //! The operators of a site: they execute the planned steps, write to the registry and run `doctor`.
 
 use std::collections::BTreeSet;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use tokio::sync::RwLock;
@@ -161,7 +162,9 @@ pub(super) async fn up(
     host: Host,
     instances: &[Instance],
 ) -> anyhow::Result<bool> {
-    let was_drained = site.log.with(|log| may_be_drained(log, service, host, site.log.now()));
+    let passed_over = || site.passed_over.lock().unwrap_or_else(PoisonError::into_inner);
+    let was_drained = passed_over().contains(&(service, host))
+        || site.log.with(|log| may_be_drained(log, service, host, site.log.now()));
     let copies = site.layout.placement(service).copies;
     let drained = |instances: &[Instance]| -> Vec<Invocation> {
         let newest = instances.iter().rev().filter(|it| (it.service, it.host) == (service, host));
@@ -173,6 +176,11 @@ pub(super) async fn up(
         ctl::invoke(site, command).await?;
     }
     if !commands.is_empty() {
+        if instances.iter().filter(|it| (it.service, it.host) == (service, host) && !it.is_up).count()
+            > commands.len()
+        {
+            passed_over().insert((service, host));
+        }
         // A replacement may have inherited the status since the instances were listed.
         for command in drained(&self::instances(site).await.unwrap_or_default()) {
             ctl::invoke(site, &command).await?;

@@ -392,7 +392,18 @@ impl RunningDeploy {
         let hold =
             if deploy.skips_holds { Duration::ZERO } else { Duration::from_millis(plan.hold_ms.into()) };
         self.progress.hold_left = hold.saturating_sub(held);
-        let Some(overtime) = held.checked_sub(hold) else { return Err(String::new()) };
+        let (warm_up, inherited, now) = (&self.evidence.warm_up, self.inherited, view.now);
+        let overtime = held.saturating_sub(hold);
+        let of_host = self.evidence.host_doubt(deploy, |measured| {
+            Hold { deploy, measured, warm_up, inherited, now, overtime }.doubt()
+        });
+        // A new leader would not see the failures of a copy that the balancers avoid by then.
+        if let Some(doubt) = of_host.as_ref().filter(|it| !deploy.findings.doubted[it.kind]) {
+            return Ok(Decision::RecordDoubt(doubt.kind));
+        }
+        if held < hold {
+            return Err(String::new());
+        }
         if let Some(host) = self.evidence.doubtful_host(deploy, view.hosts) {
             self.last_unblocked = blocked_since;
             return time_out(deploy, view.now - blocked_since, format!("{to} on {host}"));
@@ -400,9 +411,9 @@ impl RunningDeploy {
         if !deploy.skips_holds {
             let is_fresh =
                 |reason: &String| *reason == deploy.reason || view.now < self.explained + REASON_INTERVAL;
-            let (measured, warm_up) = (&self.evidence.with_pending(), &self.evidence.warm_up);
-            let hold = Hold { deploy, measured, warm_up, inherited: self.inherited, now: view.now, overtime };
-            let doubt = hold.doubt();
+            let hold =
+                Hold { deploy, measured: &self.evidence.with_pending(), warm_up, inherited, now, overtime };
+            let doubt = of_host.or_else(|| hold.doubt());
             if let Some(doubt) = doubt.as_ref().filter(|it| !deploy.findings.doubted[it.kind])
                 && view.fleet.catalog.feature_level() >= LEVEL_5
             {

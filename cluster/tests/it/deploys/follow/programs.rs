@@ -59,7 +59,9 @@ fn hung_command_is_named_by_doctor_and_stopped_by_a_rollback() {
         assert!(site.expect(0, "rollback web --abort-command").await.contains("stopped --before-deploy"));
         assert!(site.expect(0, "rollback web --abort-command").await.contains("no --before-deploy"));
         site.expect(0, "restart web --hold 0s").await;
+        assert!(site.expect(0, "rollback web --abort-command").await.contains("no --before-deploy"));
         assert_eq!(site.versions().await, ["good1"]);
+        assert!(site.expect(0, "deploys web").await.contains("restarted"));
     });
 }
 

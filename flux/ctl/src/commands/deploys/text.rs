@@ -187,6 +187,7 @@ pub(super) fn details(service: &ServiceDeploys) -> String {
     let ServiceDeploys { current_version: current, previous_version: previous, deploys, .. } = service;
     let previous = if previous.is_empty() { String::new() } else { format!(", previous: {previous}") };
     let standby = if service.standby_version.is_empty() { "" } else { " (on standby)" };
+    let current = if current.is_empty() { "none is recorded" } else { current };
     let mut text = format!("\n{}\n", printable(&format!("current version: {current}{previous}{standby}")));
     if let Some(running) = deploys.first().filter(|it| it.phase != DeployPhase::Done && !it.hosts.is_empty())
     {

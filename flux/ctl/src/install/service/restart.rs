@@ -20,6 +20,9 @@ use crate::{CliError, Session};
 
 const PROGRAM: &str = "registryctl";
 
+/// For how long a service that was crashing is watched for a further exit.
+const CRASH_WATCH: Duration = Duration::from_secs(30);
+
 /// How long a start may keep failing.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 /// How long a supervisor may take to respond. It exceeds the limits of a handover's steps.
@@ -88,18 +91,26 @@ impl Restarts<'_> {
         let service = Service::new(self.layout, name)?;
         let earlier = service.status().await;
         let state = Box::pin(self.replace_supervisor(session, &service)).await?;
-        let status = match (earlier, service.status().await) {
-            // A new supervisor counts from 0.
-            (earlier @ UnitStatus::Restarted(_), UnitStatus::Ready) if state == State::Upgraded => earlier,
-            (_, status) => status,
-        };
-        let is_failing =
-            status.has_failed() || matches!(status, UnitStatus::Restarted(running::CRASHES_MAX..));
-        if matches!(state, State::Stopped | State::Failing) || !is_failing && !status.is_problem() {
+        if matches!(state, State::Stopped | State::Failing) {
             return Ok(state);
         }
-        session.log(&format!("warning: {}: {status}", service.unit));
-        Ok(if is_failing { State::Failing } else { state })
+        // A new supervisor counts from 0, and the cause of the earlier exits may have been repaired.
+        let was_crashing =
+            earlier.has_failed() || matches!(earlier, UnitStatus::Restarted(running::CRASHES_MAX..));
+        let excused = if state == State::Current { earlier.restarts() } else { 0 };
+        let end = Instant::now() + if was_crashing { CRASH_WATCH } else { Duration::ZERO };
+        loop {
+            let status = service.status().await;
+            let is_failing = status.has_failed() || was_crashing && status.restarts() > excused;
+            if is_failing || Instant::now() >= end {
+                if is_failing || status.is_problem() || status.restarts() > 0 {
+                    session.log(&format!("warning: {}: {status}", service.unit));
+                }
+                return Ok(if is_failing { State::Failing } else { state });
+            }
+            session.console.progress(&format!("waiting to see whether {} keeps running", service.unit));
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     async fn replace_supervisor(

@@ -247,6 +247,8 @@ impl Image {
             Box::pin(volumes::targets(&self.engine, &self.words, self.declared().await?)).await?;
         if let Cause::Renewal(deploy) = cause {
             self.refresh = Some(deploy);
+            let id = self.entry.id.clone();
+            Ledger::update(session, &self.engine.launch, |ledger| ledger.tried = id).await;
         }
         Ok(note.take())
     }
@@ -321,15 +323,16 @@ impl Image {
         }
         let present = self.inspect(name).await;
         let recorded = ledger.served.iter().find(|it| (&it.version, &it.name) == (version, name));
-        // After a failed restart, the name stands for the image that was pulled for it. After a rollback, it may be gone.
-        let was_pulled =
-            present.as_ref().is_none_or(|found| ledger.pulled.iter().any(|it| it.id == found.id));
+        // After a failed restart, the name stands for the image that was tried in it. After a rollback, it may be gone.
+        let was_tried = present
+            .as_ref()
+            .is_none_or(|found| ledger.tried == found.id || ledger.pulled.iter().any(|it| it.id == found.id));
         let recorded = recorded.filter(|_| match cause {
             Cause::Deploy | Cause::Renewal(_) => false,
             Cause::Rollback | Cause::Revert(_) => true,
             Cause::Start if launch.flags.follow => true,
             Cause::Start | Cause::Reload | Cause::CatchUp => {
-                was_pulled && self.words.pull != Some(Pull::Always)
+                was_tried && self.words.pull != Some(Pull::Always)
             }
         });
         if let Some(recorded) = recorded

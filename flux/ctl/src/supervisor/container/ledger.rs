@@ -32,6 +32,9 @@ pub(super) struct Ledger {
     pub pulled: Vec<Entry>,
     /// The last deploy that has replaced an image under the same tag, and that image.
     pub replaced: Option<(u64, Entry)>,
+    /// The id of the image that a restart or a moved tag has last tried. Unless it has served, it was rejected.
+    #[serde(default)]
+    pub tried: String,
 }
 
 impl Ledger {

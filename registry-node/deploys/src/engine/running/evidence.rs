@@ -5,14 +5,14 @@ use std::{
     time::Duration,
 };
 
-use registry_catalog::InstanceId;
+use registry_catalog::{InstanceId, deploys::Phase};
 
 use crate::{
     barriers::Readiness,
     engine::{
         followers::CopyState,
         hosts::{HostKey, HostView, Hosts, any_healthy},
-        judge::{Measured, WarmUp},
+        judge::{Doubt, Measured, WarmUp},
         record::{Deploy, clip},
         sides::Side,
     },
@@ -129,15 +129,34 @@ impl Evidence {
 
     /// Like [`Evidence::whole`], with the counts that are not believed yet.
     pub fn with_pending(&self) -> Measured {
-        let mut sum = self.whole();
-        self.hosts.values().flat_map(|host| &host.pending).for_each(|(_, measured)| sum += *measured);
-        sum
+        self.sum(HostEvidence::with_pending)
+    }
+
+    /// Iterates over the hosts whose counts are also judged by themselves. In a renewal, each host has its own variables, and
+    /// the balancers soon avoid a copy that fails, so the other hosts' requests would outweigh it.
+    fn judged_alone(&self, deploy: &Deploy) -> impl Iterator<Item = &HostEvidence> {
+        let applies = deploy.is_renewal() && deploy.stage().phase == Phase::Steps && self.hosts.len() > 1;
+        self.hosts.values().filter(move |host| applies && host.had_new)
+    }
+
+    /// Returns the first doubt that `judge` has about one of those hosts.
+    pub fn host_doubt(&self, deploy: &Deploy, judge: impl Fn(&Measured) -> Option<Doubt>) -> Option<Doubt> {
+        self.judged_alone(deploy).find_map(|host| {
+            let Doubt { kind, evidence } = judge(&host.with_pending())?;
+            Some(Doubt { kind, evidence: format!("on {}, {evidence}", host.name) })
+        })
     }
 
     /// Returns the evidence if the whole stage, or its current period, shows that the new version is worse.
     pub fn proof(&self, deploy: &Deploy) -> Option<String> {
         let period = Some(self.period.0).filter(|period| *period > 0);
-        self.whole().proof(deploy, 0).or_else(|| self.sum(|host| host.period).proof(deploy, period?))
+        // More hosts need more proof, as further periods do.
+        let parts = self.hosts.len().isqrt() as u32 + 1;
+        let of_host =
+            |host: &HostEvidence| Some(format!("{}: {}", host.name, host.whole.proof(deploy, parts)?));
+        let whole =
+            self.whole().proof(deploy, 0).or_else(|| self.sum(|host| host.period).proof(deploy, period?));
+        self.judged_alone(deploy).find_map(of_host).or(whole)
     }
 
     /// Returns the evidence if a copy of the new version has failed on a host that is alive.
@@ -171,6 +190,12 @@ impl Evidence {
 }
 
 impl HostEvidence {
+    fn with_pending(&self) -> Measured {
+        let mut sum = self.whole;
+        self.pending.iter().for_each(|(_, measured)| sum += *measured);
+        sum
+    }
+
     fn follow(&mut self, deploy: &Deploy, host: &HostView<'_>, now: Duration) {
         let is_believed =
             |(arrived, _): &mut (Duration, Measured)| host.follower.is_none_or(|it| it.outlived(*arrived));

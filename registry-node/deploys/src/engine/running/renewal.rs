@@ -102,7 +102,9 @@ pub(super) fn lost_trial(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployVi
     let is_open = deploy.is_renewal() && deploy.stage().phase != Phase::Steps;
     let id = rows.versions.orders.first.as_ref().filter(|id| is_open && view.fleet.is_gone(id))?;
     let host = view.fleet.followers.get(id).map_or("the first host", |it| &it.report.host);
-    Some(format!("the supervisor on {host} stopped or vanished during the trial"))
+    Some(format!(
+        "the supervisor on {host} stopped or vanished during the trial, and reads the new variables when it starts again"
+    ))
 }
 
 /// Returns the transition that lets further hosts start the new release after the trial, if one is due. Hosts that stop their

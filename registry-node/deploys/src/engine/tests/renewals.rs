@@ -82,7 +82,7 @@ fn a_trial_whose_supervisor_restarts_has_no_verdict() {
     world.shut_down("a", false);
     world.boot("a", &profile());
     world.reach(Phase::Done, 0);
-    assert_eq!(world.latest().reason, "the supervisor on a stopped or vanished during the trial");
+    assert!(world.latest().reason.starts_with("the supervisor on a stopped or vanished during the trial"));
 }
 
 #[test]
@@ -96,6 +96,36 @@ fn new_copies_that_fail_requests_are_judged() {
     }
     world.reach(Phase::Done, 0);
     assert_eq!(world.latest().reason, "the new release failed 20 of 20 requests, the old release 0 of 20");
+}
+
+#[test]
+fn other_hosts_do_not_outweigh_the_one_whose_new_copy_fails() {
+    // A balancer soon avoids that copy, so it has few requests.
+    let serve = |world: &mut World, failures: u64| {
+        let counts = [tally(0, 500), tally(0, 5_000), tally(0, 50), tally(failures, failures)];
+        for (instance, safe) in
+            world.instances().into_iter().map(id).collect::<Vec<_>>().into_iter().zip(counts)
+        {
+            let counts = Counts { safe, ..Counts::default() };
+            world.samples.push(Sample { service: web(), version: "v1".to_owned(), instance, counts });
+        }
+    };
+    let [mut proven, mut doubted] = [8, 1].map(|failures| {
+        let mut world = World::supervised(&["a", "b"], &profile());
+        world.begin_trial();
+        world.reach(Phase::Steps, 100);
+        world.pass(2 * SECOND);
+        serve(&mut world, failures);
+        world.pass(4 * SECOND);
+        world
+    });
+    proven.reach(Phase::Done, 0);
+    assert_eq!(proven.latest().reason, "b: the new release failed 8 of 8 requests, the old release 0 of 50");
+    doubted.change_leader();
+    doubted.pass(SECOND);
+    serve(&mut doubted, 0);
+    doubted.pass(60 * SECOND);
+    assert!(doubted.engine.progress(&web()).unwrap().waiting_for.starts_with("more requests, because on b"));
 }
 
 #[test]
@@ -147,6 +177,17 @@ fn a_restart_ends_the_standby_and_a_rollback_looks_past_it() {
     world.tick();
     world.succeeds(deploy("v2", DeployPlan { standby_ms: 600_000, ..plan() }));
     assert_eq!(world.succeeds(restart()), "a stop v1, a start v2, a stop v2");
+    assert_eq!(world.succeeds(ROLL_BACK), "a start v1, a stop v2");
+}
+
+#[test]
+fn a_rollback_looks_past_a_cancelled_restart_once_another_has_followed() {
+    let mut world = World::supervised(&["a"], &profile());
+    world.succeeds(deploy("v2", plan()));
+    world.begin_trial();
+    world.fails(ROLL_BACK, "requested by ops");
+    assert_eq!(world.request(ROLL_BACK), Ok((2, false)));
+    world.succeeds(restart());
     assert_eq!(world.succeeds(ROLL_BACK), "a start v1, a stop v2");
 }
 

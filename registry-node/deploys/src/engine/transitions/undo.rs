@@ -26,7 +26,7 @@ impl ServiceDeploys {
             // Repeating the rollback that ended a restart must change nothing.
             DeployKind::Restart => {
                 it.outcome.is_some()
-                    && it.ending != Some(Ending::Requested)
+                    && (it.ending != Some(Ending::Requested) || it.id < id)
                     && !it.has_replaced_image()
                     && it.undoes == 0
             }
