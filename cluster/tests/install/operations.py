@@ -165,8 +165,8 @@ class Cluster:
         self.repeat_upgrade(self.second)
 
     def upgrade_with_a_program_that_keeps_crashing(self) -> None:
-        self.first.run("registryctl install brief --port none -- sleep 2")
-        eventually("three restarts", lambda: "ten minutes: 3" in self.first.unit("flux-run@brief", "StatusText"))
+        self.first.run("registryctl install brief --port none --ready-after 100ms -- sleep 3")
+        eventually("three restarts", lambda: re.search("ten minutes: [3-9]", self.first.unit("flux-run@brief", "StatusText")))
         assert "repair or disable flux-run@brief.service" in failure(self.first, UPGRADE)
         self.first.run("registryctl uninstall brief")
 

@@ -75,6 +75,10 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     start::reload_units().await?;
     Box::pin(upkeep::convert(session, layout, &mut changes, &record)).await?;
 
+    if record.has(NODE) {
+        // The steps below would wait for the registry, which may have no other node.
+        require_running(&[(node::UNIT.to_owned(), Box::pin(node::state(session, flags.deadline)).await?)])?;
+    }
     let services = services(layout)?;
     let needs_token = operator.is_none() && !services.is_empty();
     let client = match needs_token {

@@ -110,7 +110,7 @@ pub enum RolloutResponse {
         deploy: Option<Box<Deploy>>,
     },
     Refused(String),
-    Assignment(Assignment),
+    Assignment(Box<Assignment>),
     Progress(Vec<Progress>),
     /// What a request that queues is waiting for.
     Queued(String),

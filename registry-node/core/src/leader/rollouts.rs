@@ -256,6 +256,6 @@ impl Inner {
             term.engine.assignment((catalog, &term.tracker), service, &report.id, Instant::now().into_std())
         })?;
         // The call has taken so long that the follower is forgotten. It is sent again.
-        assignment.map(RolloutResponse::Assignment).ok_or(Error::NoLeader)
+        assignment.map(|it| RolloutResponse::Assignment(Box::new(it))).ok_or(Error::NoLeader)
     }
 }

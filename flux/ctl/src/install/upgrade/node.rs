@@ -20,13 +20,17 @@ const PROGRAM: &str = "registry-node";
 const LAG_MAX: Duration = Duration::from_secs(3);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
+pub(super) async fn state(session: &Session<'_>, limit: Duration) -> Result<State, CliError> {
+    running::state(session, UNIT, PROGRAM, limit).await
+}
+
 pub(super) async fn upgrade(
     session: &Session<'_>,
     layout: &Layout,
     turns: &Turns<'_>,
 ) -> Result<State, CliError> {
     let (id, limit) = (turns.host.node_id, turns.limit);
-    let state = running::state(session, UNIT, PROGRAM, limit).await?;
+    let state = state(session, limit).await?;
     let is_back = async || caught_up(session, |node| node.id == id).await;
     if state == State::Current {
         // A killed command may have restarted it.

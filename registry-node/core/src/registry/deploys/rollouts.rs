@@ -179,7 +179,7 @@ impl Registry {
         let call = RolloutCall::Follow { service, report, known, holds: permit.is_some() };
         let mut sent = false;
         match self.while_valid(Box::pin(core.ask_rollout(call, FOLLOW_HOLD_MAX, &mut sent))).await? {
-            (revision, RolloutResponse::Assignment(assignment)) => Ok(core.answer_at(revision, assignment)),
+            (revision, RolloutResponse::Assignment(assignment)) => Ok(core.answer_at(revision, *assignment)),
             _ => Err(unexpected()),
         }
     }
