@@ -55,10 +55,15 @@ pub(super) async fn state(
     limit: Duration,
 ) -> Result<State, CliError> {
     let (since, first) = (SystemTime::now(), Crashes::read(unit).await.count);
-    let state = wait(session, limit, async || match Crashes::read(unit).await {
-        crashes if crashes.has_given_up || crashes.count + 1 >= first + CRASHES_MAX => Ok(State::Failing),
-        crashes if crashes.is_recent => Err(Obstacle::Wait(format!("{unit} to keep running after a crash"))),
-        _ => look(unit, program).await,
+    // `look` takes a unit between two attempts for a stopped one, so the crashes are read after it.
+    let state = wait(session, limit, async || match (look(unit, program).await, Crashes::read(unit).await) {
+        (_, crashes) if crashes.has_given_up || crashes.count + 1 >= first + CRASHES_MAX => {
+            Ok(State::Failing)
+        }
+        (Ok(_), crashes) if crashes.is_recent => {
+            Err(Obstacle::Wait(format!("{unit} to keep running after a crash")))
+        }
+        (state, _) => state,
     });
     let state = state.await?;
     if state == State::Failing {
@@ -87,7 +92,8 @@ impl Crashes {
         let is_young = count > 0 && field("ActiveState=") == "active" && now < started + RECOVERY_TIME;
         Crashes {
             count,
-            is_recent: is_young || field("SubState=").starts_with("auto-restart"),
+            // This includes the wait for the next attempt.
+            is_recent: is_young || field("ActiveState=") == "activating",
             has_given_up: field("ActiveState=") == "failed" && field("UnitFileState=") == "enabled",
         }
     }

@@ -31,7 +31,7 @@ test("a worker is listed with its deploys, and its lost host is named", async ({
   await expect(row(page, "jobs")).toContainText(/running.*2 of 2 workers ready.*v1/);
   await expect(page.locator(".tiles")).toContainText("none needs attention");
 
-  await cluster.api("POST", "/v1/services/jobs/restart", {});
+  await cluster.api("POST", "/v1/services/jobs/restart", { hold_ms: 1000 });
   await open(page, cluster.nodes[0], "deploys/jobs");
   await expect(page.locator(".heading .pill")).toHaveText("restarted");
   await expect(page.locator(".heading").getByRole("button")).toHaveCount(0);

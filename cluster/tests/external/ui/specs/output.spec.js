@@ -87,7 +87,7 @@ test("a token with the grant deploy restarts a service, and does not read its ou
   await checkAccessibility(page, "restart");
   await confirm(page, "new settings");
   await follow(page.getByRole("link", { name: "See its progress" }));
-  await expect(page.locator(".heading .pill")).toHaveText("restarted");
+  await expect(page.locator(".heading .pill")).toHaveText("restarted", { timeout: 40_000 });
   await expect(page.locator(".facts")).toContainText(/by web interface.*new settings/);
   expect(denied).toEqual([]);
 });
