@@ -146,7 +146,7 @@ async fn supervise(
     (process, mut inheritance): (Process, Option<Box<Inheritance>>),
     mut requests: mpsc::Receiver<control::Request>,
 ) -> Result<(), CliError> {
-    let mut readiness = Readiness::default();
+    let mut readiness = Readiness::new(inheritance.is_some());
     let first = match &inheritance {
         Some(inheritance) => Some(Ok(inheritance.host.clone())),
         None => {

@@ -74,14 +74,21 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
+    /// After a handover, the unit still has the predecessor's status, which this clears.
+    pub fn new(is_successor: bool) -> Readiness {
+        if is_successor {
+            systemd::status("");
+        }
+        Readiness::default()
+    }
+
     pub fn has_started(&self) -> bool {
         self.has_started
     }
 
     /// Sets the status, and ends the start.
     pub fn announce(&mut self, status: UnitStatus) {
-        // After a handover, the unit still has the predecessor's status.
-        if status != self.status || !self.has_started {
+        if status != self.status {
             systemd::status(&status.to_string());
             self.status = status;
         }
