@@ -19,7 +19,7 @@ pub struct Pause {
     /// The paths at which the service's instances are checked. The balancer answers them itself, so that a balancer in
     /// front of it does not take it out of rotation.
     pub health_paths: BTreeSet<String>,
-    /// Who resumes the service.
+    /// The owner of the pause, which must end it.
     pub owner: PauseOwner,
     /// Whether internal calls pass, because the checks of a deploy's new copy may be waiting for them.
     pub passes_calls: bool,

@@ -25,7 +25,7 @@ pub enum Pause<Range = String> {
     },
 }
 
-/// Who has paused a service, and so who resumes it.
+/// The owner of a pause. The owner has paused the service, and must resume it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PauseOwner {
     /// `service pause` or `service stop`.

@@ -83,7 +83,7 @@ struct Crashes {
 
 impl Crashes {
     async fn read(unit: &str) -> Crashes {
-        let names = "--property=ActiveState,SubState,NRestarts,UnitFileState,ActiveEnterTimestampMonotonic";
+        let names = "--property=ActiveState,NRestarts,UnitFileState,ActiveEnterTimestampMonotonic";
         let text = units::query("systemctl", &["show", names, unit]).await;
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
         let count = field("NRestarts=").parse().unwrap_or(0);

@@ -34,6 +34,7 @@ impl Service<'_> {
             return failed(&why);
         }
         session.console.progress(&format!("waiting to see whether {unit} keeps running"));
+        // The hold is a fixed time. The status afterwards counts every exit during it.
         sleep(RELOAD_HOLD).await;
         session.console.end_progress();
         match self.status().await {

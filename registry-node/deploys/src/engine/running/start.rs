@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// After this long, a return to an earlier version no longer waits for the hosts that it can do without.
+/// How long a rollback waits for slow hosts if the other hosts have enough ready copies.
 const STRAGGLERS_MAX: Duration = Duration::from_secs(60);
 
 /// `began` is when the leader first saw the phase, and `waited` the time since the hosts' last order.
