@@ -274,6 +274,10 @@ fields:
   UpdateSettingsRequest.traffic: &shares { maxProperties: 32, propertyNames: *name, additionalProperties: { maximum: 100 }, examples: [{ v1: 90, v2: 10 }] }
   TrafficShares.shares: *shares
   UpdateSettingsRequest.max_requests: { maximum: 1000000 }
+  UpdateSettingsRequest.response_timeout_ms: { maximum: 86400000 }
+  UpdateSettingsRequest.retry: { pattern: "^(all|none|(connect|stale|broke|sick)(,(connect|stale|broke|sick))*)$", examples: ["connect,stale"] }
+  UpdateSettingsRequest.tcp_port: { maximum: 65535 }
+  UpdateSettingsRequest.tcp_tag: { maxLength: 256 }
   UpdateSettingsRequest.min_drain_ms: { maximum: 3600000 }
   UpdateSettingsRequest.previous_traffic: { maxItems: 4 }
   ListBarriersRequest.limit: { maximum: 512 }

@@ -19,19 +19,22 @@ pub mod probe;
 pub mod record;
 pub mod resolver;
 mod routes;
+mod saving;
 mod sessions;
 pub mod state;
 mod status;
 pub mod store;
 pub mod tables;
+pub mod tcp_ports;
 pub mod traffic;
 mod withheld;
 
+pub use saving::SaveRequests;
 pub use status::DiscoveryStatus;
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use flux_client::internal::Feed;
@@ -56,26 +59,15 @@ use record::Change;
 use resolver::{AddressChange, Resolver};
 use routes::RouteSources;
 use state::{Policy, ProbeResult, ProbeTicket, State};
-use store::{Saved, Store};
+use store::Store;
 use tables::Tables;
+use tcp_ports::{OpenPorts, PortFailures};
 
 #[cfg(test)]
 mod tests;
 
 /// Maximum concurrent probes. Further probes wait until one of these finishes.
 const PROBES_MAX: usize = 512;
-
-/// The delay after a failed save. A full disk usually stays full for a while.
-const SAVE_RETRY_DELAY: Duration = Duration::from_secs(10);
-
-/// The pause after a save, as a multiple of its duration. It keeps a large, busy catalog from saturating the disk.
-const SAVE_PAUSE_FACTOR: u32 = 100;
-
-/// The maximum of that pause. A balancer that crashes while the registry is down loses the changes made in it.
-const SAVE_PAUSE_MAX: Duration = Duration::from_secs(10);
-
-/// How long an upgrade, or the acknowledgement of a pause or an internal service, waits for its save. The disk may hang.
-const URGENT_SAVE_WAIT: Duration = Duration::from_secs(2);
 
 /// The pause after building a table, as a multiple of the build time. Changes made meanwhile go into the next table.
 const BUILD_PAUSE_FACTOR: u32 = 10;
@@ -89,8 +81,8 @@ const REPORTS_PER_STEP: usize = 256;
 /// Maximum pending signals that a draining endpoint has become idle. A periodic recount covers the dropped ones.
 const IDLE_SIGNALS_MAX: usize = 1024;
 
-/// The minimum time between two checks of the TLS files. The task wakes at least once a second.
-const TLS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The minimum time between two checks of the TLS files and of the TCP ports. The task wakes at least once a second.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The control task. See [`Control::run`].
 pub struct Control {
@@ -104,6 +96,8 @@ pub struct Control {
     pauses: PauseTracker,
     notes: Notes,
     internal: InternalServices,
+    open_ports: OpenPorts,
+    port_failures: PortFailures,
     /// The last revision from the watch, until it is acknowledged. That of a restored catalog is never acknowledged,
     /// because it may belong to another cluster.
     unacknowledged: Option<u64>,
@@ -132,7 +126,7 @@ pub struct Control {
     next_save: Instant,
     /// The earliest time for the next table.
     next_table: Instant,
-    next_tls_check: Instant,
+    next_check: Instant,
     table: Arc<ArcSwap<Table>>,
     routes: watch::Receiver<Arc<Routes>>,
     /// The routes of the published table.
@@ -140,18 +134,6 @@ pub struct Control {
     metrics: Arc<Metrics>,
     rng: fastrand::Rng,
     pending_queue: Arc<PendingQueue>,
-}
-
-/// Lets another task have the catalog saved without the usual pause.
-#[derive(Clone)]
-pub struct SaveRequests(mpsc::Sender<oneshot::Sender<()>>);
-
-impl SaveRequests {
-    /// Returns whether the catalog on disk is current, or there is none to save. The wait is limited.
-    pub async fn save(&self) -> bool {
-        let (waiter, saved) = oneshot::channel();
-        self.0.try_send(waiter).is_ok() && tokio::time::timeout(URGENT_SAVE_WAIT, saved).await == Ok(Ok(()))
-    }
 }
 
 /// The dependencies of [`Control`].
@@ -182,6 +164,8 @@ pub struct Parts {
     pub routes: watch::Receiver<Arc<Routes>>,
     /// The queue of waiting requests, which is notified of each new table.
     pub pending_queue: Arc<PendingQueue>,
+    /// Opens the TCP ports of internal services.
+    pub open_ports: OpenPorts,
     /// The metrics of the process.
     pub metrics: Arc<Metrics>,
 }
@@ -233,6 +217,8 @@ impl Control {
             pauses: PauseTracker::default(),
             notes: Notes::default(),
             internal: InternalServices::default(),
+            open_ports: parts.open_ports,
+            port_failures: PortFailures::new(),
             participant: parts.participant,
             watch,
             settings: parts.settings,
@@ -252,7 +238,7 @@ impl Control {
             save_waiter: None,
             next_save: now,
             next_table: now,
-            next_tls_check: now,
+            next_check: now,
             published_routes: watch::Sender::new(parts.table.load().routes.clone()),
             table: parts.table,
             routes: parts.routes,
@@ -495,9 +481,10 @@ impl Control {
     /// and saves the catalog.
     fn step(&mut self) {
         let now = Instant::now();
-        if self.next_tls_check <= now {
-            self.next_tls_check = now + TLS_CHECK_INTERVAL;
+        if self.next_check <= now {
+            self.next_check = now + CHECK_INTERVAL;
             self.state.reload_tls(now);
+            self.update_tcp_ports();
         }
         self.check_route_timers(now);
         self.announce_catalog(now);
@@ -554,6 +541,7 @@ impl Control {
         self.table.store(Arc::new(table));
         if !Arc::ptr_eq(&routes, &self.published_routes.borrow()) {
             self.published_routes.send_replace(routes);
+            self.update_tcp_ports();
             if !self.published_routes.is_closed() {
                 self.tables.await_certificates();
             }
@@ -561,96 +549,6 @@ impl Control {
         self.pending_queue.changed();
         self.update_probed();
         self.next_table = Instant::now() + (begun.elapsed() * BUILD_PAUSE_FACTOR).min(BUILD_PAUSE_MAX);
-    }
-
-    /// Notes a change without which a balancer that restarts without the registry would serve a closed service.
-    fn save_before_acknowledging(&mut self, now: Instant) {
-        self.unsaved = true;
-        self.is_save_urgent = true;
-        if self.can_save() {
-            self.awaits_save_until.get_or_insert(now + URGENT_SAVE_WAIT);
-        }
-    }
-
-    /// Only the registry's catalog is saved. Saving a restored one again would hide its age.
-    fn can_save(&self) -> bool {
-        self.store.is_some() && self.discovery.received.initialized()
-    }
-
-    fn save(&mut self) {
-        let may = self.can_save()
-            && self.unsaved
-            && self.saving.is_empty()
-            && (self.is_save_urgent || self.next_save <= Instant::now());
-        let Some(store) = self.store.as_ref().filter(|_| may) else { return };
-        self.unsaved = false;
-        self.is_save_urgent = false;
-        let mut saved = Saved::new(self.state.revision(), self.state.records().cloned().collect());
-        saved.traffic = self.state.traffic().clone();
-        saved.previous_traffic = self.state.previous_traffic().clone();
-        saved.deploys = self.state.deploys().clone();
-        saved.set_internal(self.internal.marks().clone());
-        saved.request_limits = self.state.request_limits().clone();
-        saved.pauses = self.pauses.rows().clone();
-        saved.addresses = self.state.hosts().known();
-        saved.following = self.participant.following();
-        saved.withheld_routes = self.sources.withheld.clone();
-        let wall_time = |at: Instant| SystemTime::now() - at.elapsed();
-        saved.expired = self.state.expired().map(|(record, at)| (record.id.clone(), wall_time(at))).collect();
-        let (store, waiter) = (store.clone(), self.save_waiter.take());
-        self.saving.spawn_blocking(move || {
-            let begun = Instant::now();
-            if let Err(error) = store.save(&saved) {
-                warn!(%error, "cannot save the endpoints; they will be missing after a restart without a registry");
-                return None;
-            }
-            let _ = waiter.map(|waiter| waiter.send(()));
-            Some(begun.elapsed())
-        });
-    }
-
-    /// Schedules the next save after one has finished. `took` is `None` if it failed.
-    fn saved(&mut self, took: Option<Duration>, now: Instant) {
-        self.unsaved |= took.is_none();
-        self.awaits_save_until.take_if(|_| !self.is_save_urgent);
-        self.next_save =
-            now + took.map_or(SAVE_RETRY_DELAY, |took| (took * SAVE_PAUSE_FACTOR).min(SAVE_PAUSE_MAX));
-    }
-
-    fn restore(&mut self) {
-        let mut loaded = self.store.as_ref().map(Store::load);
-        if let Some(Ok(Some(saved))) = &mut loaded {
-            self.participant.resume(std::mem::take(&mut saved.following));
-            self.sources.withheld = std::mem::take(&mut saved.withheld_routes);
-            self.internal.restore(std::mem::take(&mut saved.internal));
-            self.pauses.restore(std::mem::take(&mut saved.pauses), &mut self.state);
-        }
-        match loaded {
-            Some(Ok(Some(saved))) if !saved.records.is_empty() => {
-                info!(
-                    revision = saved.revision,
-                    instances = saved.records.len(),
-                    "catalog restored from disk"
-                );
-                let age = saved.age();
-                let reset = Change::Reset { revision: saved.revision, records: saved.records };
-                self.apply_change(reset, Instant::now());
-                self.state.set_traffic(saved.traffic, 0);
-                self.state.set_previous_traffic(saved.previous_traffic);
-                self.state.set_deploys(saved.deploys);
-                self.state.set_request_limits(saved.request_limits);
-                self.state.hosts().restore(saved.addresses);
-                for (id, at) in saved.expired {
-                    let (now, age) = (Instant::now(), at.elapsed().unwrap_or_default());
-                    self.state.keep_expired(&id, now.checked_sub(age).unwrap_or(now));
-                }
-                self.publish();
-                let _ = self.discovery.restored.set((Instant::now(), age));
-                self.update_probed();
-            }
-            Some(Err(error)) => warn!(%error, "cannot read the saved endpoints; starting without them"),
-            Some(Ok(_)) | None => {}
-        }
     }
 }
 

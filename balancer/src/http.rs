@@ -5,6 +5,7 @@
 //!   ├─▶ forwarded, response_head      the real client of a request; cookies and `Location` in a response
 //!   └─▶ exchange      the phases of a request and the attempt loop; start reading here
 //!         ├─▶ local_reply, select (pick), failure, mirror      the decisions of each phase
+//!         ├─▶ repetition                                       whether a request may have another attempt
 //!         ├─▶ access ─▶ subrequest                             passwords and forward authentication
 //!         ├─▶ pause, pages                                     paused services, and error pages
 //!         ├─▶ failover, stream_drain                           reactions to an endpoint that goes down or drains
@@ -22,6 +23,7 @@ mod cache_control;
 mod comparison;
 mod compression;
 pub(crate) mod context;
+mod cookie_path;
 mod date;
 mod debug_headers;
 mod deploy;
@@ -48,6 +50,7 @@ pub(crate) mod pause;
 mod pick;
 mod prefix;
 mod relay;
+mod repetition;
 mod response_head;
 pub(crate) mod select;
 pub(crate) mod stream_drain;

@@ -157,7 +157,7 @@ async fn connect(
     }
 }
 
-/// With `onRemoval: close`, returns once the route no longer selects the instance of `endpoint`. Otherwise never returns.
+/// Returns once the route no longer selects the instance of `endpoint`, if [`OnRemoval`] then closes its connections.
 async fn removal(worker: &Worker, target: &TcpTarget, endpoint: &Endpoint) {
     if target.on_removal == OnRemoval::Drain {
         return std::future::pending().await;
@@ -168,8 +168,13 @@ async fn removal(worker: &Worker, target: &TcpTarget, endpoint: &Endpoint) {
         let table = &latest.table;
         // A reload that removes the listener leaves its connections alone.
         let Some(route) = table.routes.tcp_route(&target.route) else { return true };
-        let Some(target) = table.routes.get(route).targets(0).next() else { return true };
-        let pool = table.pool(target.selector, table);
+        let Some(selector) = table.routes.get(route).targets(0).next().map(|it| it.selector) else {
+            return true;
+        };
+        if target.on_removal == OnRemoval::CloseIfTagged && table.routes.selector(selector).tag.is_none() {
+            return true;
+        }
+        let pool = table.pool(selector, table);
         pool.index_of(endpoint.id_hash)
             .is_some_and(|n| pool.entries()[n].endpoint.address == endpoint.address)
     };

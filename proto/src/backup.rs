@@ -15,7 +15,7 @@
 //! because every cluster collects them, and its older clients must still be able to save a backup.
 //!
 //! Format 4 also adds frames with the rows of tables, after the tokens. Format 5 has the same frames. It keeps older
-//! readers from dropping the settings `internal` and `max_requests`.
+//! readers from dropping the settings `internal` and `max_requests`, and format 6 does so for the settings of internal calls.
 
 mod keys;
 
@@ -48,6 +48,9 @@ pub const VERSION_WITH_MIN_DRAIN: u32 = 4;
 
 /// The format version of a backup in which a service is internal or has a request limit.
 pub const VERSION_WITH_INTERNAL: u32 = 5;
+
+/// The format version of a backup in which a service has settings for internal calls, such as a TCP port.
+pub const VERSION_WITH_CALLS: u32 = 6;
 
 /// The maximum frame payload in bytes. It is far above the largest record, and limits the allocation that a corrupt
 /// length can cause.
@@ -99,7 +102,10 @@ impl Extras {
     pub fn set_all_settings(&mut self, mut entries: Vec<SettingsEntry>) {
         self.settings = entries.iter().cloned().map(Into::into).collect();
         entries.retain(|entry| {
-            entry.min_drain_ms > 0 || !entry.previous_traffic.is_empty() || needs_format_5(entry)
+            entry.min_drain_ms > 0
+                || !entry.previous_traffic.is_empty()
+                || needs_format_5(entry)
+                || needs_format_6(entry)
         });
         self.entries = entries;
     }
@@ -118,6 +124,13 @@ impl Extras {
 
 fn needs_format_5(entry: &SettingsEntry) -> bool {
     entry.internal || entry.max_requests > 0
+}
+
+fn needs_format_6(entry: &SettingsEntry) -> bool {
+    entry.response_timeout_ms > 0
+        || !entry.retry.is_empty()
+        || entry.add_prefix.is_some()
+        || entry.tcp_port > 0
 }
 
 /// Writes a backup incrementally. Call [`Encoder::begin`], then [`Encoder::record`] for each instance in id order, then
@@ -167,6 +180,7 @@ impl Encoder {
         let mut encoder = Encoder { crc: 0, records: 0, pending: BackupRecords::default(), pending_bytes: 0 };
         let mut bytes = MAGIC.to_vec();
         let version = match (extras.settings.is_empty(), extras.tokens.is_empty()) {
+            _ if extras.entries.iter().any(needs_format_6) => VERSION_WITH_CALLS,
             _ if extras.entries.iter().any(needs_format_5) => VERSION_WITH_INTERNAL,
             _ if extras.entries.iter().any(|entry| entry.min_drain_ms > 0) => VERSION_WITH_MIN_DRAIN,
             _ if !extras.tables.is_empty() => VERSION_WITH_MIN_DRAIN,
@@ -261,7 +275,7 @@ pub fn read(input: impl Read, each: impl FnMut(Instance)) -> Result<Summary, Err
 
 /// Like [`read`], but accepts every format and also returns the service settings and tokens.
 pub fn read_all(input: impl Read, each: impl FnMut(Instance)) -> Result<(Summary, Extras), Error> {
-    read_up_to(VERSION_WITH_INTERNAL, input, each)
+    read_up_to(VERSION_WITH_CALLS, input, each)
 }
 
 fn read_up_to(
@@ -305,7 +319,7 @@ pub struct Reader<R> {
 impl<R: Read> Reader<R> {
     /// Reads the header.
     pub fn open(input: R) -> Result<Reader<R>, Error> {
-        Reader::open_up_to(VERSION_WITH_INTERNAL, input)
+        Reader::open_up_to(VERSION_WITH_CALLS, input)
     }
 
     fn open_up_to(newest: u32, input: R) -> Result<Reader<R>, Error> {

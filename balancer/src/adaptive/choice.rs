@@ -6,6 +6,12 @@ use super::vitals::{SILENCE_MIN, Vitals};
 /// The number of endpoints that a choice compares.
 const SAMPLE: usize = 5;
 
+/// A slow endpoint gets one of this many requests, which is too few to change the 99th percentile.
+const STEADY_SHARE: usize = 300;
+
+/// A cold endpoint takes its turn while fewer requests than this wait at it.
+const COLD_WAITING_MAX: u32 = 2;
+
 /// An endpoint in rotation.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
@@ -38,7 +44,14 @@ pub fn choose<'a>(
     for (place, position) in sample[1..].iter_mut().zip(others) {
         *place = (position, candidate(position));
     }
-    let baseline = Baseline::of(&sample.map(|(_, it)| it.vitals)[..count]);
+    let baseline = Baseline::of(&sample.map(|(_, it)| it.vitals)[..count], request.now);
+    if own.is_available
+        && !request.is_retry
+        && keeps_turn(&baseline, own.vitals, len, request)
+        && baseline.standing(own.vitals, request) != Standing::Resting
+    {
+        return Ok(first);
+    }
     let mut best = None;
     for &(position, it) in sample[..count].iter().filter(|(_, it)| it.is_available) {
         let slowness = match baseline.standing(it.vitals, request) {
@@ -55,6 +68,17 @@ pub fn choose<'a>(
         }
     }
     best.map(|(position, _)| position).ok_or(baseline)
+}
+
+/// Whether one of `len` endpoints takes its turn even if it is slow. Without requests, it could not warm up.
+fn keeps_turn(baseline: &Baseline, vitals: &Vitals, len: usize, request: Request) -> bool {
+    match baseline.is_cold(vitals) {
+        true => vitals.waiting() < COLD_WAITING_MAX,
+        // In a large pool, that is a tenth of its turns.
+        false => {
+            vitals.waiting() == 0 && usize::from(request.lot) % STEADY_SHARE < len.min(STEADY_SHARE / 10)
+        }
+    }
 }
 
 /// Whether no peer can be better, which saves the comparison.

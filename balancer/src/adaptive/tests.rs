@@ -58,6 +58,32 @@ fn partly_broken_endpoint_is_avoided() {
 }
 
 #[test]
+fn endpoint_that_refuses_alone_is_avoided() {
+    let totals = run(scene(Fault::Refuses), Adaptive, SEEDS);
+    assert!(totals.failed_percent().iter().all(|percent| *percent < 1.5), "{:?}", totals.failed_percent());
+    assert_eq!((totals.ejections, totals.repeated_share()), (0, 0.0));
+}
+
+#[test]
+fn request_that_blocks_a_single_thread_runs_once() {
+    for (backends, rate) in [(2, 5.0), (5, 12.0)] {
+        let scene = Scene { backends, workers: 1, rate, ..scene(Fault::Reports(0.02)) };
+        let [own, plain] = [Adaptive, LeastConnections].map(|it| run(scene, it, 10));
+        assert_eq!(own.repeated_reports, 0, "{scene:?}");
+        let [own, plain] = [own, plain].map(|it| it.percentile_ms(95));
+        assert!(own <= 1.1 * plain, "{scene:?}: {own} {plain}");
+    }
+}
+
+#[test]
+fn cold_endpoint_warms_up() {
+    for rate in [10.0, 40.0] {
+        let totals = run(Scene { backends: 3, rate, ..scene(Fault::Cold) }, Adaptive, SEEDS);
+        assert!(totals.share_of_first() * 3.0 > 0.8, "{rate}: {}", totals.share_of_first());
+    }
+}
+
+#[test]
 fn trouble_that_all_endpoints_share_ejects_none() {
     let errors = [Fault::BadUrl(1.0), Fault::BadUrl(0.2), Fault::PeriodicBadUrl];
     let waits =
@@ -90,7 +116,7 @@ fn spread<const N: usize>(
     for turn in 0..count {
         let candidate =
             |at: usize| Candidate { vitals: &vitals[at], weight: endpoints[at].0, is_available: true };
-        let request = Request { is_safe: true, is_retry: false, now };
+        let request = Request { is_safe: true, is_retry: false, lot: u16::MAX, now };
         let at =
             choose(N, candidate, [turn, turn / 3].map(|it| schedule[it % schedule.len()]), request).unwrap();
         let observation = vitals[at].begin(true, now);
@@ -98,19 +124,24 @@ fn spread<const N: usize>(
         observation.respond(&vitals[at], endpoints[at].1, now);
         counts[at] += 1;
     }
-    let baseline = Baseline::of(&vitals.each_ref());
+    let baseline = Baseline::of(&vitals.each_ref(), now);
     (counts, vitals.each_ref().map(|it| baseline.describe(it, now)))
 }
 
 #[test]
 fn similar_endpoints_take_turns_by_weight() {
     assert_eq!(spread([(1, 200, 20), (9, 200, 30)], 100), ([10, 90], [None, None]));
-    assert_eq!(spread([(1, 200, 100), (1, 404, 1)], 100).0, [50, 50], "fast refusals attract nothing");
+    let [first, second] = spread([(1, 404, 100), (1, 404, 1)], 100).0;
+    assert!(first.abs_diff(second) <= 10, "refusals that all share change nothing: {first} {second}");
 }
 
 #[test]
 fn reasons_have_the_figures() {
-    let (_, [good, slow, failing]) = spread([(1, 200, 33), (1, 200, 330), (1, 500, 1)], 200);
+    let (_, [good, _, slow, failing, refusing]) =
+        spread([(1, 200, 33), (1, 200, 33), (1, 200, 330), (1, 500, 1), (1, 429, 1)], 400);
+    assert!(
+        refusing.unwrap().ends_with("requests were refused, the last with 429, against 0 of 58 elsewhere")
+    );
     assert_eq!(good, None);
     assert_eq!(slow.unwrap(), "gets less traffic: responds in 328 ms, against 33 ms elsewhere");
     assert!(failing.unwrap().ends_with("requests failed or got no response, against 0 of 58 elsewhere"));
@@ -124,7 +155,7 @@ fn choice_reads_a_few_endpoints_of_a_large_pool() {
         reads.set(reads.get() + 1);
         Candidate { vitals: &busy, weight: 1, is_available: true }
     };
-    let request = Request { is_safe: true, is_retry: false, now: SECOND };
+    let request = Request { is_safe: true, is_retry: false, lot: u16::MAX, now: SECOND };
     assert_eq!(choose(5_000, candidate, [7, 4_998], request).ok(), Some(7));
     assert!(reads.get() < 10);
 }
@@ -137,11 +168,13 @@ fn head_of_a_call_does_not_end_a_rest() {
         bad.begin(false, SECOND).respond(&bad, 500, SECOND);
     }
     let now = 40 * SECOND;
-    let standing =
-        || Baseline::of(&[&good, &bad]).standing(&bad, Request { is_safe: false, is_retry: false, now });
+    let standing = || {
+        Baseline::of(&[&good, &bad], now)
+            .standing(&bad, Request { is_safe: false, is_retry: false, lot: u16::MAX, now })
+    };
     assert_eq!(standing(), Standing::Normal);
     let trial = bad.begin(false, now);
-    trial.open_call(&bad, now);
+    trial.open_body(&bad, now);
     assert_eq!(standing(), Standing::Resting);
     trial.confirm(&bad);
     assert_eq!(standing(), Standing::Normal);

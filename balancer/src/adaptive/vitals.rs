@@ -20,6 +20,15 @@ const ABANDONED_MIN: Micros = 20 * MILLISECOND;
 /// An attempt that has taken this many times as long as a later one is taken for a long poll.
 const LONG_POLL_FACTOR: u64 = 8;
 
+/// The least time for which a trial must go unanswered to show that its endpoint is blocked.
+pub const TRIAL_PATIENCE: Micros = 400 * MILLISECOND;
+
+/// For how long [`Vitals::busy_time`] is remembered.
+const BUSY_MEMORY: Micros = 600 * SECOND;
+
+/// The number of responses for which an endpoint is new.
+const NEW_RESPONSES: u64 = 100;
+
 /// A number that all workers share without a lock. Of two concurrent updates, one may be lost.
 #[derive(Debug, Default)]
 pub struct Shared(AtomicU64);
@@ -34,17 +43,58 @@ impl Shared {
     }
 }
 
-/// The attempts of either the safe requests or the others. An endpoint with a full disk fails only the latter.
+/// The outcomes of one [`Kind`].
 #[derive(Debug, Default)]
 pub struct Track {
     outcomes: Shared,
-    pub started_at: Shared,
     pub failed_at: Shared,
 }
 
 impl Track {
     pub fn outcomes(&self) -> Outcomes {
         Outcomes(self.outcomes.get())
+    }
+
+    fn succeed(&self) {
+        let (old, new) = (self.outcomes.get(), self.outcomes().with(false).0);
+        // A healthy endpoint's word does not change, and can stay in the caches of all workers.
+        if new != old {
+            self.outcomes.set(new);
+        }
+    }
+
+    /// `is_late` means that the attempt has been recorded as a success.
+    fn fail(&self, is_late: bool, now: Micros) {
+        let outcomes = self.outcomes();
+        self.outcomes.set(if is_late { outcomes.with_late_failure() } else { outcomes.with(true) }.0);
+        self.failed_at.set(now);
+    }
+}
+
+/// What a [`Track`] counts. Each kind is compared by itself, so that a kind that all endpoints share hides no other.
+#[derive(Clone, Copy, Debug)]
+pub struct Kind {
+    /// Safe requests, or the others. An endpoint with a full disk fails only the latter.
+    pub is_safe: bool,
+    /// Flawed responses instead of failures: those with a 4xx status or a body that stalls. Healthy endpoints send them too.
+    pub is_flaw: bool,
+}
+
+impl Kind {
+    pub const ALL: [Kind; 4] =
+        [Kind::failure(true), Kind::failure(false), Kind::flaw(true), Kind::flaw(false)];
+
+    pub const fn failure(is_safe: bool) -> Kind {
+        Kind { is_safe, is_flaw: false }
+    }
+
+    pub const fn flaw(is_safe: bool) -> Kind {
+        Kind { is_safe, is_flaw: true }
+    }
+
+    /// Returns its position in [`Kind::ALL`].
+    pub fn index(self) -> usize {
+        2 * usize::from(self.is_flaw) + usize::from(!self.is_safe)
     }
 }
 
@@ -54,10 +104,10 @@ impl Track {
 pub struct Vitals {
     /// The attempts that wait for a response head, apart from long polls. Idle streams are therefore no load.
     waiting: AtomicU32,
-    /// The number of 4xx responses in a row.
-    refusals: AtomicU32,
-    /// Indexed by whether the request is safe.
-    pub(super) tracks: [Track; 2],
+    /// The status of the last flawed response, or 0 if its body stalled.
+    pub(super) flawed_status: AtomicU32,
+    /// The start of the last attempt, indexed by whether the request is safe.
+    started: [Shared; 2],
     /// The last 8 waiting times, one byte each, with the newest in the lowest.
     waits: Shared,
     /// The third longest of them.
@@ -75,13 +125,23 @@ pub struct Vitals {
     pub(super) trials: Shared,
     /// The start of the last of them, or of the silence.
     pub(super) trial_at: Shared,
+    /// The start of the oldest attempt that waits during that silence.
+    blocker: Shared,
+    /// See [`Vitals::busy_time`].
+    busy: Shared,
+    busy_at: Shared,
+    /// The number of timed responses, up to [`NEW_RESPONSES`].
+    responses: Shared,
+    /// The longest of the first three response times.
+    first_time: Shared,
+    pub(super) tracks: [Track; 4],
 }
 
 impl Vitals {
     /// Records the start of an attempt. The caller must [end](Observation::end) it.
     pub fn begin(&self, is_safe: bool, now: Micros) -> Observation {
         self.waiting.fetch_add(1, Relaxed);
-        self.tracks[usize::from(is_safe)].started_at.set(now);
+        self.started[usize::from(is_safe)].set(now);
         if self.silent_since.get() == 0 {
             self.set_silence(now);
         } else if now >= self.trial_at.get() + SILENCE_MIN {
@@ -95,6 +155,8 @@ impl Vitals {
     pub fn reset(&self) {
         self.tracks.iter().for_each(|track| track.outcomes.set(0));
         self.rounds.set(0);
+        self.responses.set(0);
+        self.first_time.set(0);
         self.set_silence(0);
     }
 
@@ -105,12 +167,36 @@ impl Vitals {
 
     /// Returns the start of the last attempt.
     pub fn started_at(&self) -> Micros {
-        self.tracks[0].started_at.get().max(self.tracks[1].started_at.get())
+        self.started_of(false).max(self.started_of(true))
     }
 
-    /// Whether the last attempt of this kind has failed.
+    pub(super) fn started_of(&self, is_safe: bool) -> Micros {
+        self.started[usize::from(is_safe)].get()
+    }
+
+    pub(super) fn track(&self, kind: Kind) -> &Track {
+        &self.tracks[kind.index()]
+    }
+
+    /// Whether the last attempt of this kind has failed or had a flawed response.
     pub fn last_failed(&self, is_safe: bool) -> bool {
-        self.tracks[usize::from(is_safe)].outcomes().last_failed()
+        self.failures_in_a_row(is_safe) > 0 || self.track(Kind::flaw(is_safe)).outcomes().last_failed()
+    }
+
+    /// Returns how many of the last attempts of this kind have failed in a row.
+    pub fn failures_in_a_row(&self, is_safe: bool) -> u32 {
+        self.track(Kind::failure(is_safe)).outcomes().0.trailing_ones()
+    }
+
+    /// Returns the longest recent time for which one request has blocked the endpoint and then succeeded, or 0. A server
+    /// with one thread does that with every costly request.
+    pub(super) fn busy_time(&self, now: Micros) -> Micros {
+        if now < self.busy_at.get() + BUSY_MEMORY { self.busy.get() } else { 0 }
+    }
+
+    /// Returns the time of the first responses while the endpoint is new, and otherwise 0.
+    pub(super) fn first_time(&self) -> Micros {
+        if self.responses.get() < NEW_RESPONSES { self.first_time.get() } else { 0 }
     }
 
     /// Returns for how long a response has been due, with none arriving.
@@ -123,13 +209,13 @@ impl Vitals {
 
     /// Whether the endpoint looks broken even without a comparison.
     pub fn is_suspect(&self, is_safe: bool, now: Micros) -> bool {
-        self.tracks[usize::from(is_safe)].outcomes().0.trailing_ones() >= 3
-            || (self.trials.get() > 0 && self.silence(now) > SILENCE_MIN)
+        self.failures_in_a_row(is_safe) >= 3 || (self.trials.get() > 0 && self.silence(now) > SILENCE_MIN)
     }
 
     /// Whether the endpoint may be idle only because it rejects its requests.
     pub(super) fn rejects(&self, is_safe: bool) -> bool {
-        self.last_failed(is_safe) || self.refusals.load(Relaxed) >= 3
+        self.failures_in_a_row(is_safe) > 0
+            || self.track(Kind::flaw(is_safe)).outcomes().0.trailing_ones() >= 3
     }
 
     /// Iterates over the shortest response time of each round, newest first.
@@ -149,6 +235,23 @@ impl Vitals {
         self.silent_since.set(since);
         self.trial_at.set(since);
         self.trials.set(0);
+        self.blocker.set(0);
+    }
+
+    /// Records that the attempt that began the silence has succeeded.
+    #[cold]
+    fn record_busy_time(&self, now: Micros) {
+        let (silence, known) = (self.silence(now), self.busy_time(now));
+        let has_blocked = self.unanswered_trials(TRIAL_PATIENCE, now) > 0;
+        if has_blocked || (known > 0 && 2 * silence >= known) {
+            self.busy.set(silence.max(known));
+            self.busy_at.set(now);
+        }
+    }
+
+    /// Returns the number of trials that have waited for `patience` during the silence.
+    pub(super) fn unanswered_trials(&self, patience: Micros, now: Micros) -> u64 {
+        self.trials.get().saturating_sub((now < self.trial_at.get() + patience).into())
     }
 
     fn record_answer(&self, started: Micros, now: Micros) {
@@ -167,6 +270,12 @@ impl Vitals {
     fn record_response_time(&self, started: Micros, now: Micros) {
         let (took, rounds) = (now.saturating_sub(started), self.rounds.get());
         self.record_wait(took);
+        if let responses @ ..NEW_RESPONSES = self.responses.get() {
+            self.responses.set(responses + 1);
+            if responses < 3 {
+                self.first_time.set(self.first_time.get().max(took));
+            }
+        }
         if started >= self.round_at.get() {
             self.rounds.set((rounds << 8) | u64::from(encode(took)));
             self.round_at.set(now);
@@ -190,9 +299,10 @@ fn decode(code: u8) -> Micros {
 enum Stage {
     Waiting,
     LongPoll,
-    /// See [`Observation::open_call`].
+    /// See [`Observation::open_body`].
     Unconfirmed,
     Answered,
+    Flawed,
     Ended,
 }
 
@@ -208,6 +318,9 @@ pub struct Observation {
 impl Observation {
     /// Records the response head. Only a status below 400 is timed, because errors are often the fastest responses.
     pub fn respond(&self, vitals: &Vitals, status: u16, now: Micros) {
+        if status < 400 && vitals.blocker.get() == self.started {
+            vitals.record_busy_time(now);
+        }
         vitals.record_answer(self.started, now);
         if status >= 500 {
             return self.fail(vitals, now);
@@ -215,20 +328,18 @@ impl Observation {
         if !self.is_open() {
             return;
         }
-        self.enter(vitals, Stage::Answered);
-        let track = &vitals.tracks[usize::from(self.is_safe)];
-        track.outcomes.set(track.outcomes().with(false).0);
+        self.enter(vitals, Stage::Unconfirmed);
         if status >= 400 {
-            vitals.refusals.fetch_add(1, Relaxed);
+            self.record_flaw(vitals, status, now);
         } else {
-            vitals.refusals.store(0, Relaxed);
+            self.confirm(vitals);
             vitals.record_response_time(self.started, now);
         }
     }
 
-    /// Records the head of a gRPC call, which some servers send before they work on it. After a failure it is no success
-    /// until it is [confirmed](Observation::confirm), because the endpoint would have its full share meanwhile.
-    pub fn open_call(&self, vitals: &Vitals, now: Micros) {
+    /// Records a head with the status 200, whose body or trailers may still fail. After a failure it is no success until it is
+    /// [confirmed](Observation::confirm), because the endpoint would have its full share meanwhile.
+    pub fn open_body(&self, vitals: &Vitals, now: Micros) {
         if self.is_open() && vitals.last_failed(self.is_safe) {
             vitals.record_answer(self.started, now);
             self.enter(vitals, Stage::Unconfirmed);
@@ -237,27 +348,43 @@ impl Observation {
         }
     }
 
-    /// Records that data or the end of the response has followed its head.
+    /// Records that enough of the response has followed its head.
     pub fn confirm(&self, vitals: &Vitals) {
         if self.stage.get() == Stage::Unconfirmed {
             self.enter(vitals, Stage::Answered);
-            let track = &vitals.tracks[usize::from(self.is_safe)];
-            track.outcomes.set(track.outcomes().with(false).0);
+            vitals.track(Kind::failure(self.is_safe)).succeed();
+            vitals.track(Kind::flaw(self.is_safe)).succeed();
         }
+    }
+
+    /// Records that the response has a 4xx `status`, or with 0, that its body has stalled. Only the first flaw counts.
+    pub fn record_flaw(&self, vitals: &Vitals, status: u16, now: Micros) {
+        let stage = self.stage.get();
+        if stage == Stage::Unconfirmed {
+            vitals.track(Kind::failure(self.is_safe)).succeed();
+        } else if stage != Stage::Answered {
+            return;
+        }
+        self.enter(vitals, Stage::Flawed);
+        vitals.track(Kind::flaw(self.is_safe)).fail(stage == Stage::Answered, now);
+        vitals.flawed_status.store(status.into(), Relaxed);
     }
 
     /// Records a failure before or after the response head. Only the first one counts.
     pub fn fail(&self, vitals: &Vitals, now: Micros) {
-        let track = &vitals.tracks[usize::from(self.is_safe)];
-        let outcomes = match self.enter(vitals, Stage::Ended) {
-            Stage::Ended => return,
+        let track = vitals.track(Kind::failure(self.is_safe));
+        match self.enter(vitals, Stage::Ended) {
+            Stage::Ended => {}
             // Many of them end together when their client stops.
-            Stage::LongPoll if track.outcomes().last_failed() => return,
-            Stage::Waiting | Stage::LongPoll | Stage::Unconfirmed => track.outcomes().with(true),
-            Stage::Answered => track.outcomes().with_late_failure(),
-        };
-        track.outcomes.set(outcomes.0);
-        track.failed_at.set(now);
+            Stage::LongPoll if track.outcomes().last_failed() => {}
+            Stage::Waiting | Stage::LongPoll | Stage::Unconfirmed => track.fail(false, now),
+            Stage::Answered | Stage::Flawed => track.fail(true, now),
+        }
+    }
+
+    /// Whether the endpoint may be working on this request: it is the oldest that waits, or a later one has been answered.
+    pub fn may_be_running(&self, vitals: &Vitals) -> bool {
+        self.started <= vitals.answered.get().max(vitals.blocker.get())
     }
 
     /// Records that the client has stopped waiting.
@@ -269,7 +396,7 @@ impl Observation {
 
     /// Records that the request leaves because the endpoint seems to hang. All that one trial sets free count once.
     pub fn give_up(&self, vitals: &Vitals, now: Micros) {
-        if vitals.tracks[usize::from(self.is_safe)].failed_at.get() < vitals.trial_at.get() {
+        if vitals.track(Kind::failure(self.is_safe)).failed_at.get() < vitals.trial_at.get() {
             self.fail(vitals, now);
         }
         self.end(vitals);
@@ -287,6 +414,9 @@ impl Observation {
             vitals.record_wait(waited);
         }
         let is_overtaken = vitals.answered.get() > self.started;
+        if !is_overtaken && !(1..=self.started).contains(&vitals.blocker.get()) {
+            vitals.blocker.set(self.started);
+        }
         if self.is_open() && is_overtaken && waited >= (LONG_POLL_FACTOR * vitals.last_round()).max(SECOND) {
             self.enter(vitals, Stage::LongPoll);
         }

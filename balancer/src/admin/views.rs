@@ -154,7 +154,7 @@ pub struct Overview<'a> {
     refused: BTreeMap<&'static str, u64>,
     /// Retries, by the reason that the previous attempt failed.
     retries: BTreeMap<&'static str, u64>,
-    /// Requests not retried because the retry budget was exhausted.
+    /// Requests not retried because the retry budget was exhausted, or retries were suspended.
     retries_unaffordable: u64,
     ejections: u64,
     /// Failed connection attempts to endpoints.

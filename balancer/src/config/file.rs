@@ -200,8 +200,10 @@ pub struct File {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Tracing {
-    /// `http` or `https` URL of an OTLP collector. Spans are posted to `/v1/traces`. Default: required.
-    pub endpoint: String,
+    /// `http` or `https` URL of an OTLP collector. Spans are posted to `/v1/traces`. Default: required without `tracesUrl`.
+    pub endpoint: Option<String>,
+    /// The complete URL to which spans are posted, in place of `endpoint`. Default: none.
+    pub traces_url: Option<String>,
     /// Fraction of new traces to record, 0 to 1. Default: `0.01`.
     #[serde(default = "sample_ratio")]
     pub sample_ratio: f64,

@@ -9,7 +9,7 @@ use super::error::Error;
 use super::paths;
 use super::tcp::{self, TcpFile};
 use crate::cidr::AddressRange;
-use crate::route::tcp::TcpTargets;
+use crate::route::tcp::{TcpTarget, TcpTargets};
 
 /// An address that accepts client connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +39,17 @@ impl Listener {
             tcp: TcpTargets::default(),
             internal: None,
         }
+    }
+
+    /// Returns the listener for the TCP port of the internal service `service`.
+    pub fn tcp_port(address: SocketAddr, peers: TrustedPeers, service: &str) -> Listener {
+        let tcp = TcpTargets { all: Some(TcpTarget::of_port(service).into()), passthrough: Vec::new() };
+        Listener { internal: Some(peers), tcp, ..Listener::plain(address) }
+    }
+
+    /// Returns the service, if this is the listener of its TCP port. The file cannot have such a listener.
+    pub fn port_of(&self) -> Option<&str> {
+        self.internal.as_ref().and(self.tcp.all.as_ref()).map(|target| target.service.as_str())
     }
 
     /// Returns an internal listener, unless the public could reach it.
@@ -84,8 +95,8 @@ impl Listener {
     pub fn scheme(&self) -> &'static str {
         match &self.tls {
             Some(_) => "https",
-            None if self.internal.is_some() => "internal",
             None if self.tcp.all.is_some() => "tcp",
+            None if self.internal.is_some() => "internal",
             None if self.tcp.passthrough.is_empty() => "http",
             None => "tls",
         }

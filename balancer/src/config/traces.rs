@@ -19,15 +19,24 @@ const RESERVED: [&str; 5] =
 /// Relative paths may be beside the configuration file `origin`.
 pub fn settings(keys: Tracing, origin: &str, warnings: &mut Vec<String>) -> Result<Settings, Error> {
     let sample_ratio = within("tracing.sampleRatio", keys.sample_ratio, 0.0, 1.0)?;
-    let endpoint = endpoint(&keys.endpoint)?;
+    let (key, endpoint) = match (&keys.endpoint, &keys.traces_url) {
+        (Some(base), None) => {
+            ("tracing.endpoint", collector("tracing.endpoint", base, &with_traces_path(base))?)
+        }
+        (None, Some(url)) => ("tracing.tracesUrl", collector("tracing.tracesUrl", url, url)?),
+        (None, None) => {
+            return Err(Error::Value("tracing needs endpoint or tracesUrl; add the collector's URL".into()));
+        }
+        _ => return Err(Error::Value("tracing has both endpoint and tracesUrl; remove one".into())),
+    };
     let is_tls = endpoint.scheme_str() == Some("https");
     if endpoint.authority().is_some_and(|authority| authority.as_str().contains('@')) {
         let problem =
-            "the credentials in tracing.endpoint are not sent; set Authorization in tracing.headers instead";
+            format!("the credentials in {key} are not sent; set Authorization in tracing.headers instead");
         // Released configurations with an `http` URL must keep loading.
         match is_tls {
-            true => return Err(Error::Value(problem.into())),
-            false => warnings.push(problem.into()),
+            true => return Err(Error::Value(problem)),
+            false => warnings.push(problem),
         }
     }
     let path = |path: Option<PathBuf>| path.map(|path| paths::existing(path, origin));
@@ -37,9 +46,9 @@ pub fn settings(keys: Tracing, origin: &str, warnings: &mut Vec<String>) -> Resu
     )?;
     let tls = ClientSettings { ca: path(keys.ca_file), identity, alpn: vec![flux_tls::HTTP1] };
     if !is_tls && (tls.ca.is_some() || tls.identity.is_some()) {
-        return Err(Error::Value(
-            "tracing.caFile and tracing.certFile need TLS; start tracing.endpoint with https://".into(),
-        ));
+        return Err(Error::Value(format!(
+            "tracing.caFile and tracing.certFile need TLS; start {key} with https://"
+        )));
     }
     if keys.service_name.as_ref().is_some_and(|name| name.trim().is_empty()) {
         return Err(Error::Value("tracing.serviceName is empty; write a name, or remove the key".into()));
@@ -55,10 +64,14 @@ pub fn settings(keys: Tracing, origin: &str, warnings: &mut Vec<String>) -> Resu
 }
 
 /// Accepts the URL with or without `/v1/traces`, because OpenTelemetry settings use both forms.
-fn endpoint(text: &str) -> Result<Uri, Error> {
+fn with_traces_path(text: &str) -> String {
     let (base, query) = text.split_at(text.find(['?', '#']).unwrap_or(text.len()));
     let base = base.trim_end_matches('/');
-    let url = format!("{}/v1/traces{query}", base.strip_suffix("/v1/traces").unwrap_or(base));
+    format!("{}/v1/traces{query}", base.strip_suffix("/v1/traces").unwrap_or(base))
+}
+
+/// Parses `url`, which stands for the value `text` of `key`.
+fn collector(key: &str, text: &str, url: &str) -> Result<Uri, Error> {
     let is_valid = |uri: &Uri| {
         // `Uri` ignores a port that is not a number or is too large.
         let has_address = uri.authority().is_some_and(|it| {
@@ -67,7 +80,9 @@ fn endpoint(text: &str) -> Result<Uri, Error> {
         matches!(uri.scheme_str(), Some("http" | "https")) && has_address
     };
     url.parse().ok().filter(is_valid).ok_or_else(|| {
-        Error::Value(format!("tracing.endpoint {text:?} is not a valid collector address; write http://host:4318 or https://host"))
+        Error::Value(format!(
+            "{key} {text:?} is not a valid collector address; write http://host:4318 or https://host"
+        ))
     })
 }
 
@@ -101,9 +116,21 @@ mod tests {
     use super::super::{args::Flags, file::parse, resolve::resolve};
 
     #[test]
+    fn only_the_endpoint_gets_a_path() {
+        for (key, expected) in [("endpoint", "/v2/otlp/v1/traces"), ("tracesUrl", "/v2/otlp")] {
+            let file =
+                parse("c.yaml", &format!("tracing: {{{key}: 'http://c/v2/otlp'}}")).expect("it is valid");
+            let settings = super::settings(file.tracing.expect("it is set"), "c.yaml", &mut Vec::new());
+            assert_eq!(settings.expect("it is valid").endpoint.path(), expected);
+        }
+    }
+
+    #[test]
     fn mistakes_are_refused_without_quoting_a_secret() {
         for (keys, expected) in [
             ("endpoint: 'https://c:99999'", "not a valid collector address"),
+            ("endpoint: 'https://c', tracesUrl: 'https://c/a'", "remove one"),
+            ("sampleRatio: 1", "needs endpoint or tracesUrl"),
             ("endpoint: 'https://me:s3cret@c'", "set Authorization"),
             ("endpoint: 'http://c', caFile: ca.pem", "need TLS"),
             ("endpoint: 'https://c', certFile: c.pem", "needs tracing.keyFile"),

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flux_client::{EventKind, Instance, Settings, Update};
+use flux_records::calls::CallSettings;
 use flux_records::internal::{MARK_KEY, Mark};
 use tracing::warn;
 
@@ -15,9 +16,14 @@ const REMEMBERED_MAX: usize = 10_000;
 /// The internal services, each with the latest evidence.
 pub type Marks = BTreeMap<String, Mark>;
 
+/// The settings of the internal services that have any.
+pub type Calls = BTreeMap<String, CallSettings>;
+
 #[derive(Default)]
 pub struct InternalServices {
     marks: Marks,
+    /// A service that the registry has lost keeps these too.
+    calls: Calls,
     /// The position of the last settings.
     settings: Option<Mark>,
     has_changed: bool,
@@ -30,11 +36,15 @@ impl InternalServices {
         &self.marks
     }
 
+    pub fn calls(&self) -> &Calls {
+        &self.calls
+    }
+
     pub fn has_settings(&self) -> bool {
         self.settings.is_some()
     }
 
-    /// Returns whether the services or their clusters have changed since the last call.
+    /// Returns whether the services, their settings or their clusters have changed since the last call.
     pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
     }
@@ -49,8 +59,10 @@ impl InternalServices {
         changed.map(|service| (service.clone(), self.kept.contains(service))).collect()
     }
 
-    pub fn restore(&mut self, marks: Marks) {
-        (self.has_changed, self.marks) = (!marks.is_empty(), marks);
+    pub fn restore(&mut self, marks: Marks, calls: Calls) {
+        self.has_changed = !marks.is_empty();
+        self.marks = marks;
+        self.calls = calls;
     }
 
     /// Reads the marks of `update`. Call it before the instances are added.
@@ -96,6 +108,7 @@ impl InternalServices {
         self.marks.retain(|service, mark| is_set(service) || !mark.is_reached_by(&now));
         self.has_changed |= self.marks.len() < before;
         settings.services.keys().filter(|name| is_set(name)).for_each(|name| self.note(name, now.clone()));
+        self.note_calls(settings);
         if self.settings.replace(now).is_none_or(|last| last.cluster_id != cluster_id) {
             for (service, _) in self.marks.iter().filter(|(_, mark)| mark.cluster_id != cluster_id) {
                 warn!(
@@ -104,6 +117,19 @@ impl InternalServices {
                 );
             }
         }
+    }
+
+    fn note_calls(&mut self, settings: &Settings) {
+        let set = settings.services.iter().filter(|(_, of)| of.internal);
+        let mut calls: Calls = set.map(|(name, of)| (name.clone(), of.calls.clone())).collect();
+        let ports: BTreeSet<u16> = calls.values().map(|of| of.tcp_port).collect();
+        for (name, kept) in self.calls.iter().filter(|(name, _)| self.marks.contains_key(*name)) {
+            let tcp_port = if ports.contains(&kept.tcp_port) { 0 } else { kept.tcp_port };
+            calls.entry(name.clone()).or_insert_with(|| CallSettings { tcp_port, ..kept.clone() });
+        }
+        calls.retain(|_, of| !of.is_default());
+        self.has_changed |= calls != self.calls;
+        self.calls = calls;
     }
 
     fn note(&mut self, service: &str, mark: Mark) {

@@ -138,7 +138,7 @@ impl Control {
         let before = sources.merged.replace_file(&file);
         sources.stored.reinstall(&before, &mut sources.merged);
         sources.tagged.forget_routes();
-        sources.merged.set_internal(self.internal.marks());
+        sources.merged.set_internal(&self.internal);
         self.state.set_routes(Arc::new(sources.merged.routes.clone()), now);
         if sources.merged.formats() != formats {
             self.state.read_tags(&sources.merged.formats(), now);
@@ -258,7 +258,7 @@ impl Control {
     /// Brings the routes from tags and settings up to date, and passes all changes on to the next table and its acknowledgement.
     pub(super) fn merge_routes(&mut self, now: Instant) {
         if self.internal.take_changed() {
-            self.sources.merged.set_internal(self.internal.marks());
+            self.sources.merged.set_internal(&self.internal);
             self.report_kept_internal();
             self.save_before_acknowledging(now);
         }

@@ -13,7 +13,7 @@ use flux_input::output::Replacement;
 use serde::{Deserialize, Serialize};
 
 use super::hosts::KnownAddresses;
-use super::internal::Marks;
+use super::internal::{Calls, Marks};
 use super::record::{Deploys, PreviousTraffic, Record, RequestLimits, Traffic};
 pub use super::withheld::RouteRows;
 use super::withheld::Withheld;
@@ -40,6 +40,9 @@ pub struct Saved {
     /// The internal services.
     #[serde(default, skip_serializing_if = "Marks::is_empty")]
     pub internal: Marks,
+    /// Their settings.
+    #[serde(default, skip_serializing_if = "Calls::is_empty")]
+    pub calls: Calls,
     /// Their records, which the file keeps where an older balancer does not find them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     internal_records: Vec<Record>,
@@ -88,6 +91,7 @@ impl Saved {
             revision,
             records,
             internal: Marks::new(),
+            calls: Calls::new(),
             internal_records: Vec::new(),
             traffic: Traffic::new(),
             previous_traffic: PreviousTraffic::new(),

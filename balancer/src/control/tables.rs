@@ -19,6 +19,7 @@ const FEATURES: &[&str] = &[
     "pauses",
     "standby",
     flux_records::internal::FEATURE,
+    flux_records::calls::FEATURE,
 ];
 
 /// The followed tables, and what is still to be acknowledged about them.

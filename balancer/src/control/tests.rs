@@ -20,6 +20,7 @@ pub(super) fn control(store: Option<Store>) -> Control {
         table: Arc::new(ArcSwap::from_pointee(Table::default())),
         routes,
         pending_queue: Arc::default(),
+        open_ports: Box::new(|_, _| None),
         metrics,
     })
 }
@@ -99,7 +100,7 @@ async fn probed_flag_is_set_by_a_catalog_without_endpoints_to_probe() {
         |record: &record::Record| record::Record { intent: record::InstanceStatus::Drain, ..record.clone() };
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), "lb").unwrap();
-    store.save(&Saved::new(7, received.state.records().map(drain).collect())).unwrap();
+    store.save(&store::Saved::new(7, received.state.records().map(drain).collect())).unwrap();
     assert!(control(Some(store)).discovery.probed.initialized());
 }
 

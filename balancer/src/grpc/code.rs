@@ -37,6 +37,13 @@ impl Code {
         self.0
     }
 
+    /// Returns the name that gRPC gives the code.
+    pub fn name(self) -> &'static str {
+        const NAMES: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED \
+            RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS UNAUTHENTICATED";
+        NAMES.split(' ').nth(self.0.into()).unwrap_or("UNKNOWN")
+    }
+
     /// Whether the code maps to a 5xx.
     pub fn is_server_error(self) -> bool {
         matches!(

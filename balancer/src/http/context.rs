@@ -15,6 +15,7 @@ use super::compression::{Coding, etag};
 use super::deploy::{self, DeployState};
 use super::headers::{self, UpstreamRequestParts};
 use super::identity::Identity;
+use super::repetition::Repetition;
 use super::worker::Worker;
 use super::{internal, max_forwards, prefix};
 use crate::attempts::{Observed, Role};
@@ -55,8 +56,8 @@ pub struct RequestContext {
     pub deploy: Option<Box<DeployState>>,
     /// Whether it has come through an internal listener.
     pub is_internal: bool,
-    /// Whether the strategy `adaptive` has repeated the request.
-    pub is_repeated: bool,
+    /// Present once the request has been repeated after an endpoint worked on it.
+    pub repetition: Option<Box<Repetition>>,
     /// Present once forward authentication has admitted the request.
     pub identity: Option<Box<Identity>>,
     /// What compression does to the response.
@@ -139,7 +140,7 @@ impl RequestContext {
             metrics,
             affinity,
             is_internal: false,
-            is_repeated: false,
+            repetition: None,
             identity: None,
             coding: Coding::Unaffected,
             call: match client.protocol == "HTTP/2" && grpc::is_call(&request.fields) {
@@ -292,7 +293,10 @@ impl RequestContext {
             identity.apply(head);
         }
         let forwarding = self.local.table.routes.forwarding();
-        prefix::announce(self.route(), request, forwarding.trusted.is_some(), head);
+        if self.is_internal {
+            internal::keep_forwarding_headers(request, client.peer, forwarding.trusted.is_some(), head);
+        }
+        prefix::announce(self.route(), request, forwarding.trusted.is_some() && !self.is_internal, head);
         max_forwards::decrement(request, head);
         if self.local.table.routes.has_internal() {
             internal::announce(endpoint.address.port, head);
@@ -309,7 +313,8 @@ impl RequestContext {
             |deploy: &DeployState| deploy.role(&self.worker.table.latest().table, in_flight.endpoint());
         let role = self.deploy.as_deref().map_or(Role::Plain, role);
         // A URL that always fails would otherwise count twice against the old version.
-        let role = if self.is_repeated && role == Role::Judged { Role::Ignored } else { role };
+        let is_repeated = self.repetition.as_deref().is_some_and(Repetition::is_adaptive);
+        let role = if is_repeated && role == Role::Judged { Role::Ignored } else { role };
         self.metrics.start_attempt(in_flight, role);
         if let Some(record) = &mut self.record {
             record.start_attempt();

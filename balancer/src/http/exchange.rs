@@ -31,10 +31,11 @@ use super::failure::{self, AttemptError};
 use super::headers::{self, LocalReplyParts};
 use super::local_reply::{self, LocalReply, ReplyKind};
 use super::relay::{ClientError, Download, DownloadError, ReplayBuffer, Upload, UploadError};
+use super::repetition::{self, Cause};
 use super::select::{Selection, UpstreamSelector};
 use super::stream_drain::{BodyCloser, Phase, StreamDrain};
 use super::worker::{ExchangeBuffers, Worker};
-use super::{debug_headers, https, mirror, pages};
+use super::{debug_headers, https, internal, mirror, pages};
 use crate::pool::Endpoint;
 use crate::report::Failure;
 use crate::telemetry::access::reason::Reason;
@@ -44,6 +45,7 @@ use crate::upstream::retry::{Fault, RequestBody};
 use crate::upstream::reuse::SentRequest;
 use crate::{clock, grpc};
 
+mod body_watch;
 mod compress;
 mod elsewhere;
 mod ending;
@@ -83,6 +85,8 @@ pub struct Exchange<'a, D> {
     private_pool: Option<Rc<ConnectionPool>>,
     failover: Failover,
     hang_check: Option<elsewhere::HangCheck>,
+    /// The 5xx after which the request was repeated.
+    first_error: Option<Box<LocalReply>>,
     /// Present for a gRPC call that must end if its endpoint drains.
     call_drain: Option<Box<StreamDrain>>,
 }
@@ -108,6 +112,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             private_pool: None,
             failover: Failover::default(),
             hang_check: None,
+            first_error: None,
             context,
             downstream,
             response,
@@ -150,9 +155,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             selection = match self.attempt(&endpoint, is_retry).await {
                 Ok(upstream) => {
                     self.hang_check = None;
+                    repetition::end(&mut self.context, Some(self.response.status.as_u16()));
                     let next =
                         self.context.deploy.is_some().then(|| self.review_response(&endpoint)).flatten();
-                    match next.or_else(|| self.repeat_server_error(&endpoint)) {
+                    match next.or_else(|| self.review_status(&endpoint, &upstream)) {
                         Some(selection) => selection,
                         None => return self.respond(&endpoint, upstream).await,
                     }
@@ -162,9 +168,13 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                     None => return self.client_closed(),
                 },
                 Err(AttemptError::Reset(fault, code)) => return self.pass_on_reset(&endpoint, fault, code),
-                Err(AttemptError::Hung(slot)) => {
-                    self.selector.repeat(&mut self.context, &endpoint, "has stopped responding", Ok(slot))
-                }
+                Err(AttemptError::Hung(slot)) => self.selector.repeat(
+                    &mut self.context,
+                    &endpoint,
+                    Cause::Hung,
+                    "has stopped responding",
+                    Ok(slot),
+                ),
                 Err(AttemptError::Drained) => {
                     self.context.set_reason(Reason::Drained);
                     self.context.metrics.count_cut();
@@ -175,6 +185,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 }
                 Err(AttemptError::Upstream(fault, detail)) => {
                     self.downstream.bindings().unbind(&endpoint);
+                    if matches!(fault, Fault::Broke | Fault::Timeout) {
+                        repetition::end(&mut self.context, None);
+                    }
                     let body = self.body_for_retry();
                     self.repeat_after_fault(&endpoint, fault, &detail).unwrap_or_else(|| {
                         self.selector.after_failure(&mut self.context, &endpoint, fault, &detail, body)
@@ -210,7 +223,14 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     /// Returns the route's own reply to an admitted request, or else starts phase 3.
     fn first_selection(&mut self) -> Selection {
         let (request, client) = (self.downstream.request(), self.downstream.client());
-        if let Some(reply) = local_reply::answer(self.context.route(), request, &client) {
+        if let Some(mut reply) = local_reply::answer(self.context.route(), request, &client) {
+            if self.context.is_internal {
+                internal::name_tcp_port(
+                    &self.context.local.table.routes,
+                    self.context.route_index,
+                    &mut reply.headers,
+                );
+            }
             return Selection::LocalReply(reply);
         }
         match self.selector.bound(&mut self.context, self.downstream.bindings()) {
@@ -574,10 +594,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             self.context.call.end(download.grpc_status.unwrap_or(grpc::Code::UNKNOWN));
         }
         if download.call_end == grpc::CallEnd::ServerError {
-            self.context.metrics.hold_against_endpoint();
             self.context.metrics.count_failure(false);
-        } else if download.body_bytes > 0 || download.complete {
-            self.context.metrics.confirm_response();
+        }
+        if self.context.metrics.is_adaptive() {
+            self.watch_body(cx, download);
         }
         if self.context.deploy.is_some() {
             self.observe_body(cx, download, matches!(downloaded, Poll::Ready(Ok(()))));
@@ -615,6 +635,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             }
         }
         if self.poll_client_gone(cx).is_ready() {
+            self.watch_abandoned_body(download);
             return Poll::Ready(Err(Reason::ClientLeft));
         }
         self.poll_response_timeout(cx, download).map(Err)
@@ -630,9 +651,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         let idle_at = download.last_progress.max(self.upload.last_progress) + timeout;
         let at = self.context.clamp_to_deadline(idle_at);
         ready!(self.downstream.timer().poll(cx, at));
-        // An endpoint that is still waiting for the request body is not at fault.
-        let is_upstream_idle = download.awaiting_upstream && !self.upload.is_blocked_on_client();
-        if is_upstream_idle && !is_stream {
+        if self.awaits_endpoint(download) && !is_stream {
             if at == idle_at {
                 self.context.metrics.report_failure(Failure::Timeout);
                 return Poll::Ready(Reason::UpstreamSilent);

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::context::RequestContext;
 use super::deploy;
+use super::repetition::{self, Cause};
 use super::select::UpstreamSelector;
 use crate::clock;
 use crate::net::deadline::Deadline;
@@ -38,8 +39,11 @@ impl Failover {
         }
         let timer = self.timer.get_or_insert_with(|| context.worker.deadlines.add());
         ready!(timer.poll(cx, give_up_at));
-        let has_budget = context.worker.retry_budget(context.route()).can_withdraw(Instant::now());
-        if has_budget && has_healthy_endpoint(context, selector.tried()) {
+        let is_allowed =
+            |endpoint| repetition::is_allowed(context, endpoint, Cause::Fault(Fault::EndpointDown));
+        if context.metrics.endpoint().is_some_and(is_allowed)
+            && has_healthy_endpoint(context, selector.tried())
+        {
             self.timer = None;
             return Poll::Ready(());
         }

@@ -51,6 +51,7 @@ fn translate(context: &RequestContext, request: &Request, location: &str) -> Opt
         && below(&internal, &public).is_none_or(str::is_empty)
         && url.path.match_indices('/').any(|(at, _)| below(&url.path[at..], &public).is_some());
     let is_correct = match source {
+        Source::Internal if context.local.table.routes.adds_prefix(context.route_index) => false,
         // The own paths of a service often have its name, as in `/users/1`.
         Source::Internal => {
             !public.is_empty() && repeats(url.path, &public) >= repeats(request.path(), &public).max(1)
@@ -67,7 +68,8 @@ fn translate(context: &RequestContext, request: &Request, location: &str) -> Opt
         Some(_) if url.scheme.is_empty() => Some(format!("//{host}{path}{}", url.suffix)),
         Some(_) => {
             // The endpoint's scheme belongs to its own address.
-            let is_reported = request.fields.first(Name::XForwardedProto).is_some_and(|it| it == b"https");
+            let is_reported = !context.is_internal
+                && request.fields.first(Name::XForwardedProto).is_some_and(|it| it == b"https");
             Some(format!(
                 "{}://{host}{path}{}",
                 if is_reported { "https" } else { context.scheme },

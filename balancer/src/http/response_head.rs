@@ -6,7 +6,7 @@ use http::StatusCode;
 
 use super::compression::{self, Coding};
 use super::context::RequestContext;
-use super::{cache_control, debug_headers, location};
+use super::{cache_control, cookie_path, debug_headers, location, prefix};
 use crate::message::FieldSink;
 use crate::picker::Strategy;
 use crate::pool::Protocol;
@@ -40,6 +40,9 @@ pub fn finish(
     if let Some(identity) = context.identity.as_ref().filter(|identity| !identity.cookies().is_empty()) {
         head.add_lines(identity.cookies());
         cache_control::make_private(head);
+    }
+    if context.is_internal && context.local.table.routes.adds_prefix(context.route_index) {
+        cookie_path::add_prefix(&prefix::matched(route, request), request.path(), head);
     }
     if context.coding != Coding::Unaffected {
         compression::edit(context.coding, response.status, head);

@@ -13,6 +13,7 @@ use super::context::RequestContext;
 use super::local_reply::LocalReply;
 use super::pause::{self, Verdict};
 use super::pick;
+use super::repetition::{self, Cause};
 use crate::net::deadline::Deadline;
 use crate::picker::{PickError, Strategy};
 use crate::pool::{Endpoint, InFlight, QueueTicket};
@@ -162,12 +163,17 @@ impl UpstreamSelector {
         if !fault.may_be_harmless() && fault != Fault::InvalidForHttp2 {
             context.metrics.count_failure(fault == Fault::Timeout);
         }
-        if let Some(selection) = self.try_retry(context, fault, body) {
+        if fault == Fault::Broke {
+            // A failed upgrade has not been reported.
+            context.metrics.hold_against_endpoint();
+        }
+        if let Some(selection) = self.try_retry(context, endpoint, fault, body) {
             debug!(upstream = %endpoint.id, detail, "retrying a request");
             return selection;
         }
         if fault.may_be_harmless() {
             context.metrics.count_failure(false);
+            context.metrics.hold_against_endpoint();
         }
         context.set_reason(fault.reason());
         let (status, summary) = match fault {
@@ -181,14 +187,16 @@ impl UpstreamSelector {
         ))
     }
 
-    /// Starts an attempt at `picked` after one at `endpoint` failed, without using a retry or the budget.
+    /// Starts an attempt at `picked` after one at `endpoint` failed. [`repetition`] must have allowed it.
     pub fn repeat(
         &mut self,
         context: &mut RequestContext,
         endpoint: &Endpoint,
+        cause: Cause,
         detail: &str,
         picked: Result<InFlight, PickError>,
     ) -> Selection {
+        repetition::begin(context, endpoint, cause);
         context.attempt_failed(endpoint, detail);
         self.tried.push(endpoint.key);
         debug!(upstream = %endpoint.id, detail, "repeating a request");
@@ -199,6 +207,7 @@ impl UpstreamSelector {
     fn try_retry(
         &mut self,
         context: &mut RequestContext,
+        endpoint: &Endpoint,
         fault: Fault,
         body: RequestBody,
     ) -> Option<Selection> {
@@ -212,12 +221,10 @@ impl UpstreamSelector {
                 picked => picked,
             }),
         };
-        let worker = &context.worker;
-        if !worker.retry_budget(context.route()).withdraw(Instant::now()) {
-            worker.metrics.retries_unaffordable.inc();
+        if !repetition::ask(context, endpoint, Cause::Fault(fault)) {
             return None;
         }
-        worker.metrics.retries.with_label_values(&[fault.reason().name()]).inc();
+        repetition::begin(context, endpoint, Cause::Fault(fault));
         // A retry at the same endpoint keeps its slot.
         let picked = other.or_else(|| context.metrics.end_attempt().map(Ok))?;
         Some(self.start(context, picked))

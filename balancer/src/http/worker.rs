@@ -18,6 +18,7 @@ use tracing::warn;
 use super::compression::encoder::Encoders;
 use super::date::DateCache;
 use super::endpoint_monitor::EndpointMonitor;
+use super::repetition::Suspensions;
 use crate::config::{DebugHeaders, Limits};
 use crate::free_list::FreeList;
 use crate::net::buffer::BufferPool;
@@ -59,6 +60,8 @@ pub struct Shared {
     pub pending_queue: Arc<PendingQueue>,
     /// Checks the passwords of basic authentication.
     pub passwords: Arc<PasswordChecker>,
+    /// The services whose repetitions fail.
+    pub suspensions: Arc<Suspensions>,
     /// Limits and timeouts of the data path.
     pub limits: Limits,
     /// Sends endpoint failures to the control plane.
@@ -153,6 +156,8 @@ pub struct Worker {
     /// All tasks that serve a client.
     pub tasks: TaskTracker,
     /// Indexed by the hash of the route's name, so that a budget survives a configuration reload.
+    /// The services whose repetitions fail.
+    pub suspensions: Arc<Suspensions>,
     retry_budgets: RefCell<HashMap<u64, RetryBudget, RandomState>>,
     /// When a client at its stream limit was last logged.
     stream_limit_logged: Cell<Option<Instant>>,
@@ -197,6 +202,7 @@ impl Worker {
             exchange_buffers: FreeList::default(),
             date: DateCache::default(),
             tasks: TaskTracker::new(),
+            suspensions: shared.suspensions.clone(),
             retry_budgets: RefCell::default(),
             stream_limit_logged: Cell::default(),
             is_draining: Cell::default(),
@@ -220,6 +226,7 @@ impl Worker {
     pub fn sweep(&self) {
         let table = &self.table.latest().table;
         self.upstreams.sweep(table);
+        self.suspensions.sweep(Instant::now());
         self.retry_budgets.borrow_mut().retain(|key, _| table.routes.has_name(*key));
     }
 

@@ -27,6 +27,7 @@ use crate::config::listeners::{Listener, is_ipv6_only};
 use crate::pool::InternalAddresses;
 
 mod handover;
+mod tcp_ports;
 #[cfg(test)]
 mod tests;
 
@@ -69,6 +70,10 @@ struct BoundListener {
 }
 
 impl BoundListener {
+    fn port_of(&self) -> Option<String> {
+        self.acceptor.load().settings().port_of().map(str::to_owned)
+    }
+
     fn url(&self) -> String {
         format!("{}://{}", self.acceptor.load().settings().scheme(), self.address)
     }
@@ -93,6 +98,7 @@ pub struct Listeners {
     inherited: Mutex<Option<Vec<ListenerSockets<OwnedFd>>>>,
     automatic: Arc<Automatic>,
     internal: InternalAddresses,
+    claims: tcp_ports::Claims,
 }
 
 impl Listeners {
@@ -105,10 +111,12 @@ impl Listeners {
             inherited: Mutex::default(),
             automatic: Arc::default(),
             internal: Arc::default(),
+            claims: tcp_ports::Claims::default(),
         }
     }
 
-    /// Replaces the set of listeners with `wanted`. On error, nothing changes.
+    /// Replaces the configured listeners with `wanted`. On error, nothing changes. The TCP ports of internal services stay
+    /// open, unless one of `wanted` needs their address.
     ///
     /// Fails if another process listens on an address, even with `SO_REUSEPORT`. Two balancers that shared a port by
     /// mistake would each receive half of the requests.
@@ -126,6 +134,10 @@ impl Listeners {
         let mut ours: Vec<SocketAddr> = before.iter().map(|bound_listener| bound_listener.address).collect();
         ours.extend(leaving.iter().filter_map(|bound_listener| Some(bound_listener.upgrade()?.address)));
         let (mut bound_listeners, mut acceptors, mut changed) = (Vec::new(), Vec::new(), Changed::default());
+        let stays = |it: &mut Arc<BoundListener>| {
+            it.port_of().is_some() && !wanted.iter().any(|listener| overlap(listener.address, it.address))
+        };
+        let tcp_ports: Vec<_> = before.extract_if(.., stays).collect();
         for listener in wanted {
             let ipv6_only = is_ipv6_only(listener.address, wanted);
             // A socket cannot start to accept IPv4 once it is bound, so it is replaced.
@@ -156,6 +168,12 @@ impl Listeners {
         acceptors.into_iter().for_each(|(bound_listener, acceptor)| bound_listener.acceptor.store(acceptor));
         changed.closed = before.iter().map(|bound_listener| bound_listener.url()).collect();
         leaving.extend(before.iter().map(Arc::downgrade));
+        bound_listeners.extend(tcp_ports);
+        self.publish(bound_listeners);
+        Ok(changed)
+    }
+
+    fn publish(&self, bound_listeners: Vec<Arc<BoundListener>>) {
         let ports = |scheme: &str| {
             let bound = bound_listeners.iter().filter(|it| it.acceptor.load().settings().scheme() == scheme);
             bound.map(|bound_listener| bound_listener.address.port()).collect()
@@ -164,7 +182,6 @@ impl Listeners {
         let internal = bound_listeners.iter().filter(|it| it.acceptor.load().settings().internal.is_some());
         self.internal.store(Arc::new(internal.map(|it| it.address).collect()));
         self.bound_listeners.send_replace(bound_listeners);
-        Ok(changed)
     }
 
     /// Returns the URLs of all listeners.

@@ -9,7 +9,12 @@ const SEARCH_MAX: usize = 64;
 
 pub fn pick<'a>(pool: &'a Pool, of: &PickRequest<'_>, filter: &Filter<'_>) -> Option<&'a Entry> {
     let (slots, scheduled, drawn) = (pool.slots(), pool.scheduled(of.turn)?, pool.drawn(of.draw as u32)?);
-    let request = Request { is_safe: of.is_safe, is_retry: !of.tried.is_empty(), now: clock_micros(of.now) };
+    let request = Request {
+        is_safe: of.is_safe,
+        is_retry: !of.tried.is_empty(),
+        lot: (of.draw >> 32) as u16,
+        now: clock_micros(of.now),
+    };
     if let [only] = slots {
         // The only endpoint of a zone can be compared only if another zone gets some requests.
         let compares = of.draw >> 63 == 1 && only.endpoint.vitals.is_suspect(request.is_safe, request.now);

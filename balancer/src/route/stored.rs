@@ -95,10 +95,9 @@ impl Subset {
 
     /// Returns the service, if these are all of its instances.
     pub fn whole_service(&self) -> Option<&Arc<str>> {
-        self.selector
-            .service
-            .as_ref()
-            .filter(|_| self.selector.version.is_none() && self.declaration.is_none())
+        self.selector.service.as_ref().filter(|_| {
+            self.selector.version.is_none() && self.selector.tag.is_none() && self.declaration.is_none()
+        })
     }
 }
 

@@ -22,7 +22,16 @@ pub enum OnRemoval {
     Drain,
     /// They are closed.
     Close,
+    /// They are closed if the route selects by a tag at that time.
+    #[serde(skip)]
+    CloseIfTagged,
 }
+
+/// Starts the name of the route of an internal service's TCP port. The service follows.
+const PORT_ROUTE: &str = "tcp-port:";
+
+/// Connection pools and subscribers keep idle connections to a database for a long time.
+const PORT_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Where connections go.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,6 +56,24 @@ pub struct TcpTarget {
     pub policy: Option<String>,
     /// How an instance is picked.
     pub strategy: Strategy,
+}
+
+impl TcpTarget {
+    /// Returns the target of the TCP port of an internal service. Only its route has the tag, which can change.
+    pub fn of_port(service: &str) -> TcpTarget {
+        TcpTarget {
+            route: format!("{PORT_ROUTE}{service}"),
+            names: Vec::new(),
+            service: service.to_owned(),
+            version: None,
+            tag: None,
+            on_removal: OnRemoval::CloseIfTagged,
+            idle_timeout: PORT_IDLE_TIMEOUT,
+            sends_proxy_protocol: false,
+            policy: None,
+            strategy: Strategy::LeastConnections,
+        }
+    }
 }
 
 /// How a listener forwards connections. Without either part, it serves HTTP.
@@ -148,6 +175,9 @@ impl Routes {
 
     /// Returns the index of the route of a [`TcpTarget`], by its name.
     pub fn tcp_route(&self, name: &str) -> Option<usize> {
+        if let Some(service) = name.strip_prefix(PORT_ROUTE) {
+            return self.internal.tcp_route(service);
+        }
         let position = self.tcp.targets.iter().position(|target| target.route == name)?;
         Some(self.no_route_index() + 1 + position)
     }
@@ -191,5 +221,6 @@ impl Routes {
     /// Whether `service` gets TCP connections.
     pub fn is_tcp_service(&self, service: &str) -> bool {
         self.tcp.targets.iter().any(|target| target.service == service)
+            || self.internal.tcp_route(service).is_some()
     }
 }

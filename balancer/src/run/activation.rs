@@ -61,6 +61,7 @@ pub fn take(config: &Config) -> Result<Passed, ActivationError> {
         } else {
             let fds = vec![fd];
             passed.listeners.push(ListenerSockets {
+                port_of: None,
                 configured,
                 address,
                 ipv6_only: false,

@@ -6,6 +6,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use crate::config::Error;
+use crate::control::tcp_ports::OpenPorts;
 use crate::net::listeners::Listeners;
 use crate::reload::{ApplyListeners, Reloader};
 
@@ -64,5 +65,18 @@ pub fn updater(
         changed.opened.iter().for_each(|url| info!(%url, "listener opened"));
         changed.closed.iter().for_each(|url| info!(%url, "listener closed"));
         Ok(())
+    })
+}
+
+/// Returns the callback that opens and closes the TCP ports of internal services. It waits for the same reasons as a reload.
+pub fn port_opener(
+    listeners: Arc<Listeners>,
+    gate: Arc<ReloadGate>,
+    stop_accepting: CancellationToken,
+) -> OpenPorts {
+    Box::new(move |cluster_id, ports| {
+        let gate = gate.state();
+        (*gate == GateState::Open && !stop_accepting.is_cancelled())
+            .then(|| listeners.set_tcp_ports(cluster_id, ports))
     })
 }

@@ -28,6 +28,7 @@ use crate::config::{Config, Limits, Loaded};
 use crate::control::probe::Prober;
 use crate::control::resolver::{Resolver, ResolverSettings};
 use crate::control::store::Store;
+use crate::control::tcp_ports::OpenPorts;
 use crate::control::{Control, DiscoveryStatus, Parts, traffic};
 use crate::http::Shared;
 use crate::net::listeners::ListenerSockets;
@@ -82,6 +83,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         address: admin_address,
         ipv6_only: false,
         is_activated: false,
+        port_of: None,
         fds: vec![admin_listener.as_fd().try_clone_to_owned()?],
     };
     let (pid_file, reloads) = (config.pid_file.clone().map(PidFile), Arc::<ReloadGate>::default());
@@ -106,7 +108,8 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks);
     let upstream_tls = UpstreamTls::load(&config.upstream_tls).context("upstreamTls")?;
     let tls_clients = upstream_tls.clients().chain(registry_tls(config)?).collect();
-    let (control, reporter) = build_control(config, routes, upstream_tls, &common, &tasks)?;
+    let open_ports = listeners::port_opener(listeners.clone(), reloads.clone(), stop.accepting.clone());
+    let (control, reporter) = build_control(config, routes, upstream_tls, open_ports, &common, &tasks)?;
     let acme = Acme::new(acme::Parts {
         config,
         participant: control.participant(),
@@ -214,6 +217,7 @@ fn build_control(
     config: &Config,
     routes: watch::Receiver<Arc<Routes>>,
     tls: UpstreamTls,
+    open_ports: OpenPorts,
     common: &Common,
     tasks: &Tasks,
 ) -> anyhow::Result<(Control, Reporter)> {
@@ -242,6 +246,7 @@ fn build_control(
         table: common.table.clone(),
         routes,
         pending_queue: common.pending_queue.clone(),
+        open_ports,
         metrics: common.metrics.clone(),
     });
     if let Some(dir) = &config.state_dir {
@@ -305,6 +310,7 @@ fn worker_state(
         open: admin.open.clone(),
         table: common.table.clone(),
         pending_queue: common.pending_queue.clone(),
+        suspensions: Arc::default(),
         passwords: Arc::new(PasswordChecker::new(config.workers)),
         limits,
         reporter,

@@ -117,7 +117,8 @@ pub struct Metrics {
     pub versions: Versions,
     /// Retries, by the reason that the previous attempt failed.
     pub retries: IntCounterVec,
-    /// Requests that were not retried because the retry budget was exhausted.
+    /// Requests that were not retried because the retry budget was exhausted, or retries were
+    /// suspended.
     pub retries_unaffordable: IntCounter,
     /// Requests that were repeated on the old version of a deploy.
     pub repeats: IntCounter,
@@ -210,7 +211,7 @@ impl Metrics {
             retries_unaffordable: counter(
                 r,
                 "balancer_retries_unaffordable_total",
-                "Requests not retried because the retry budget was exhausted",
+                "Requests not retried because the retry budget was exhausted, or retries were suspended",
             ),
             repeats: counter(
                 r,

@@ -171,7 +171,7 @@ impl RequestMetrics {
         Some(event(attempt.adaptive.as_ref()?, &attempt.in_flight.endpoint().vitals, clock_micros(now())))
     }
 
-    /// Tells the strategy `adaptive` that data or the end of the response has followed its head.
+    /// Tells the strategy `adaptive` that enough of the response has followed its head.
     pub fn confirm_response(&self) {
         if let Some(Attempt { adaptive: Some(observation), in_flight, .. }) = &self.attempt {
             observation.confirm(&in_flight.endpoint().vitals);
@@ -192,6 +192,19 @@ impl RequestMetrics {
     /// Tells the strategy `adaptive` that the current attempt has no response yet. Returns the time until the next call.
     pub fn keep_waiting(&self, now: Instant) -> Option<Duration> {
         self.update_vitals(|| now, adaptive::Observation::keep_waiting).map(Duration::from_micros)
+    }
+
+    /// Tells the strategy `adaptive` that the response has turned out to be a refusal with `status`, or with 0, to stall.
+    pub fn record_flaw(&self, status: u16) {
+        self.update_vitals(clock::refresh, |observation, vitals, now| {
+            observation.record_flaw(vitals, status, now)
+        });
+    }
+
+    /// Whether the endpoint may be working on the current attempt, although it answers nothing.
+    pub fn may_be_running(&self) -> bool {
+        self.update_vitals(clock::now, |observation, vitals, _| observation.may_be_running(vitals))
+            .unwrap_or(true)
     }
 
     /// Records that the current attempt is given up, because its endpoint hangs.
@@ -316,12 +329,11 @@ impl RequestMetrics {
             status => status,
         };
         self.update_vitals(clock::now, |observation, vitals, now| {
-            let call = (status == StatusCode::OK && grpc::is_call(&response.fields))
-                .then(|| response.fields.get_all(b"grpc-status").next());
-            match call {
+            let is_call = status == StatusCode::OK && grpc::is_call(&response.fields);
+            match is_call.then(|| response.fields.get_all(b"grpc-status").next()).flatten() {
                 _ if is_error => observation.respond(vitals, 500, now),
-                Some(None) => observation.open_call(vitals, now),
-                Some(Some(code)) if code != b"0" => observation.respond(vitals, 400, now),
+                Some(code) if code != b"0" => observation.respond(vitals, 400, now),
+                _ if status == StatusCode::OK => observation.open_body(vitals, now),
                 _ => observation.respond(vitals, status.as_u16(), now),
             }
         });

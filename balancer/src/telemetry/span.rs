@@ -173,6 +173,9 @@ fn version_attribute(endpoint: &Endpoint) -> Option<(&'static str, Value)> {
 fn add_status(end: &RequestEnd<'_>, attributes: &mut Vec<(&'static str, Value)>) {
     attributes.push(("http.response.status_code", Value::Number(i64::from(end.status))));
     if let Some(code) = end.grpc_status {
+        attributes.push(("rpc.system.name", Value::Text("grpc".to_owned())));
+        attributes.push(("rpc.response.status_code", Value::Text(code.name().to_owned())));
+        // OpenTelemetry has deprecated these two, but users' queries may name them.
         attributes.push(("rpc.system", Value::Text("grpc".to_owned())));
         attributes.push(("rpc.grpc.status_code", Value::Number(i64::from(code.number()))));
     }

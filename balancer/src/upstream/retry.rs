@@ -9,7 +9,7 @@
 //! A retry goes to an endpoint that has not been tried, with one exception. A closed pooled connection does not
 //! indicate an endpoint failure, so the same endpoint may be tried again on a new connection.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use failpoints::Bug;
 use http::Method;
@@ -155,8 +155,6 @@ const SHARE: f64 = 0.2;
 const PER_SECOND: f64 = 10.0;
 /// Maximum balance: enough to retry all requests that a busy worker has in flight at an endpoint that crashes.
 const SAVED_MAX: f64 = 500.0;
-/// See [`RetryBudget::has_spare`].
-const RESERVE: f64 = 50.0;
 
 impl RetryBudget {
     /// Creates a budget with an initial balance, in case an endpoint is down when the first requests arrive.
@@ -169,28 +167,19 @@ impl RetryBudget {
         self.tokens = (self.tokens + SHARE).min(SAVED_MAX);
     }
 
-    /// Whether [`RetryBudget::withdraw`] would succeed.
-    pub fn can_withdraw(&self, now: Instant) -> bool {
-        self.clone().withdraw(now)
+    /// Whether one retry would leave at least `reserve` tokens.
+    pub fn can_withdraw(&self, reserve: f64, now: Instant) -> bool {
+        self.balance(now) >= reserve + 1.0
     }
 
-    /// Whether a request that an endpoint has received may be repeated. This leaves a reserve for failed connections,
-    /// which a URL that always fails would otherwise use up.
-    pub fn has_spare(&self, now: Instant) -> bool {
-        let mut after = self.clone();
-        after.withdraw(now) && after.tokens >= RESERVE
-    }
-
-    /// Withdraws the token for one retry. Returns false if the budget is exhausted.
-    pub fn withdraw(&mut self, now: Instant) -> bool {
-        let elapsed = now.saturating_duration_since(self.at).min(Duration::from_secs(60));
+    /// Withdraws the token for one retry.
+    pub fn withdraw(&mut self, now: Instant) {
+        self.tokens = (self.balance(now) - 1.0).max(0.0);
         self.at = now;
-        self.tokens = (self.tokens + elapsed.as_secs_f64() * PER_SECOND).min(SAVED_MAX);
-        let affords = self.tokens >= 1.0;
-        if affords {
-            self.tokens -= 1.0;
-        }
-        affords
+    }
+
+    fn balance(&self, now: Instant) -> f64 {
+        (self.tokens + now.saturating_duration_since(self.at).as_secs_f64() * PER_SECOND).min(SAVED_MAX)
     }
 }
 

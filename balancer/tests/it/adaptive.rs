@@ -110,18 +110,18 @@ async fn posts_and_routes_that_opt_out_are_not_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn outage_of_all_repeats_once_and_ejects_nothing() {
+async fn outage_of_all_suspends_repeating_and_ejects_nothing() {
     for (answer, status) in [(ERROR, 500), ("not HTTP\r\n\r\n", 502)] {
         let system = System::start("", 0, &[("", answer); 3]).await;
         for _ in 0..30 {
             assert_eq!(system.get().await, status);
         }
-        assert_eq!((system.bad_requests(), system.lb.metric("balancer_ejections_total").await), (60, 0.0));
+        assert_eq!((system.bad_requests(), system.lb.metric("balancer_ejections_total").await), (33, 0.0));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gets_leave_an_instance_that_hangs() {
+async fn gets_leave_an_instance_that_hangs_except_the_one_that_may_block_it() {
     let (system, mut calls) = (System::start("", 1, &[("", "")]).await, JoinSet::new());
     eventually("a request is repeated", async || {
         calls.spawn(client::get(system.lb.http, "/"));
@@ -129,7 +129,56 @@ async fn gets_leave_an_instance_that_hangs() {
         system.lb.metric("balancer_retries_total{reason=\"hung\"}").await > 0.0
     })
     .await;
-    assert!(calls.join_all().await.into_iter().all(|response| response.unwrap().status == 200));
+    while calls.len() > 1 {
+        assert_eq!(calls.join_next().await.unwrap().unwrap().unwrap().status, 200);
+    }
+    assert_eq!(
+        system.lb.metric("balancer_retries_total{reason=\"hung\"}").await,
+        system.bad_requests() as f64 - 1.0
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn response_with_retry_after_is_not_repeated() {
+    let system =
+        System::start("", 1, &[("", "HTTP/1.1 503 No\r\nretry-after: 9\r\ncontent-length: 0\r\n\r\n")]).await;
+    let status = eventually("a request is shed", async || {
+        Some(system.get().await).filter(|_| system.bad_requests() > 0)
+    });
+    assert_eq!(status.await, 503);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusal_of_a_repetition_does_not_hide_the_first_error() {
+    let first = "HTTP/1.1 500 No\r\nx-cause: disk\r\ncontent-length: 4\r\n\r\nfull";
+    let system =
+        System::start("", 0, &[("", first), ("", "HTTP/1.1 410 Gone\r\ncontent-length: 0\r\n\r\n")]).await;
+    let response = eventually("a request is repeated", async || {
+        let (before, response) = (system.bad_requests(), client::get(system.lb.http, "/").await.unwrap());
+        (system.bad_requests() == before + 2).then_some(response)
+    })
+    .await;
+    assert_eq!(
+        (response.status, response.header("x-cause"), &response.body[..]),
+        (500, "disk".to_owned(), &b"full"[..])
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instance_that_refuses_or_stalls_alone_is_avoided_with_a_reason() {
+    let check = async |answer, reason| {
+        let (system, mut calls) = (System::start("", 1, &[("", answer)]).await, JoinSet::new());
+        eventually(reason, async || {
+            calls.spawn(client::get(system.lb.http, "/"));
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            system.lb.endpoint("s0", "why").await.to_string().contains(reason)
+        })
+        .await;
+    };
+    tokio::join!(
+        check("HTTP/1.1 401 No\r\ncontent-length: 0\r\n\r\n", "were refused, the last with 401"),
+        check("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf", "got a response whose body stalled"),
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -97,6 +97,31 @@ async fn redirect_leads_back_to_the_service() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn call_has_the_settings_of_its_service_and_the_headers_of_its_caller() {
+    let ((registry, _backends), internal) = (services().await, free_address());
+    let settings = json!({"service": "pay", "internal": true, "addPrefix": true, "responseTimeoutMs": 300});
+    registry.deploys().set_deploy(settings);
+    let registry = registry.over("grpc");
+    let _lb = start(&registry, internal, "trustedProxies: []").await;
+    let send = async |path: &str, headers: &[(&str, &str)]| {
+        Client::new(false).send(request("GET", &format!("http://{internal}{path}"), headers, "")).await
+    };
+    eventually("the timeout applies", async || send("/pay/slow?ms=2000", &[]).await.status == 504).await;
+    let headers =
+        [("x-status", "303"), ("x-reply-location", "/pay/17"), ("x-reply-set-cookie", "id=1; Path=/")];
+    let reply = send("/pay/reply", &headers).await;
+    assert_eq!([reply.header("location"), reply.header("set-cookie")], ["/pay/pay/17", "id=1; Path=/pay"]);
+    let headers = [
+        ("x-forwarded-for", "203.0.113.7"),
+        ("x-forwarded-proto", "https"),
+        ("x-forwarded-host", "shop.test"),
+        ("x-forwarded-user", "ops"),
+    ];
+    let seen = send("/pay/a", &headers).await.json()["headers"].take();
+    headers.iter().for_each(|(name, value)| assert_eq!(seen[name], *value, "{seen}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn route_that_names_the_service_is_public_and_keeps_its_policy_outside() {
     let ((registry, _backends), internal) = (services().await, free_address());
     let routes = "policies: { office: { allow: [192.0.2.0/24] } }\nroutes:\n\

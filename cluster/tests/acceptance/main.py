@@ -45,7 +45,14 @@ SEQUENCES = (
     (containers.run_image,),
 )
 # These need the machines to themselves.
-LAST = (footprint.heavy_output, calls.django_calls_express, recovery.no_problem_remains, backups.full_disk, backups.rebuild)
+LAST = (
+    footprint.heavy_output,
+    calls.django_calls_express,
+    calls.express_calls_redis,
+    recovery.no_problem_remains,
+    backups.full_disk,
+    backups.rebuild,
+)
 # These have hosts of their own, and run only if they are named in full.
 SLOW = (backups.large_catalog,)
 JOURNAL_LINES = 40

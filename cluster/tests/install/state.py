@@ -55,8 +55,13 @@ def block(language: str, text: str) -> str:
     return textwrap.dedent(found).replace("'redis:", "'localhost/redis:").strip()
 
 
+def install_command(service: str, port: int) -> str:
+    return block("sh", "registryctl install cache").replace("cache", service).replace("--tcp-port 6379", f"--tcp-port {port}")
+
+
 def listen(host: Host, service: str, port: int) -> None:
-    entry = block("yaml", "tcp:").split("# Keep")[1].split("\n", 1)[1].replace("cache", service).replace("6379", str(port))
+    """Adds a TCP listener to the balancer's file, because 0.1.3 has no --tcp-port."""
+    entry = f"  - {{ address: '127.0.0.1:{port}', tcp: {{ service: {service} }} }}"
     config = host.root / "etc/flux/balancer.yaml"
     config.write_text(config.read_text().replace("\ntrustedProxies:", f"\n{entry}\ntrustedProxies:"))
     host.run("systemctl reload flux-balancer")
@@ -96,10 +101,9 @@ def replacements(service: str) -> list[str]:
 
 
 def volumes(host: Host) -> None:
-    install = block("sh", "registryctl install cache")
+    install = install_command("cache", 6379)
     output = host.run(f"{install} 2>&1")
     assert "keeps its data in the volumes flux.cache.1.data; that implies --stop-first" in output, output
-    listen(host, "cache", 6379)
     # Another service that reads the volume must not block its owner.
     reader = "--port none --ready-after 1s --image localhost/redis:7.2 -- --volume flux.cache.1.data:/backup:ro --tmpfs /data"
     host.run(f"registryctl install reader {reader}")
@@ -116,10 +120,9 @@ def volumes(host: Host) -> None:
     host.run(install)
     assert keeps_writes(host, 6379)[0] > last
 
-    named = f"{install.replace('cache', 'named')} -- --volume mine:/data"
+    named = f"{install_command('named', 6380)} -- --volume mine:/data"
     assert "give --overlap" in failure(host, named.replace(" -- ", " --copies 2 -- "))
     assert "added --stop-first" in host.run(f"{named} 2>&1")
-    listen(host, "named", 6380)
     keeps_writes(host, 6380, *replacements("named"))
     host.run("registryctl uninstall named --delete-volumes")
     assert host.run("docker volume ls --quiet").split() == ["flux.cache.1.data", "mine"]
@@ -160,7 +163,7 @@ def late_address(host: Host) -> None:
 
 
 def upgrade(host: Host, packages: str) -> None:
-    install = block("sh", "registryctl install cache")
+    install = install_command("cache", 6379).replace("--tcp-port 6379", "--health-check tcp")
     host.run(f"{install} -- --rm")
     host.run(f"{install.replace('cache', 'named')} -- --volume mine:/data")
     address(host, "add", "10.0.0.77")

@@ -8,6 +8,7 @@ mod logs;
 mod rotation;
 mod run;
 mod sdk;
+mod tcp_ports;
 mod traffic;
 
 use std::{collections::BTreeSet, process::Stdio, time::Duration};

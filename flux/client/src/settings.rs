@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flux_records::calls::{CallSettings, CallsChange};
 use proto::registry::v1 as wire;
 use serde::Serialize;
 use tokio::sync::watch;
@@ -52,6 +53,9 @@ pub struct ServiceSettings {
     pub internal: bool,
     /// The most requests that one balancer has in flight at one instance. 0 leaves that to the balancer.
     pub max_requests: u32,
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "CallSettings::is_default")]
+    pub calls: CallSettings,
 }
 
 /// The settings of services at one settings revision.
@@ -82,6 +86,8 @@ pub struct SettingsChange {
     pub internal: Option<bool>,
     #[doc(hidden)]
     pub max_requests: Option<u32>,
+    #[doc(hidden)]
+    pub calls: CallsChange,
 }
 
 impl SettingsChange {
@@ -130,6 +136,13 @@ impl Settings {
                 standby_version: Some(entry.standby_version).filter(|version| !version.is_empty()),
                 internal: entry.internal,
                 max_requests: entry.max_requests,
+                calls: CallSettings {
+                    response_timeout_ms: entry.response_timeout_ms,
+                    retry: entry.retry.parse().unwrap_or_default(),
+                    add_prefix: entry.add_prefix,
+                    tcp_port: u16::try_from(entry.tcp_port).unwrap_or_default(),
+                    tcp_tag: entry.tcp_tag,
+                },
             };
             (entry.service, settings)
         };

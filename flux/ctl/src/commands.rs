@@ -18,6 +18,7 @@ pub(crate) mod read;
 pub(crate) mod routes;
 pub(crate) mod service;
 pub(crate) mod snapshot;
+pub(crate) mod tcp_ports;
 pub(crate) mod tls;
 pub(crate) mod tokens;
 pub(crate) mod traffic;

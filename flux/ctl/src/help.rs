@@ -108,7 +108,7 @@ const GLOBAL_FLAGS_SUMMARY: &str = "  --endpoints URLS       The registry's node
 /// Each heading in the help of `run` and `install`, with its flags. Some flags belong to `install` alone.
 const FLAG_GROUPS: [(&str, &[&str]); 8] = [
     ("Program", &["port", "copies", "directory", "env", "env-file", "unset-env", "restart", "no-capture"]),
-    ("Routes and calls", &["route", "strip-prefix", "policy", "internal", "uses"]),
+    ("Routes and calls", &["route", "strip-prefix", "policy", "internal", "tcp-port", "tcp-tag", "uses"]),
     (
         "Versions and deploys",
         &[

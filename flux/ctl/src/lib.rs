@@ -9,6 +9,7 @@
 // `commands` call the registry, `supervisor` runs a program as an instance, and `install` sets up hosts and their
 // services. The other modules hold the flags and the output that those share.
 
+mod call_flags;
 mod commands;
 mod console;
 mod contexts;

@@ -196,7 +196,7 @@ pub(crate) async fn preview(
     warn_about_flags(session, flags);
     flags.version_warning().iter().for_each(|text| session.log(&format!("warning: {text}")));
     variables.warnings(flags).for_each(|text| session.log(&text));
-    Box::pin(calls::warn_unless_internal(session, &flags.uses, None)).await;
+    Box::pin(calls::preview(session, &flags.uses)).await;
     if flags.image.is_some() {
         container::preview(session, flags, variables, endpoints).await
     } else {

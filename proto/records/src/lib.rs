@@ -1,6 +1,7 @@
 //! The registry's replicated tables, and the rows and messages that several programs share. The catalog depends on this
 //! package, so it does no I/O and uses no wire type.
 
+pub mod calls;
 pub mod certificates;
 mod deploys;
 mod expired;

@@ -50,6 +50,9 @@ impl Table {
     /// The table under which a balancer reports the notices of [`history`](crate::history). No barrier waits for it.
     pub const HISTORY_NOTES: Table = Table::Claims;
 
+    /// The table under which a balancer reports the [TCP ports](crate::calls::PORT_NOTICE_PREFIX) that it cannot open.
+    pub const PORT_NOTES: Table = Table::Claims;
+
     /// All tables, in the order of the variants.
     pub const ALL: [Table; 7] = [
         Table::Routes,

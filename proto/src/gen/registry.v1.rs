@@ -7127,7 +7127,8 @@ pub struct AddServiceTokenRequest {
     /// The SHA-256 hash of the token's secret, as 64 hexadecimal digits.
     #[prost(string, tag = "3")]
     pub token_sha256: ::prost::alloc::string::String,
-    /// Further grants for services that the host may install: `read`, or `balance` for one service.
+    /// Further grants for services that the host may install: `read`, or `balance` for one service. A host with limits
+    /// can add `tcp-port:PORT` only if the service has that port.
     #[prost(string, repeated, tag = "4")]
     pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -11698,6 +11699,22 @@ pub struct SettingsEntry {
     /// The most requests that one balancer has in flight at one instance. 0 leaves that to the balancer.
     #[prost(uint32, tag = "9")]
     pub max_requests: u32,
+    /// How long an internal call waits for its response head. 0 leaves that to the balancer.
+    #[prost(uint32, tag = "10")]
+    pub response_timeout_ms: u32,
+    /// The failures after which an internal call is retried: `none`, or some of `connect`, `stale`, `broke` and `sick` with
+    /// commas between them. Empty means all.
+    #[prost(string, tag = "11")]
+    pub retry: ::prost::alloc::string::String,
+    /// Whether redirects and cookie paths always get the path prefix of an internal call.
+    #[prost(bool, optional, tag = "12")]
+    pub add_prefix: ::core::option::Option<bool>,
+    /// The port at which the internal addresses of every balancer forward TCP connections to the service, or 0.
+    #[prost(uint32, tag = "13")]
+    pub tcp_port: u32,
+    /// If it is not empty, only instances with this tag get those connections.
+    #[prost(string, tag = "14")]
+    pub tcp_tag: ::prost::alloc::string::String,
 }
 /// What a balancer needs to know about a running deploy. It changes together with the shares.
 #[non_exhaustive]
@@ -11778,6 +11795,22 @@ pub struct UpdateSettingsRequest {
     /// At most 1,000,000. 0 turns it off.
     #[prost(uint32, optional, tag = "11")]
     pub max_requests: ::core::option::Option<u32>,
+    /// At most one day. 0 turns it off. Needs feature level 8, like the fields below.
+    #[prost(uint32, optional, tag = "12")]
+    pub response_timeout_ms: ::core::option::Option<u32>,
+    /// As in `SettingsEntry`, or `all`.
+    #[prost(string, optional, tag = "13")]
+    pub retry: ::core::option::Option<::prost::alloc::string::String>,
+    /// The grant `register` allows this change. Turning `internal` off resets this field and those below.
+    #[prost(bool, optional, tag = "14")]
+    pub add_prefix: ::core::option::Option<bool>,
+    /// From 1024 up, and neither a port of flux nor that of another service. The service must be internal. 0 closes the port
+    /// and removes the tag. The grants `register` and `tcp-port:PORT` together allow this change.
+    #[prost(uint32, optional, tag = "15")]
+    pub tcp_port: ::core::option::Option<u32>,
+    /// An empty tag selects all instances.
+    #[prost(string, optional, tag = "16")]
+    pub tcp_tag: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -35058,6 +35058,21 @@ impl serde::Serialize for SettingsEntry {
         if self.max_requests != 0 {
             len += 1;
         }
+        if self.response_timeout_ms != 0 {
+            len += 1;
+        }
+        if !self.retry.is_empty() {
+            len += 1;
+        }
+        if self.add_prefix.is_some() {
+            len += 1;
+        }
+        if self.tcp_port != 0 {
+            len += 1;
+        }
+        if !self.tcp_tag.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.SettingsEntry", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -35086,6 +35101,21 @@ impl serde::Serialize for SettingsEntry {
         if self.max_requests != 0 {
             struct_ser.serialize_field("maxRequests", &self.max_requests)?;
         }
+        if self.response_timeout_ms != 0 {
+            struct_ser.serialize_field("responseTimeoutMs", &self.response_timeout_ms)?;
+        }
+        if !self.retry.is_empty() {
+            struct_ser.serialize_field("retry", &self.retry)?;
+        }
+        if let Some(v) = self.add_prefix.as_ref() {
+            struct_ser.serialize_field("addPrefix", v)?;
+        }
+        if self.tcp_port != 0 {
+            struct_ser.serialize_field("tcpPort", &self.tcp_port)?;
+        }
+        if !self.tcp_tag.is_empty() {
+            struct_ser.serialize_field("tcpTag", &self.tcp_tag)?;
+        }
         struct_ser.end()
     }
 }
@@ -35110,6 +35140,15 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
             "internal",
             "max_requests",
             "maxRequests",
+            "response_timeout_ms",
+            "responseTimeoutMs",
+            "retry",
+            "add_prefix",
+            "addPrefix",
+            "tcp_port",
+            "tcpPort",
+            "tcp_tag",
+            "tcpTag",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -35123,6 +35162,11 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
             StandbyVersion,
             Internal,
             MaxRequests,
+            ResponseTimeoutMs,
+            Retry,
+            AddPrefix,
+            TcpPort,
+            TcpTag,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -35154,6 +35198,11 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                             "standbyVersion" | "standby_version" => Ok(GeneratedField::StandbyVersion),
                             "internal" => Ok(GeneratedField::Internal),
                             "maxRequests" | "max_requests" => Ok(GeneratedField::MaxRequests),
+                            "responseTimeoutMs" | "response_timeout_ms" => Ok(GeneratedField::ResponseTimeoutMs),
+                            "retry" => Ok(GeneratedField::Retry),
+                            "addPrefix" | "add_prefix" => Ok(GeneratedField::AddPrefix),
+                            "tcpPort" | "tcp_port" => Ok(GeneratedField::TcpPort),
+                            "tcpTag" | "tcp_tag" => Ok(GeneratedField::TcpTag),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -35182,6 +35231,11 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                 let mut standby_version__ = None;
                 let mut internal__ = None;
                 let mut max_requests__ = None;
+                let mut response_timeout_ms__ = None;
+                let mut retry__ = None;
+                let mut add_prefix__ = None;
+                let mut tcp_port__ = None;
+                let mut tcp_tag__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -35247,6 +35301,40 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::ResponseTimeoutMs => {
+                            if response_timeout_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("responseTimeoutMs"));
+                            }
+                            response_timeout_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Retry => {
+                            if retry__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("retry"));
+                            }
+                            retry__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::AddPrefix => {
+                            if add_prefix__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("addPrefix"));
+                            }
+                            add_prefix__ = map_.next_value()?;
+                        }
+                        GeneratedField::TcpPort => {
+                            if tcp_port__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tcpPort"));
+                            }
+                            tcp_port__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::TcpTag => {
+                            if tcp_tag__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tcpTag"));
+                            }
+                            tcp_tag__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -35262,6 +35350,11 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                     standby_version: standby_version__.unwrap_or_default(),
                     internal: internal__.unwrap_or_default(),
                     max_requests: max_requests__.unwrap_or_default(),
+                    response_timeout_ms: response_timeout_ms__.unwrap_or_default(),
+                    retry: retry__.unwrap_or_default(),
+                    add_prefix: add_prefix__,
+                    tcp_port: tcp_port__.unwrap_or_default(),
+                    tcp_tag: tcp_tag__.unwrap_or_default(),
                 })
             }
         }
@@ -39302,6 +39395,21 @@ impl serde::Serialize for UpdateSettingsRequest {
         if self.max_requests.is_some() {
             len += 1;
         }
+        if self.response_timeout_ms.is_some() {
+            len += 1;
+        }
+        if self.retry.is_some() {
+            len += 1;
+        }
+        if self.add_prefix.is_some() {
+            len += 1;
+        }
+        if self.tcp_port.is_some() {
+            len += 1;
+        }
+        if self.tcp_tag.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.UpdateSettingsRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -39336,6 +39444,21 @@ impl serde::Serialize for UpdateSettingsRequest {
         if let Some(v) = self.max_requests.as_ref() {
             struct_ser.serialize_field("maxRequests", v)?;
         }
+        if let Some(v) = self.response_timeout_ms.as_ref() {
+            struct_ser.serialize_field("responseTimeoutMs", v)?;
+        }
+        if let Some(v) = self.retry.as_ref() {
+            struct_ser.serialize_field("retry", v)?;
+        }
+        if let Some(v) = self.add_prefix.as_ref() {
+            struct_ser.serialize_field("addPrefix", v)?;
+        }
+        if let Some(v) = self.tcp_port.as_ref() {
+            struct_ser.serialize_field("tcpPort", v)?;
+        }
+        if let Some(v) = self.tcp_tag.as_ref() {
+            struct_ser.serialize_field("tcpTag", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -39363,6 +39486,15 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
             "internal",
             "max_requests",
             "maxRequests",
+            "response_timeout_ms",
+            "responseTimeoutMs",
+            "retry",
+            "add_prefix",
+            "addPrefix",
+            "tcp_port",
+            "tcpPort",
+            "tcp_tag",
+            "tcpTag",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -39378,6 +39510,11 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
             ClearPreviousTraffic,
             Internal,
             MaxRequests,
+            ResponseTimeoutMs,
+            Retry,
+            AddPrefix,
+            TcpPort,
+            TcpTag,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -39411,6 +39548,11 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                             "clearPreviousTraffic" | "clear_previous_traffic" => Ok(GeneratedField::ClearPreviousTraffic),
                             "internal" => Ok(GeneratedField::Internal),
                             "maxRequests" | "max_requests" => Ok(GeneratedField::MaxRequests),
+                            "responseTimeoutMs" | "response_timeout_ms" => Ok(GeneratedField::ResponseTimeoutMs),
+                            "retry" => Ok(GeneratedField::Retry),
+                            "addPrefix" | "add_prefix" => Ok(GeneratedField::AddPrefix),
+                            "tcpPort" | "tcp_port" => Ok(GeneratedField::TcpPort),
+                            "tcpTag" | "tcp_tag" => Ok(GeneratedField::TcpTag),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -39441,6 +39583,11 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                 let mut clear_previous_traffic__ = None;
                 let mut internal__ = None;
                 let mut max_requests__ = None;
+                let mut response_timeout_ms__ = None;
+                let mut retry__ = None;
+                let mut add_prefix__ = None;
+                let mut tcp_port__ = None;
+                let mut tcp_tag__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -39518,6 +39665,40 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                                 map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
                             ;
                         }
+                        GeneratedField::ResponseTimeoutMs => {
+                            if response_timeout_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("responseTimeoutMs"));
+                            }
+                            response_timeout_ms__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
+                        GeneratedField::Retry => {
+                            if retry__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("retry"));
+                            }
+                            retry__ = map_.next_value()?;
+                        }
+                        GeneratedField::AddPrefix => {
+                            if add_prefix__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("addPrefix"));
+                            }
+                            add_prefix__ = map_.next_value()?;
+                        }
+                        GeneratedField::TcpPort => {
+                            if tcp_port__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tcpPort"));
+                            }
+                            tcp_port__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
+                        GeneratedField::TcpTag => {
+                            if tcp_tag__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tcpTag"));
+                            }
+                            tcp_tag__ = map_.next_value()?;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -39535,6 +39716,11 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                     clear_previous_traffic: clear_previous_traffic__.unwrap_or_default(),
                     internal: internal__,
                     max_requests: max_requests__,
+                    response_timeout_ms: response_timeout_ms__,
+                    retry: retry__,
+                    add_prefix: add_prefix__,
+                    tcp_port: tcp_port__,
+                    tcp_tag: tcp_tag__,
                 })
             }
         }

@@ -12,6 +12,7 @@ mod tables;
 
 use std::{borrow::Cow, sync::Arc};
 
+use flux_records::calls::{CallSettings, CallsChange};
 use registry_envelope::{self as envelope, Kind};
 use serde::{Deserialize, Serialize};
 
@@ -64,7 +65,8 @@ pub const LEVEL_6: u32 = 6;
 /// The feature level that adds the [`keys`](super::keys) and the grants for them.
 pub const LEVEL_7: u32 = 7;
 
-/// The feature level of history ids, the rollback alarm and the remaining times of sessions and lock delays.
+/// The feature level of history ids, the rollback alarm, the remaining times of sessions and lock delays, the settings of
+/// internal calls and the grant `tcp-port`.
 pub const LEVEL_8: u32 = 8;
 
 /// Encodes a proposal for replication.
@@ -73,6 +75,8 @@ pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let version = match proposal.command {
         Command::Keys(ref command) if matches!(**command, KeyCommand::SetRemaining { .. }) => 9,
         Command::Lineage(_) => 9,
+        Command::SetSettings { ref change, .. } if !change.calls.is_empty() => 9,
+        Command::CreateToken { ref token, .. } if token.grants.needs_level_8() => 9,
         Command::Keys(_) => 8,
         Command::CreateToken { ref token, .. } if token.grants.needs_level_7() => 8,
         _ if foreign.and_then(Foreign::level_4_feature).is_some() => 5,
@@ -137,7 +141,8 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 /// Returns the lowest version that can encode `outcome`.
 pub fn outcome_version(outcome: &Outcome) -> u16 {
     match outcome {
-        Outcome::Lineage { .. } => 9,
+        Outcome::Lineage { .. } | Outcome::Refused(Refusal::PortUnavailable) => 9,
+        Outcome::SettingsSet { settings, .. } if !settings.calls.is_default() => 9,
         Outcome::Keys(_) => 8,
         _ if outcome.foreign().and_then(Foreign::level_4_feature).is_some() => 5,
         Outcome::SettingsSet { settings, .. } if settings.needs_level_6() => 7,
@@ -309,20 +314,31 @@ pub enum CommandV1<'a> {
     /// Since version 5.
     #[serde(borrow)]
     SetRoutes(Box<RoutesChangeV5<'a>>),
-    /// Since version 7. A change that sets one of the last two fields.
+    /// Since version 7. A change that sets `internal` or `max_requests`.
     SetSettingsV7 {
         service: Cow<'a, str>,
-        min_ready: Option<u32>,
-        traffic: Option<Cow<'a, Traffic>>,
-        min_drain_ms: Option<u32>,
-        previous_traffic: Option<Cow<'a, [Traffic]>>,
-        internal: Option<bool>,
-        max_requests: Option<u32>,
+        change: ChangeV7<'a>,
     },
     /// Since version 8.
     Keys(Arc<KeyCommand>),
     /// Since version 9.
     Lineage(Cow<'a, LineageCommand>),
+    /// Since version 9. A change that has `calls`.
+    SetSettingsV9 {
+        service: Cow<'a, str>,
+        change: ChangeV7<'a>,
+        calls: Cow<'a, CallsChange>,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct ChangeV7<'a> {
+    min_ready: Option<u32>,
+    traffic: Option<Cow<'a, Traffic>>,
+    min_drain_ms: Option<u32>,
+    previous_traffic: Option<Cow<'a, [Traffic]>>,
+    internal: Option<bool>,
+    max_requests: Option<u32>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -443,6 +459,18 @@ pub enum OutcomeV1<'a> {
     Lineage {
         changed: bool,
     },
+    /// Since version 9.
+    SettingsSetV9 {
+        settings: SettingsV9<'a>,
+        revision: u64,
+    },
+}
+
+/// Settings that have `calls`.
+#[derive(Serialize, Deserialize)]
+pub struct SettingsV9<'a> {
+    base: SettingsV7<'a>,
+    calls: Cow<'a, CallSettings>,
 }
 
 /// Settings that have one of the last two fields.
@@ -483,4 +511,6 @@ enum RefusalV1 {
     CheckTaken,
     RowChanged { write: u32, current: u64 },
     RouteTaken,
+    // Since version 9.
+    PortUnavailable,
 }

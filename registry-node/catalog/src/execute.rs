@@ -52,10 +52,10 @@ impl Catalog {
                 refused(Refusal::Forbidden)
             }
             Command::SetSettings { service, change } => match self.change_settings(service, change) {
-                Some(settings) => {
+                Ok(settings) => {
                     (Outcome::SettingsSet { settings, revision: self.settings.revision() }, Vec::new())
                 }
-                None => refused(Refusal::Full),
+                Err(refusal) => refused(refusal),
             },
             Command::Drain { term, .. } if *term != entry_term => refused(Refusal::StaleTerm),
             Command::Drain { id, reg_rev, ready, .. } => self.drain(id, *reg_rev, ready.as_deref(), cause),

@@ -38,11 +38,13 @@ pub enum Role {
     KeyRead,
     /// Reading, writing and locking keys.
     KeyWrite,
+    /// Giving a service a TCP port. Its scope is [`Scope::Port`].
+    TcpPort,
 }
 
 impl Role {
     /// All roles.
-    pub const ALL: [Role; 11] = [
+    pub const ALL: [Role; 12] = [
         Role::Read,
         Role::Register,
         Role::Balance,
@@ -54,6 +56,7 @@ impl Role {
         Role::Logs,
         Role::KeyRead,
         Role::KeyWrite,
+        Role::TcpPort,
     ];
 
     /// Returns the name that users write.
@@ -70,6 +73,7 @@ impl Role {
             Role::Logs => "logs",
             Role::KeyRead => "kv-read",
             Role::KeyWrite => "kv-write",
+            Role::TcpPort => "tcp-port",
         }
     }
 
@@ -89,7 +93,7 @@ impl Role {
 
     /// Returns whether the role applies to services.
     pub fn is_for_services(self) -> bool {
-        !self.is_for_hosts() && !self.is_for_keys()
+        !self.is_for_hosts() && !self.is_for_keys() && self != Role::TcpPort
     }
 
     fn is_for_keys(self) -> bool {
@@ -114,6 +118,8 @@ pub enum Scope {
     Hosts(HostScope),
     /// The keys that start with this text, which may be empty, and no service.
     Keys(CompactString),
+    /// One TCP port, and no service.
+    Port(u16),
 }
 
 impl Scope {
@@ -123,7 +129,7 @@ impl Scope {
             Scope::All => true,
             Scope::Service(name) => name == service,
             Scope::Prefix(prefix) => service.as_str().starts_with(prefix.as_str()),
-            Scope::Hosts(_) | Scope::Keys(_) => false,
+            Scope::Hosts(_) | Scope::Keys(_) | Scope::Port(_) => false,
         }
     }
 
@@ -132,6 +138,7 @@ impl Scope {
         match (self, other) {
             (Scope::Hosts(hosts), Scope::Hosts(other)) => hosts.covers(other),
             (Scope::Keys(prefix), Scope::Keys(other)) => other.starts_with(prefix.as_str()),
+            (_, Scope::Port(_)) => self == other,
             (_, Scope::Hosts(_) | Scope::Keys(_)) => false,
             (_, Scope::Service(service)) => self.matches(service),
             (Scope::Prefix(prefix), Scope::Prefix(other)) => other.starts_with(prefix.as_str()),
@@ -148,6 +155,7 @@ impl fmt::Display for Scope {
             Scope::Prefix(prefix) => write!(out, "{prefix}*"),
             Scope::Hosts(hosts) => write!(out, "{hosts}"),
             Scope::Keys(prefix) => out.write_str(prefix),
+            Scope::Port(port) => write!(out, "{port}"),
         }
     }
 }
@@ -177,11 +185,15 @@ impl FromStr for Grant {
             return Err(invalid(
                 "which has an unknown role: use read, register, balance, operate, deploy, logs or admin, optionally \
                  followed by :SERVICE or :PREFIX*; route, optionally followed by :HOST or :*.DOMAIN; kv-read or \
-                 kv-write, optionally followed by :PREFIX; or certificates",
+                 kv-write, optionally followed by :PREFIX; tcp-port:PORT; or certificates",
             ));
         };
         if role == Role::Certificates && scope != "*" {
             return Err(invalid("which cannot be limited: write certificates"));
+        }
+        if role == Role::TcpPort {
+            let port = scope.parse().map_err(|_| invalid("which names no port: write tcp-port:6379"))?;
+            return Ok(Grant { role, scope: Scope::Port(port) });
         }
         if role.is_for_keys() {
             return Ok(Grant { role, scope: keys::parse_scope(scope).map_err(|problem| invalid(&problem))? });
@@ -305,6 +317,11 @@ impl Grants {
     /// Returns whether a token with these grants can be stored only from feature level 5.
     pub fn needs_level_5(&self) -> bool {
         self.iter().any(|grant| grant.role == Role::Logs)
+    }
+
+    /// Returns whether a token with these grants can be stored only from feature level 8.
+    pub fn needs_level_8(&self) -> bool {
+        self.iter().any(|grant| grant.role == Role::TcpPort)
     }
 
     /// Returns the guard for a write that one of `roles` allows, or `None` if it is allowed for every service.

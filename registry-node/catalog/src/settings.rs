@@ -5,8 +5,10 @@ use std::{
     time::Duration,
 };
 
+use flux_records::calls::{CallSettings, CallsChange, RESPONSE_TIMEOUT_MS_MAX, TCP_PORTS_MAX};
+
 use super::{
-    Catalog, LEVEL_4, LEVEL_6, Status,
+    Catalog, LEVEL_4, LEVEL_6, Refusal, Status,
     hash::{chain, item_hash, tag},
     types::{Invalid, ServiceName, Traffic, check_name},
 };
@@ -40,6 +42,8 @@ pub struct Settings {
     pub internal: bool,
     /// The most requests of one balancer at one instance, or 0.
     pub max_requests: u32,
+    /// The settings of internal calls. Needs feature level 8.
+    pub calls: CallSettings,
 }
 
 impl Settings {
@@ -77,6 +81,10 @@ impl Settings {
 
     /// Returns these settings with the fields that `change` sets.
     fn with(&self, change: &SettingsChange) -> Settings {
+        let mut calls = self.calls.clone();
+        if change.internal == Some(false) {
+            calls = CallSettings { add_prefix: None, tcp_port: 0, tcp_tag: String::new(), ..calls };
+        }
         Settings {
             min_ready: change.min_ready.unwrap_or(self.min_ready),
             traffic: change.traffic.as_ref().unwrap_or(&self.traffic).clone(),
@@ -84,6 +92,7 @@ impl Settings {
             previous_traffic: change.previous_traffic.as_ref().unwrap_or(&self.previous_traffic).clone(),
             internal: change.internal.unwrap_or(self.internal),
             max_requests: change.max_requests.unwrap_or(self.max_requests),
+            calls: calls.with(&change.calls),
         }
     }
 }
@@ -107,6 +116,8 @@ pub struct SettingsChange {
     pub internal: Option<bool>,
     /// The new request limit.
     pub max_requests: Option<u32>,
+    /// The new settings of internal calls. Needs feature level 8.
+    pub calls: CallsChange,
 }
 
 impl SettingsChange {
@@ -115,10 +126,12 @@ impl SettingsChange {
         self.internal.is_some() || self.max_requests.is_some()
     }
 
-    /// Returns whether it sets `internal` and nothing else.
-    pub fn is_only_internal(&self) -> bool {
-        self.internal.is_some()
-            && *self == SettingsChange { internal: self.internal, ..SettingsChange::default() }
+    /// Returns whether it sets only what the service's own token may set: `internal`, the prefix, and a TCP port with its tag.
+    pub fn is_for_own_token(&self) -> bool {
+        let tcp_tag = self.calls.tcp_port.and(self.calls.tcp_tag.clone());
+        let calls = CallsChange { response_timeout_ms: None, retry: None, tcp_tag, ..self.calls };
+        let own = SettingsChange { internal: self.internal, calls, ..SettingsChange::default() };
+        *self == own && own != SettingsChange::default()
     }
 
     /// Returns whether a field of feature level 4 is set.
@@ -137,6 +150,15 @@ impl SettingsChange {
         if let Some(max) = self.max_requests.filter(|max| *max > MAX_REQUESTS_MAX) {
             return Err(Invalid::new("max_requests", format!("is {max}; the maximum is {MAX_REQUESTS_MAX}")));
         }
+        if let Some(ms) = self.calls.response_timeout_ms.filter(|ms| *ms > RESPONSE_TIMEOUT_MS_MAX) {
+            let why = format!("is {ms}; the maximum is {RESPONSE_TIMEOUT_MS_MAX}");
+            return Err(Invalid::new("response_timeout_ms", why));
+        }
+        self.calls
+            .tcp_tag
+            .iter()
+            .filter(|tag| !tag.is_empty())
+            .try_for_each(|tag| check_name("tcp_tag", tag))?;
         let previous = self.previous_traffic.as_deref().unwrap_or_default();
         if previous.len() > PREVIOUS_TRAFFIC_MAX {
             let why = format!("has {} entries; at most {PREVIOUS_TRAFFIC_MAX} are allowed", previous.len());
@@ -163,12 +185,15 @@ fn check_shares(field: &'static str, traffic: &Traffic) -> Result<(), Invalid> {
 }
 
 impl Catalog {
-    /// Applies a change and returns the resulting settings. Returns `None`, changing nothing, if they do not fit.
+    /// Applies a change and returns the resulting settings. A refusal changes nothing.
     pub(crate) fn change_settings(
         &mut self,
         service: &ServiceName,
         change: &SettingsChange,
-    ) -> Option<Settings> {
+    ) -> Result<Settings, Refusal> {
+        if self.settings.port_obstacle(service, change).is_some() {
+            return Err(Refusal::PortUnavailable);
+        }
         let old = self.settings.get(service).cloned().unwrap_or_default();
         let mut new = old.with(change);
         if self.feature_level >= LEVEL_4 && change.previous_traffic.is_none() && new.traffic != old.traffic {
@@ -178,13 +203,13 @@ impl Catalog {
         }
         let table = &mut self.settings;
         if table.bytes - bytes(service, &old) + bytes(service, &new) > SETTINGS_BYTES_MAX {
-            return None;
+            return Err(Refusal::Full);
         }
         if new != old {
             table.revision += 1;
             table.insert(service, new.clone());
         }
-        Some(new)
+        Ok(new)
     }
 }
 
@@ -217,6 +242,32 @@ impl SettingsTable {
     /// Returns the least duration of a drain in a service.
     pub fn min_drain(&self, service: &ServiceName) -> Duration {
         Duration::from_millis(self.get(service).map_or(0, |settings| settings.min_drain_ms).into())
+    }
+
+    /// Says why `service` cannot have the TCP port or the tag that `change` sets.
+    pub fn port_obstacle(&self, service: &ServiceName, change: &SettingsChange) -> Option<String> {
+        if change.calls.tcp_port.is_none() && change.calls.tcp_tag.is_none() {
+            return None;
+        }
+        let new = self.get(service).cloned().unwrap_or_default().with(change);
+        let port = new.calls.tcp_port;
+        let mut others = self.iter().filter(|(other, of)| *other != service && of.calls.tcp_port > 0);
+        if port == 0 {
+            (!new.calls.tcp_tag.is_empty())
+                .then(|| format!("{service} has no TCP port for the tag: add --tcp-port"))
+        } else if !new.internal {
+            Some(format!("only an internal service can have a TCP port: add --internal for {service}"))
+        } else if let Some((owner, _)) =
+            self.iter().find(|(other, of)| *other != service && of.calls.tcp_port == port)
+        {
+            Some(format!(
+                "the TCP port {port} belongs to {owner}: choose another, or free it with `service set {owner} --tcp-port none`"
+            ))
+        } else {
+            others
+                .nth(TCP_PORTS_MAX - 1)
+                .map(|_| format!("{TCP_PORTS_MAX} services have a TCP port, the limit: close one"))
+        }
     }
 
     /// Iterates over the services that have settings, in name order.
@@ -268,18 +319,20 @@ fn bytes(service: &ServiceName, settings: &Settings) -> usize {
     }
     let versions = [&settings.traffic].into_iter().chain(&settings.previous_traffic).flat_map(Traffic::keys);
     let names = versions.map(String::as_str).chain([service.as_str()]);
-    names.map(|name| name.len() + 16).sum()
+    names.map(|name| name.len() + 16).sum::<usize>() + settings.calls.tcp_tag.len()
 }
 
 fn settings_hash(service: &ServiceName, settings: &Settings) -> u64 {
-    let Settings { min_ready, traffic, min_drain_ms, previous_traffic, internal, max_requests } = settings;
+    let Settings { min_ready, traffic, min_drain_ms, previous_traffic, internal, max_requests, calls } =
+        settings;
     let hash = item_hash(tag::SETTINGS, &(service.as_str(), min_ready, traffic));
     let hash = match settings.needs_level_4() {
         true => chain(&[hash, item_hash(tag::SETTINGS, &(min_drain_ms, previous_traffic))]),
         false => hash,
     };
-    match settings.needs_level_6() {
+    let hash = match settings.needs_level_6() {
         true => chain(&[hash, item_hash(tag::SETTINGS, &(max_requests, internal, LEVEL_6))]),
         false => hash,
-    }
+    };
+    if calls.is_default() { hash } else { chain(&[hash, item_hash(tag::SETTINGS, calls)]) }
 }

@@ -149,6 +149,9 @@ impl Restoring {
                 ItemV1::SettingsV7 { service, settings } => {
                     catalog.settings.insert(&ServiceName::new(service).map_err(invalid)?, settings.into());
                 }
+                ItemV1::SettingsV9 { service, settings } => {
+                    catalog.settings.insert(&ServiceName::new(service).map_err(invalid)?, settings.into());
+                }
                 ItemV1::Identity(identity) => *next_identity = identity.into(),
                 ItemV1::Tokens { version, revoked_floor } => catalog.tokens.set_state(version, revoked_floor),
                 ItemV1::Token(token) => {

@@ -1,3 +1,4 @@
+mod calls;
 mod level_1;
 mod level_2;
 mod level_3;

@@ -201,9 +201,10 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
     let mut extras = Extras::default();
     let saved = |(service, of): (&ServiceName, &Settings)| match backup.catalog.versions(service).shares() {
         // Restoring the service's deploys sets these shares again.
-        Some(_) => {
-            settings(service, &Settings { traffic: Default::default(), previous_traffic: Vec::new(), ..*of })
-        }
+        Some(_) => settings(
+            service,
+            &Settings { traffic: Default::default(), previous_traffic: Vec::new(), ..of.clone() },
+        ),
         None => settings(service, of),
     };
     extras.set_all_settings(backup.catalog.settings().iter().map(saved).collect());
@@ -308,11 +309,18 @@ pub fn instances(records: &[Arc<Record>]) -> Vec<pb::Instance> {
 
 /// Converts the settings of a service.
 pub fn settings(service: &ServiceName, settings: &Settings) -> pb::SettingsEntry {
-    let Settings { min_ready, traffic, min_drain_ms, previous_traffic, internal, max_requests } =
+    let Settings { min_ready, traffic, min_drain_ms, previous_traffic, internal, max_requests, calls } =
         settings.clone();
     let mut entry =
         pb::SettingsEntry::from(pb::ServiceSettings { service: service.to_string(), min_ready, traffic });
     (entry.min_drain_ms, entry.internal, entry.max_requests) = (min_drain_ms, internal, max_requests);
+    entry.response_timeout_ms = calls.response_timeout_ms;
+    if calls.retry != Default::default() {
+        entry.retry = calls.retry.to_string();
+    }
+    entry.add_prefix = calls.add_prefix;
+    entry.tcp_port = calls.tcp_port.into();
+    entry.tcp_tag = calls.tcp_tag;
     entry.previous_traffic = previous_traffic.into_iter().map(Into::into).collect();
     entry
 }

@@ -10,7 +10,7 @@
 /**
  * @typedef {{
  *   service: string, minReady?: number, minDrainMs?: number, traffic?: Record<string, number>, deploy?: DeployRouting,
- *   internal?: boolean, maxRequests?: number,
+ *   internal?: boolean, maxRequests?: number, tcpPort?: number,
  * }} ServiceSettings
  */
 /** @typedef {{ state: string, maxHoldMs?: number, message?: string }} Pause */

@@ -46,6 +46,7 @@ export function servicePage(catalog, name) {
     state.reason,
     isWorker ? copiesReady(placements) : `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
     settings?.internal ? "internal" : "",
+    settings?.tcpPort ? `TCP port ${settings.tcpPort}` : "",
     settings?.maxRequests ? `each balancer sends an instance at most ${plural(settings.maxRequests, "request")} at once` : "",
     settings?.minReady ? `a drain keeps at least ${integer(settings.minReady)} ready` : "",
     settings?.minDrainMs ? `a drain lasts at least ${settings.minDrainMs / 1000} s` : "",

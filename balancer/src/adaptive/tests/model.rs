@@ -27,8 +27,13 @@ pub enum Fault {
     Fails(f64),
     FailsPosts,
     Hangs,
+    Refuses,
+    /// Its first 40 requests of the whole run take ten times as long.
+    Cold,
     // These affect a share of the requests, at any backend.
     Costly(f64),
+    /// They take 4 s, and clients wait for 30 s.
+    Reports(f64),
     BadUrl(f64),
     /// The bad requests are in step with the turns.
     PeriodicBadUrl,
@@ -55,6 +60,7 @@ pub struct Totals {
     failures: [u32; 2],
     at_first: u32,
     repeats: u32,
+    pub repeated_reports: u32,
     pub ejections: u32,
 }
 
@@ -143,6 +149,7 @@ struct Model<'a> {
     balancers: [Vec<Endpoint>; 2],
     /// When each worker of each backend becomes free.
     free_at: Vec<Vec<Micros>>,
+    served_by_first: u32,
     totals: &'a mut Totals,
 }
 
@@ -158,6 +165,7 @@ pub fn run(scene: Scene, contender: Contender, seeds: u64) -> Totals {
             scheduled: 0,
             balancers: [(); 2].map(|()| (0..scene.backends).map(|_| Endpoint::default()).collect()),
             free_at: vec![vec![0; scene.workers]; scene.backends],
+            served_by_first: 0,
             totals: &mut totals,
         };
         model.schedule_arrivals();
@@ -234,7 +242,8 @@ impl Model<'_> {
                     weight: 1,
                     is_available: is_available(at),
                 };
-                let request = Request { is_safe: call.is_safe, is_retry: call.tried.is_some(), now };
+                let lot = self.random.below(1 << 16) as u16;
+                let request = Request { is_safe: call.is_safe, is_retry: call.tried.is_some(), lot, now };
                 let any = if is_available(turn) { turn } else { (turn + 1) % len };
                 rotation[choose(len, candidate, [turn, drawn], request).unwrap_or(any)]
             }
@@ -244,7 +253,10 @@ impl Model<'_> {
     /// Returns the end of an attempt and its status.
     fn serve(&mut self, call: Call, backend: usize, now: Micros) -> (Micros, Option<u16>) {
         let fault = if (ONSET..RECOVERY).contains(&now) { self.scene.fault } else { Fault::None };
-        let (error, timeout) = ((now + MILLISECOND, Some(500)), (call.arrived + CLIENT_TIMEOUT, None));
+        let patience =
+            if matches!(self.scene.fault, Fault::Reports(_)) { 30 * SECOND } else { CLIENT_TIMEOUT };
+        let (error, timeout) = ((now + MILLISECOND, Some(500)), (call.arrived + patience, None));
+        self.served_by_first += u32::from(backend == 0);
         let free_at = self.free_at[backend].iter_mut().min().unwrap();
         let start = now.max(*free_at);
         let phase = (start + call.work) % (5 * SECOND);
@@ -256,6 +268,12 @@ impl Model<'_> {
             (Fault::Hangs, 0) => return timeout,
             (Fault::HangingUrl(share), _) if call.lot < share => return timeout,
             (Fault::LongPolls(share), _) if call.lot < share => return (now + 20 * SECOND, Some(200)),
+            (Fault::Refuses, 0) => return (now + MILLISECOND, Some(429)),
+            (_, 0) if self.scene.fault == Fault::Cold && self.served_by_first <= 40 => 10 * call.work,
+            (Fault::Reports(share), _) if call.lot < share => {
+                self.totals.repeated_reports += u32::from(call.tried.is_some());
+                4 * SECOND
+            }
             (Fault::Slow, 0) => 10 * call.work,
             (Fault::Costly(share), _) if call.lot < share => 10 * call.work,
             (Fault::Pauses, 0) if phase < SECOND + call.work => {
@@ -285,7 +303,10 @@ impl Model<'_> {
         match status {
             _ if now < ends => {
                 let next = now + attempt.observation.keep_waiting(vitals, now);
-                if !(may_repeat && Baseline::hangs(vitals, &group(endpoints), now - started, now)) {
+                if !(may_repeat
+                    && !attempt.observation.may_be_running(vitals)
+                    && Baseline::hangs(vitals, &group(endpoints), now - started, now))
+                {
                     return self.schedule(ends.min(next), Event::Progress(attempt));
                 }
                 attempt.observation.give_up(vitals, now);
@@ -312,7 +333,8 @@ impl Model<'_> {
         totals.failures[usize::from(call.is_safe)] += u32::from(*status != Some(200));
         totals.at_first += u32::from(call.tried.unwrap_or(*backend) == 0);
         totals.repeats += u32::from(call.tried.is_some());
-        if !matches!(self.scene.fault, Fault::Costly(share) | Fault::LongPolls(share) if call.lot < share) {
+        if !matches!(self.scene.fault, Fault::Costly(share) | Fault::Reports(share) | Fault::LongPolls(share) if call.lot < share)
+        {
             totals.latencies.push(now - call.arrived);
         }
     }

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::super::SAVE_RETRY_DELAY;
+use super::super::saving::SAVE_RETRY_DELAY;
 use super::super::store::{RouteRows, Store};
 
 /// The pause after a save, for each byte. It limits the writes to 1 MB a second, and a small table is saved again at once.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use flux_client::tables::{Problem, ProblemKind};
 use flux_routes::tags::Format;
 
-use crate::control::internal::Marks;
+use crate::control::internal::InternalServices;
 use crate::route::{Action, RouteChanges, Routes, Source};
 use crate::table::Table;
 
@@ -62,14 +62,21 @@ impl Merged {
     }
 
     /// Makes exactly these services internal.
-    pub fn set_internal(&mut self, services: &Marks) {
-        let ended = self.routes.internal_services().filter(|name| !services.contains_key(&***name));
-        for service in ended.cloned().collect::<Vec<_>>() {
+    pub fn set_internal(&mut self, services: &InternalServices) {
+        let calls_of = |name: &str| services.calls().get(name).cloned().unwrap_or_default();
+        let all = self.routes.internal_services();
+        let outdated =
+            all.filter(|(name, calls)| !services.marks().contains_key(&***name) || **calls != calls_of(name));
+        for service in outdated.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.routes.remove_internal(service, self.changes.get_or_insert_default());
         }
-        for service in services.keys() {
+        for service in services.marks().keys() {
             if !self.routes.is_internal(service) {
-                self.routes.add_internal(service.as_str().into(), self.changes.get_or_insert_default());
+                self.routes.add_internal(
+                    service.as_str().into(),
+                    calls_of(service),
+                    self.changes.get_or_insert_default(),
+                );
             }
         }
     }

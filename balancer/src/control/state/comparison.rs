@@ -29,7 +29,7 @@ impl State {
             // Similar ids often share a host, and so its faults.
             members.sort_unstable_by_key(|member| member.endpoint.id_hash);
             for (members, group) in groups(&members) {
-                let baseline = Baseline::of(&group);
+                let baseline = Baseline::of(&group, time);
                 for member in members {
                     let note = baseline.describe(&member.endpoint.vitals, time);
                     findings.avoided.extend(note.clone().map(|why| (member.endpoint.clone(), why)));

@@ -5,33 +5,88 @@
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use balancer_http1::Framing;
+use bytes::Bytes;
+
 use super::Exchange;
 use crate::adaptive::{Baseline, Observation};
 use crate::clock;
 use crate::http::downstream::Downstream;
 use crate::http::failure::AttemptError;
+use crate::http::headers::{self, DownstreamResponseParts};
+use crate::http::local_reply::{LocalReply, ReplyKind};
+use crate::http::repetition::{self, Cause};
 use crate::http::select::Selection;
 use crate::http::{deploy, pick};
+use crate::message::FieldSink;
 use crate::net::deadline::Deadline;
 use crate::picker::PickError;
 use crate::pool::{Endpoint, HealthStatus, InFlight, clock_micros};
-use crate::telemetry::access::reason::Reason;
+use crate::upstream::connection::UpstreamConnection;
 
-/// When the attempt that waits for its response head is next examined.
+/// When the attempt that waits for its endpoint is next examined.
 pub(super) struct HangCheck {
-    timer: Deadline,
-    at: Instant,
+    pub timer: Deadline,
+    pub at: Instant,
 }
 
 impl<D: Downstream> Exchange<'_, D> {
-    /// Starts the repetition if the response whose head has arrived is a 5xx.
-    pub(super) fn repeat_server_error(&mut self, endpoint: &Endpoint) -> Option<Selection> {
-        if !self.response.status.is_server_error() || !self.may_go_elsewhere() {
+    /// Starts the repetition if the response whose head has arrived on `upstream` is a 5xx. If it is a repetition's 4xx,
+    /// returns the first error instead: that attempt may have used up what the request names, such as a one-time link.
+    pub(super) fn review_status(
+        &mut self,
+        endpoint: &Endpoint,
+        upstream: &UpstreamConnection,
+    ) -> Option<Selection> {
+        if self.response.status.is_client_error() {
+            return self.first_error.take().map(|reply| Selection::LocalReply(*reply));
+        }
+        if !self.response.status.is_server_error()
+            || !self.may_go_elsewhere()
+            || self.response.fields.get_all(b"retry-after").next().is_some()
+            || !repetition::ask(&self.context, endpoint, Cause::ServerError)
+        {
             return None;
         }
-        let slot = self.slot_elsewhere(endpoint, Reason::ServerError)?;
+        let slot = self.slot_elsewhere(endpoint)?;
+        // The error of an endpoint that fails everything says nothing about the request.
+        if endpoint.vitals.failures_in_a_row(true) < 2 {
+            self.first_error = Some(Box::new(self.copy_response(upstream)));
+        }
         let detail = format!("responded with {}", self.response.status.as_u16());
-        Some(self.selector.repeat(&mut self.context, endpoint, &detail, Ok(slot)))
+        Some(self.selector.repeat(&mut self.context, endpoint, Cause::ServerError, &detail, Ok(slot)))
+    }
+
+    /// Copies the response whose head has arrived. Only its status remains unless its whole body came with the head.
+    #[cold]
+    fn copy_response(&self, upstream: &UpstreamConnection) -> LocalReply {
+        let status = self.response.status;
+        let body = match self.response.framing {
+            Some(Framing::Length(len)) if !upstream.is_http2() => upstream.input.bytes().get(..len as usize),
+            _ => None,
+        };
+        let Some(body) = body else {
+            return LocalReply::plain(status, status.canonical_reason().unwrap_or_default());
+        };
+        let mut reply = LocalReply {
+            kind: ReplyKind::Verbatim,
+            ..LocalReply::plain(status, Bytes::copy_from_slice(body))
+        };
+        let parts = DownstreamResponseParts {
+            is_http11: true,
+            framing: Framing::Empty,
+            keep_alive: true,
+            edits: &self.context.route().response,
+            upgrade: None,
+            date: "",
+        };
+        headers::to_downstream(self.response, &parts, &mut reply.headers);
+        if let Some(kind) = reply.headers.values("content-type").next() {
+            reply.content_type = String::from_utf8_lossy(kind).into_owned().into();
+        }
+        let own = ["content-type", "content-length", "date", "x-request-id"];
+        reply.headers.remove_if(|name| own.iter().any(|own| name.eq_ignore_ascii_case(own.as_bytes())));
+        reply
     }
 
     /// Ready when `endpoint` is found to hang, and the request has a slot elsewhere.
@@ -46,8 +101,10 @@ impl<D: Downstream> Exchange<'_, D> {
             let Some(interval) = self.context.metrics.keep_waiting(now) else { break };
             check.at = now + interval;
             if self.may_go_elsewhere()
+                && !self.context.metrics.may_be_running()
                 && self.hangs(endpoint, now)
-                && let Some(slot) = self.slot_elsewhere(endpoint, Reason::Hung)
+                && repetition::is_allowed(&self.context, endpoint, Cause::Hung)
+                && let Some(slot) = self.slot_elsewhere(endpoint)
             {
                 self.context.metrics.attempt_hung();
                 return Poll::Ready(AttemptError::Hung(slot));
@@ -72,7 +129,6 @@ impl<D: Downstream> Exchange<'_, D> {
             && context.metrics.is_safe()
             && retry.sick
             && context.metrics.attempts() < u32::from(retry.attempts)
-            && !context.is_repeated
             && self.private_pool.is_none()
             && !context.is_past_deadline()
             && context.deploy.as_ref().is_none_or(|it| it.repeats_at.is_none() && it.missing_at.is_none())
@@ -80,14 +136,10 @@ impl<D: Downstream> Exchange<'_, D> {
             && !self.may_repeat()
     }
 
-    /// Takes a slot at another healthy endpoint, and pays for it from the retry budget.
+    /// Takes a slot at another healthy endpoint.
     #[cold]
-    fn slot_elsewhere(&mut self, endpoint: &Endpoint, reason: Reason) -> Option<InFlight> {
-        let (context, now) = (&mut self.context, Instant::now());
-        if !context.worker.retry_budget(context.route()).has_spare(now) {
-            context.worker.metrics.retries_unaffordable.inc();
-            return None;
-        }
+    fn slot_elsewhere(&mut self, endpoint: &Endpoint) -> Option<InFlight> {
+        let context = &mut self.context;
         let tried = [self.selector.tried(), &[endpoint.key]].concat();
         // A version on trial must not get the requests that the old one fails.
         context.deploy.iter_mut().for_each(|state| state.repeats_at = Some(endpoint.service.clone()));
@@ -108,9 +160,6 @@ impl<D: Downstream> Exchange<'_, D> {
         {
             return None;
         }
-        context.worker.retry_budget(context.route()).withdraw(now);
-        context.worker.metrics.retries.with_label_values(&[reason.name()]).inc();
-        context.is_repeated = true;
         Some(slot)
     }
 }

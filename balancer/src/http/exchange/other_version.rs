@@ -13,6 +13,7 @@ use crate::http::deploy::{self, classify};
 use crate::http::downstream::Downstream;
 use crate::http::local_reply::LocalReply;
 use crate::http::pick;
+use crate::http::repetition::{self, Cause};
 use crate::http::select::Selection;
 use crate::pool::{Endpoint, Side};
 
@@ -21,10 +22,19 @@ impl<D: Downstream> Exchange<'_, D> {
     pub(super) fn ask_other_version(&mut self, endpoint: &Arc<Endpoint>) -> Option<Selection> {
         let latest = self.context.worker.table.latest();
         let version = deploy::split(&latest.table, &endpoint.service)?.other_version(endpoint)?;
+        if !repetition::ask(&self.context, endpoint, Cause::MissingAsset) {
+            return None;
+        }
         let requests_max = self.context.route().load_balancing.requests_max;
         let slot = pick::of_version(&self.context, &endpoint.service, version, requests_max)?;
         self.context.deploy.as_mut()?.missing_at = Some(endpoint.clone());
-        Some(self.selector.repeat(&mut self.context, endpoint, "responded with 404", Ok(slot)))
+        Some(self.selector.repeat(
+            &mut self.context,
+            endpoint,
+            Cause::MissingAsset,
+            "responded with 404",
+            Ok(slot),
+        ))
     }
 
     /// Returns the reply that replaces the other version's response, unless the client gets that.

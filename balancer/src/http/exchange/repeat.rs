@@ -1,7 +1,7 @@
 //! Repeats a safe request on the old version of a deploy after the new version has failed it.
 //!
-//! The client must not pay for the test, so this ignores the route's retry rules and their budget. It cannot multiply
-//! the load: a request is repeated once, on the version that would have had it without the deploy.
+//! The client must not pay for the test, so this ignores the route's retry rules. A request is repeated once, on the
+//! version that would have had it without the deploy.
 
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
@@ -12,6 +12,7 @@ use crate::attempts::Observed;
 use crate::http::deploy::OVERDUE_MIN;
 use crate::http::downstream::Downstream;
 use crate::http::failure::AttemptError;
+use crate::http::repetition::{self, Cause};
 use crate::http::select::Selection;
 use crate::http::{deploy, pick};
 use crate::picker::PickError;
@@ -24,6 +25,7 @@ impl<D: Downstream> Exchange<'_, D> {
         let Some(state) = &self.context.deploy else { return false };
         let Some(endpoint) = self.context.metrics.endpoint() else { return false };
         state.may_repeat(&self.context.worker.table.latest().table, endpoint)
+            && repetition::is_allowed(&self.context, endpoint, Cause::NewVersion)
     }
 
     /// Starts the repetition if the response whose head has arrived is an error of the new version.
@@ -54,7 +56,13 @@ impl<D: Downstream> Exchange<'_, D> {
             && !std::mem::replace(&mut self.context.deploy.as_mut()?.has_reconnected, true)
         {
             let in_flight = self.context.metrics.end_attempt()?;
-            return Some(self.selector.repeat(&mut self.context, endpoint, detail, Ok(in_flight)));
+            return Some(self.selector.repeat(
+                &mut self.context,
+                endpoint,
+                Cause::Fault(fault),
+                detail,
+                Ok(in_flight),
+            ));
         }
         self.context.metrics.count_failure(fault == Fault::Timeout);
         self.repeat(endpoint, detail)
@@ -72,8 +80,7 @@ impl<D: Downstream> Exchange<'_, D> {
         // The new version may have used up the route's total timeout.
         self.context.deadline = self.context.limits().total.map(|total| Instant::now() + total);
         self.context.metrics.start_repetition();
-        self.context.worker.metrics.repeats.inc();
-        Some(self.selector.repeat(&mut self.context, endpoint, detail, picked))
+        Some(self.selector.repeat(&mut self.context, endpoint, Cause::NewVersion, detail, picked))
     }
 
     /// Counts an attempt at either version as failed once it has waited far longer than the old version usually takes.

@@ -37,8 +37,15 @@ pub async fn serve(client: &mut Client, request: &mut Request) -> After {
     let worker = client.worker.clone();
     let mut buffers = worker.exchange_buffers.take();
     let scheme = stream::scheme(&client.stream);
-    let real_client =
-        forwarded::resolve(worker.table.latest().table.routes.forwarding(), request, &client.address, scheme);
+    let real_client = match client.listener {
+        ListenerKind::Internal(_) => None,
+        _ => forwarded::resolve(
+            worker.table.latest().table.routes.forwarding(),
+            request,
+            &client.address,
+            scheme,
+        ),
+    };
     let downstream = H1Downstream {
         client,
         real_client,

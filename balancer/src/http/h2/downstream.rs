@@ -54,12 +54,15 @@ pub fn serve(
                 send_local_reply(worker, &writer, &reply, is_head).await;
             }
             Ok(()) => {
-                let real_client = forwarded::resolve(
-                    worker.table.latest().table.routes.forwarding(),
-                    &mut request,
-                    &client.peer.address,
-                    client.peer.scheme,
-                );
+                let real_client = match client.peer.listener {
+                    ListenerKind::Internal(_) => None,
+                    _ => forwarded::resolve(
+                        worker.table.latest().table.routes.forwarding(),
+                        &mut request,
+                        &client.peer.address,
+                        client.peer.scheme,
+                    ),
+                };
                 let (reader, timer) = (RequestReader::new(body, &request), worker.deadlines.add());
                 let downstream = H2Downstream {
                     client: &client,

@@ -31,6 +31,9 @@ pub struct ListenerSockets<Fd> {
     /// Whether systemd holds the socket. If so, all descriptors refer to it.
     #[serde(default)]
     pub is_activated: bool,
+    /// The internal service whose TCP port this is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port_of: Option<String>,
     /// The sockets.
     pub fds: Vec<Fd>,
 }
@@ -40,7 +43,14 @@ impl<Fd> ListenerSockets<Fd> {
     pub fn try_map<T>(&self, convert: impl FnMut(&Fd) -> io::Result<T>) -> io::Result<ListenerSockets<T>> {
         let ListenerSockets { configured, address, ipv6_only, is_activated, .. } = *self;
         let fds = self.fds.iter().map(convert).collect::<io::Result<_>>()?;
-        Ok(ListenerSockets { configured, address, ipv6_only, is_activated, fds })
+        Ok(ListenerSockets {
+            configured,
+            address,
+            ipv6_only,
+            is_activated,
+            port_of: self.port_of.clone(),
+            fds,
+        })
     }
 
     /// Whether the sockets can serve the configured address `wanted`.
@@ -114,6 +124,7 @@ impl Listeners {
             address: listener.address,
             ipv6_only: listener.ipv6_only,
             is_activated: listener.sockets.is_activated,
+            port_of: listener.port_of(),
             fds: listener.sockets.open_sockets().collect(),
         };
         self.bound_listeners.borrow().iter().map(export).collect()
@@ -131,7 +142,7 @@ impl Listeners {
 
 /// The steps of the new process.
 impl Listeners {
-    /// Opens the `wanted` listeners, and returns the positions of the `inherited` ones that they use. The others are
+    /// Opens the `wanted` listeners and the TCP ports of the old process, and returns the positions of the `inherited` ones that they use. The others are
     /// closed. Additional sockets are bound but do not listen yet, so no client can wait on them.
     pub fn inherit(
         &self,
@@ -141,8 +152,16 @@ impl Listeners {
         let replace = |with| {
             std::mem::replace(&mut *self.inherited.lock().unwrap_or_else(PoisonError::into_inner), with)
         };
+        let tcp_port = |old: &ListenerSockets<OwnedFd>| {
+            let on_address = wanted.iter().filter(|listener| listener.address.ip() == old.address.ip());
+            let peers = on_address.filter_map(|listener| listener.internal.clone()).next()?;
+            let is_free = !wanted.iter().any(|listener| overlap(listener.address, old.address));
+            Some(Listener::tcp_port(old.address, peers, old.port_of.as_ref().filter(|_| is_free)?))
+        };
+        let all: Vec<Listener> =
+            wanted.iter().cloned().chain(inherited.iter().filter_map(tcp_port)).collect();
         replace(Some(inherited));
-        let changed = self.change(wanted);
+        let changed = self.change(&all);
         let remaining = replace(None).unwrap_or_default();
         changed?;
         if let Some(held) = remaining.iter().find(|old| old.is_activated && !old.fds.is_empty()) {

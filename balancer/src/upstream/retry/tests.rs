@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use super::*;
 use proptest::prelude::{Strategy, TestCaseError, prop, prop_assert, prop_assert_eq, proptest};
 
@@ -77,21 +79,25 @@ fn fault() -> impl Strategy<Value = Fault> {
     prop::sample::select(vec![Connect, Unsent, Declined, Stale, Broke, Timeout])
 }
 
+fn take(budget: &mut RetryBudget, now: Instant) -> bool {
+    budget.can_withdraw(0.0, now).then(|| budget.withdraw(now)).is_some()
+}
+
 #[test]
 fn budget_limits_retries_to_a_share_of_requests() {
     let begin = Instant::now();
     let mut budget = RetryBudget::new(begin);
-    while budget.withdraw(begin) {}
+    while take(&mut budget, begin) {}
     let mut afforded = 0;
     for _ in 0..1_000 {
         budget.deposit();
-        afforded += u32::from(budget.withdraw(begin));
+        afforded += u32::from(take(&mut budget, begin));
     }
     assert!((199..=201).contains(&afforded), "{afforded} of 1000");
-    assert!(!budget.withdraw(begin) && !budget.withdraw(begin + Duration::from_millis(90)));
-    assert!(budget.withdraw(begin + Duration::from_millis(200)), "tokens should accrue over time");
+    assert!(!take(&mut budget, begin) && !take(&mut budget, begin + Duration::from_millis(90)));
+    assert!(take(&mut budget, begin + Duration::from_millis(200)), "tokens should accrue over time");
     let late = begin + Duration::from_secs(3600);
-    let saved = std::iter::from_fn(|| budget.withdraw(late).then_some(())).count();
+    let saved = std::iter::from_fn(|| take(&mut budget, late).then_some(())).count();
     assert_eq!(saved, 500, "the balance should be capped");
 }
 

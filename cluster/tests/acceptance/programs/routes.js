@@ -7,6 +7,16 @@ const copy = require("node:crypto").randomUUID();
 router.get("/", (request, response) => response.json({ version, copy }));
 router.all("/charge", (request, response) => response.json({ charged: version }));
 router.get("/variables", (request, response) => response.json(process.env));
+// Increments a counter in the Redis of `--uses redis`.
+router.get("/count", (request, response) => {
+  const redis = require("node:net").connect(Number(process.env.REDIS_PORT), process.env.REDIS_HOST);
+  redis.on("error", () => response.sendStatus(502));
+  redis.once("data", (reply) => {
+    redis.end();
+    response.json(Number(String(reply).slice(1)));
+  });
+  redis.write("INCR count\r\n");
+});
 router.post("/exit", (request, response) => response.end(() => process.exit(0)));
 // Takes 400 MB, which is more than the scenarios allow.
 router.post("/leak", (request, response) => response.end(() => {

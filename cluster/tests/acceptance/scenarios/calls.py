@@ -1,4 +1,4 @@
-"""Django calls an internal Express service, as a program and as a container."""
+"""Django calls an internal Express service, and Express calls Redis, each as a program and as a container."""
 
 import contextlib
 import itertools
@@ -6,13 +6,14 @@ import json
 from collections.abc import Iterator
 from functools import partial
 
-from applications import django_image, express_release
+from applications import django_image, express_release, install_express
 from engine import Engine
+from images import Images
 from machines import eventually, run
 from scenarios.tutorial import commands
 from scenarios.verdicts import BROKEN
 from visitors import Visitor, visits
-from world import Machine, World, domain, in_parallel
+from world import IMAGES, Machine, World, domain, in_parallel
 
 PAY = "registryctl install pay --internal --version v1 --directory '/srv/pay/{version}' --health-check tcp -- npm start"
 KIOSK = f"""registryctl install kiosk --route {domain("kiosk")} --uses pay --image localhost/shop --health-check tcp \\
@@ -86,3 +87,28 @@ def django_calls_express(world: World) -> None:
     assert "previous token" not in first.run(PAY.replace("--internal", "--internal --grant read:web"))
     in_parallel(lambda host: host.run("registryctl uninstall pay"), world.hosts)
     first.run("registryctl service set pay --internal=false --wait")
+
+
+def express_calls_redis(world: World) -> None:
+    first, second, third = world.hosts
+    print(third.run("registryctl install redis --internal --tcp-port 6379 -- redis-server --port '$PORT' --protected-mode no"))
+    install_express(world, [first], "counter", "--uses redis")
+    Images(first).push("boxed", "v1")
+    with Engine(world.site, second) as engine:
+        engine.start()
+        world.add_name("boxed")
+        second.run(f"registryctl install boxed --route {domain('boxed')} --uses redis --image {IMAGES}/api:boxed --health-check tcp")
+        sites = [Visitor(world, "counter"), Visitor(world, "boxed")]
+        assert [site.request("/count") for site in sites * 2] == ["1", "2", "3", "4"]
+        assert not any("REDIS_URL" in site.request("/variables") for site in sites)
+
+        for host in world.hosts:
+            world.storage.run(f"redis-cli -h {host.address} ping", codes=(1,))
+            assert world.storage.run(f"curl -s -o /dev/null -w %{{http_code}} -H 'Host: redis' http://{host.address}/") in ("404", "308")
+        bridge = second.run("docker inspect -f '{{.NetworkSettings.Networks.bridge.Gateway}}' $(docker ps -q)")
+        run("ip", "-n", world.storage.namespace, "route", "replace", bridge, "via", second.address)
+        assert "PONG" not in world.storage.run(f"redis-cli -h {bridge} ping", codes=(1,))
+        world.remove("boxed", [second])
+    world.remove("counter", [first])
+    third.run("registryctl uninstall redis")
+    first.run("registryctl service set redis --internal=false --wait")

@@ -1,4 +1,4 @@
-"""Follows the PostgreSQL section of docs/guides/keys.md: three hosts from `init --consul`, two Patronis and a TCP route.
+"""Follows the PostgreSQL section of docs/guides/keys.md: three hosts from `init --consul`, two Patronis and a TCP port.
 
 The tests build on each other. They need root, to run PostgreSQL as its own user.
 """
@@ -24,7 +24,7 @@ import psycopg
 import pytest
 import testkit
 import yaml
-from harness import DEADLINE_S, HERE, LOOPBACK, Process, wait_until
+from harness import DEADLINE_S, HERE, Process, wait_until
 from testkit import free_port, request
 
 GUIDE = (HERE.parents[3] / "docs/guides/keys.md").read_text()
@@ -81,10 +81,8 @@ class Site:
         self.token = self.ctl(*re.findall(r"registryctl (token create patroni .*)", GUIDE)[0].split())["token"]
         etc = self.work / self.hosts[0] / "etc/flux"
         shutil.copy(etc / "ca.pem", self.home)
-        config = yaml.safe_load((etc / "balancer.yaml").read_text())
-        config["listeners"].append(block("onRemoval")["listeners"][-1] | {"address": f"{LOOPBACK}:{self.port}"})
-        (etc / "balancer.yaml").write_text(yaml.safe_dump(config))
         self.start("balancer", [os.environ["CLUSTER"], "balancer", "--config", etc / "balancer.yaml"])
+        self.ctl(*re.findall(r"registryctl (service set pg .*)", GUIDE)[0].replace("6432", str(self.port)).split())
 
     def leader(self) -> str:
         return wait_until("there is a leader", lambda: self.get(self.hosts[0], "status/leader")).partition(":")[0]
@@ -127,7 +125,7 @@ class Site:
     def connect(self) -> psycopg.Connection[Any]:
         """Connects through the balancer."""
         user = block("register_service")["postgresql"]["authentication"]["superuser"]
-        url = f"postgresql://{user['username']}:{user['password']}@{LOOPBACK}:{self.port}/postgres?connect_timeout=5"
+        url = f"postgresql://{user['username']}:{user['password']}@{self.hosts[0]}:{self.port}/postgres?connect_timeout=5"
         return testkit.wait_until(
             "the route has a server", lambda: psycopg.connect(url, autocommit=True), 2 * DEADLINE_S, (psycopg.OperationalError,)
         )

@@ -78,3 +78,35 @@ esac"#;
         Outcome::of(&mut machine.server("balancer", "check")).await.ok();
     });
 }
+
+#[test]
+fn tcp_port_needs_its_grant_and_gives_callers_a_host_and_a_port() {
+    run(async {
+        let (first, _) = Machine::first("calls_tcp", "").await;
+        let mut limited = Machine::new("calls_tcp", "limited");
+        limited.join(&first.invite("--roles services,internal --service shop,cache").await).await.ok();
+        limited.start_balancer();
+        let port = testkit::ports::free_address().port();
+        let install = format!("install cache --internal --tcp-port {port} -- cache");
+        limited.ctl(&install).await.fails(6, "may not open a port on every host");
+        first.ctl("register cache --host 127.0.0.1 --port 1 --health-check tcp --ttl 10m").await.ok();
+        first.ctl("service set cache --internal").await.ok();
+        let err = limited.ctl("install shop --uses cache -- shop").await.ok().err;
+        assert!(err.contains("cache has only a TCP health check and no TCP port"), "{err}");
+
+        first.ctl(&install).await.ok();
+        limited.ctl(&install).await.ok();
+        let token = first.path("etc/flux/services/cache.token").display().to_string();
+        let set = |flags: &str| format!("--token-file {token} service set cache {flags}");
+        first.ctl(&set("--tcp-port 2000")).await.fails(5, "lacks the grant tcp-port:2000");
+        first.ctl(&set("--retry none")).await.fails(5, "lacks the grant operate:cache");
+
+        let expected = format!("{0}\n{port}\n{0}:{port}\n", limited.address);
+        let print = "exec shop -- printenv CACHE_HOST CACHE_PORT CACHE_ADDR";
+        eventually("the balancer knows the port", TIMEOUT, async || limited.ctl(print).await.out == expected)
+            .await;
+        assert!(!limited.ctl("exec shop -- printenv").await.ok().out.contains("CACHE_URL"));
+        limited.kill().await;
+        assert_eq!(limited.ctl(print).await.ok().out, expected, "the port is remembered");
+    });
+}

@@ -129,6 +129,7 @@ impl Client {
         if change.min_drain.is_none()
             && change.previous_traffic.is_none()
             && (internal, max_requests) == (None, None)
+            && change.calls.is_empty()
         {
             return Ok(call::<wire::UpdateSettingsRequest, _>(&self.dispatcher, request)
                 .await?
@@ -140,13 +141,20 @@ impl Client {
             (min_drain_ms, internal, max_requests);
         request.clear_previous_traffic = change.previous_traffic.as_ref().is_some_and(Vec::is_empty);
         request.previous_traffic = change.previous_traffic.into_iter().flatten().map(Into::into).collect();
-        let answer = self.dispatcher.call(request).await?;
+        let calls = change.calls;
+        request.response_timeout_ms = calls.response_timeout_ms;
+        request.retry = calls.retry.map(|retry| retry.to_string());
+        request.add_prefix = calls.add_prefix;
+        request.tcp_port = calls.tcp_port.map(u32::from);
+        request.tcp_tag.clone_from(&calls.tcp_tag);
+        let answer = self.dispatcher.call(request).await?.map(settings);
         // An older node ignores the fields that it does not know.
-        let stored = answer.value.settings.clone().unwrap_or_default();
+        let stored = answer.value.services.get(service).cloned().unwrap_or_default();
         let ignored = [
-            ("minDrain", min_drain_ms.is_some_and(|ms| ms != stored.min_drain_ms)),
+            ("minDrain", min_drain_ms.is_some_and(|ms| u128::from(ms) != stored.min_drain.as_millis())),
             ("internal services", internal.is_some_and(|internal| internal != stored.internal)),
             ("maxRequests", max_requests.is_some_and(|max| max != stored.max_requests)),
+            ("the settings of internal calls", stored.calls.with(&calls) != stored.calls),
         ];
         if let Some((name, _)) = ignored.iter().find(|(_, is_ignored)| *is_ignored) {
             let message = format!(
@@ -154,7 +162,7 @@ impl Client {
             );
             return Err(Error::new(Code::Unimplemented, message).no_effect(Some(false)));
         }
-        Ok(answer.map(settings))
+        Ok(answer)
     }
 
     /// Follows the settings of all services.

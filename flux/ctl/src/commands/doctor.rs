@@ -10,6 +10,7 @@ mod key_store;
 mod policies;
 mod routes;
 mod seal_keys;
+mod tcp_ports;
 mod traffic;
 
 use std::collections::BTreeMap;
@@ -90,6 +91,7 @@ pub(crate) async fn run(
             findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
             findings.extend(Box::pin(routes::examine(&session.client)).await);
             findings.extend(Box::pin(policies::examine(&session.client)).await);
+            findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
             findings.extend(Box::pin(history::examine(&session.client)).await);
             findings
         }

@@ -11,8 +11,9 @@ use flux_records::history::{KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREF
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use crate::call_flags::{self, CallFlags};
 use crate::commands::routes::{self, ChangeFlags};
-use crate::commands::{barriers, certs, pause};
+use crate::commands::{barriers, certs, pause, tcp_ports};
 use crate::instance_flags::Reason;
 use crate::output::{line, table};
 use crate::values::duration;
@@ -36,7 +37,7 @@ pub(crate) enum Command {
     ///
     /// --route and --routes-file replace all routes of the service unless you give --add, and `--route none` removes them.
     /// Exits with 6 if a host belongs to another service, or if with --wait a balancer cannot serve a route.
-    Set(Set),
+    Set(Box<Set>),
     /// Make the balancers hold the new requests of a service until it resumes.
     ///
     /// With --wait, it returns once no request is in flight. It exits with 6 if a balancer is lost or too old to say so.
@@ -73,6 +74,8 @@ pub(crate) struct Set {
     /// 503 if it has none. Open streams count. `none` or 0 turns this off.
     #[arg(long, value_name = "COUNT", group = "settings", value_parser = request_limit)]
     max_requests: Option<u32>,
+    #[command(flatten)]
+    calls: CallFlags,
     #[command(flatten)]
     routes: ChangeFlags,
     /// Wait until every balancer has applied the change, and serves the automatic certificates of the routes.
@@ -139,6 +142,7 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         previous_traffic: None,
         internal: what.internal,
         max_requests: what.max_requests,
+        calls: what.calls.change(),
     };
     let (client, has_settings) = (reason.apply(&session.client), change != SettingsChange::default());
     let new_routes = route_flags.read(session, service).await?;
@@ -153,8 +157,9 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         Some(new) if has_settings => drop(new.check(&client).await?),
         _ => {}
     }
+    let has_calls = !change.calls.is_empty();
     let answer = match has_settings {
-        true => client.set_service_settings(service, change).await,
+        true => Box::pin(call_flags::store(&client, service, change)).await,
         false => client.service_settings(service).await,
     };
     let failed = |error: Error| match error.code() {
@@ -178,6 +183,11 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
             .await;
     }
     let is_internal = settings.services.get(service).is_some_and(|of| of.internal);
+    if has_calls && !is_internal {
+        session.log(&format!(
+            "warning: {service} is not internal, and these settings apply only to internal calls"
+        ));
+    }
     if is_internal && (what.internal.is_some() || new_routes.is_some()) {
         Box::pin(warn_if_public(session, service)).await;
     }
@@ -199,6 +209,9 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         barriers::require_confirmed(session, &failure, *deadline, report)?;
         if what.internal == Some(true) {
             require_none_lost(report, &format!("{service} is recorded as internal"))?;
+        }
+        if has_calls {
+            tcp_ports::require_applied(&client, &settings, "the settings are stored").await?;
         }
         if what.internal == Some(false) {
             let hint = format!(
@@ -293,6 +306,15 @@ async fn warn_about_instances(session: &Session<'_>, what: &Set, stored: &Servic
     if instances.is_empty() {
         return session.log(&format!("warning: no instance of {:?} is up", what.service));
     }
+    let tag = &stored.calls.tcp_tag;
+    if what.calls.change().tcp_tag.is_some()
+        && !tag.is_empty()
+        && !instances.iter().any(|it| it.tags.contains(tag))
+    {
+        session.log(&format!(
+            "warning: no instance with the tag {tag:?} is up, so connections to the TCP port are closed"
+        ));
+    }
     if let Some(min_ready) = what.min_ready.filter(|min_ready| *min_ready as usize >= instances.len()) {
         let up = instances.len();
         session.log(&format!("warning: a drain will wait for a new instance, because minReady is {min_ready} and the number up is {up}"));
@@ -327,13 +349,23 @@ fn print(
     pause: Option<Value>,
     report: Option<&BarrierReport>,
 ) -> Result<(), CliError> {
-    let ServiceSettings { min_ready, traffic, min_drain, previous_traffic, internal, max_requests, .. } =
-        settings.services.get(service).cloned().unwrap_or_default();
+    let ServiceSettings {
+        min_ready,
+        traffic,
+        min_drain,
+        previous_traffic,
+        internal,
+        max_requests,
+        calls,
+        ..
+    } = settings.services.get(service).cloned().unwrap_or_default();
     if session.output.json {
         let mut value = json!({
             "service": service, "min_ready": min_ready, "traffic": traffic, "settings_revision": settings.revision,
             "min_drain_ms": min_drain.as_millis() as u64, "previous_traffic": previous_traffic,
-            "internal": internal, "max_requests": max_requests,
+            "internal": internal, "max_requests": max_requests, "response_timeout_ms": calls.response_timeout_ms,
+            "retry": calls.retry.to_string(), "add_prefix": calls.add_prefix == Some(true), "tcp_port": calls.tcp_port,
+            "tcp_tag": calls.tcp_tag,
         });
         if let Some(stored) = stored {
             value["routes"] = routes::to_json(stored);
@@ -359,6 +391,10 @@ fn print(
     if max_requests > 0 {
         header.push("MAX REQUESTS");
         row.push(max_requests.to_string());
+    }
+    for (name, value) in call_flags::describe(&calls) {
+        header.push(name);
+        row.push(value);
     }
     if let Some(stored) = stored {
         header.push("ROUTES");

@@ -321,6 +321,10 @@ pub(super) fn unused_flags(flags: &Run) -> Vec<&'static str> {
     let Ok(words) = Words::of(flags, &flags.instance.version) else { return Vec::new() };
     let cases = [
         (
+            flags.internal && words.value(&["--publish", "-p"]).is_some(),
+            "--internal does not protect a port that the engine's --publish opens; remove that flag, and give --tcp-port",
+        ),
+        (
             words.has_host_network()
                 && flags.container_port.is_some_and(|port| flags.port() != Some(Port::Fixed(port))),
             "--container-port has no effect with --network host; listen on $PORT",

@@ -5,14 +5,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use flux_client::{DRAIN_MIN, check_version};
+use flux_client::{DRAIN_MIN, Instance, check_version};
 use flux_plan::Settings;
+use flux_probe::{Kind, key};
 use flux_records::follow::Profile;
 use nix::sys::signal::Signal;
 
-use crate::CliError;
 use crate::instance_flags::InstanceFlags;
 use crate::values::duration;
+use crate::{CliError, call_flags};
 
 /// The default of `--start-timeout`, except for a reload.
 const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
@@ -88,8 +89,15 @@ pub(crate) struct Run {
     /// until `service set --internal=false`.
     #[arg(long)]
     pub(crate) internal: bool,
+    /// For a service that is not HTTP: forward this port of every balancer's internal addresses to it. The default
+    /// --health-check is then tcp.
+    #[arg(long, value_name = "PORT", requires = "internal", value_parser = call_flags::port)]
+    pub(crate) tcp_port: Option<u16>,
+    /// Send the connections of --tcp-port only to instances with this tag.
+    #[arg(long, value_name = "TAG", requires = "tcp_port", value_parser = call_flags::tag_or_none)]
+    pub(crate) tcp_tag: Option<String>,
     /// An internal service that the program calls. For the service `pay`, the program gets the variable PAY_URL, and
-    /// for gRPC, PAY_ADDR and PAY_AUTHORITY. May be repeated.
+    /// for gRPC, PAY_ADDR and PAY_AUTHORITY. If `pay` has --tcp-port, it gets PAY_HOST, PAY_PORT and PAY_ADDR. May be repeated.
     #[arg(long, value_name = "SERVICE", value_delimiter = ',', value_parser = used_service)]
     pub(crate) uses: Vec<String>,
     #[command(flatten)]
@@ -166,6 +174,20 @@ impl Run {
         )
     }
 
+    /// Returns the instance's record. The arguments are those of [`InstanceFlags::build`].
+    pub(super) fn record(
+        &self,
+        host: Option<&str>,
+        port: Option<u16>,
+        ttl: Duration,
+    ) -> Result<Instance, CliError> {
+        let mut instance = self.instance.build(host, port, ttl)?;
+        if self.tcp_port.is_some() && instance.health_path.is_empty() {
+            instance.metadata.entry(key::KIND.to_owned()).or_insert_with(|| Kind::Tcp.name().to_owned());
+        }
+        Ok(instance)
+    }
+
     /// Returns `None` for the port of `--url`.
     pub(super) fn port(&self) -> Option<Port> {
         let is_auto = (self.follow || self.image.is_some()) && self.instance.url.is_none();
@@ -228,6 +250,11 @@ impl Run {
             (
                 self.internal && !self.routes.is_empty(),
                 "--internal has no effect on --route, which is public whatever its name; callers with --uses need no route",
+            ),
+            (
+                self.image.is_none()
+                    && self.tcp_port.is_some_and(|port| self.port == Some(Port::Fixed(port))),
+                "this host's balancer listens on --tcp-port too; give another --port, or keep the program off the loopback address",
             ),
             (
                 self.nat && self.instance.host.is_none() && self.instance.url.is_none(),

@@ -115,6 +115,11 @@ impl Launch {
         self.environment.iter().find(|it| it.0 == name).map(|it| it.1.as_os_str())
     }
 
+    /// Whether this is the unit of `install`.
+    pub fn is_installed(&self) -> bool {
+        self.variable("FLUX_INSTALLED").is_some_and(|value| value == "1")
+    }
+
     /// Returns the launch for a replacement without new arguments. systemd and Docker resolve the links in a working
     /// directory before they start a process, so only a `caller` that they have started shows where these lead now.
     pub fn again(&self, caller: Option<Caller>) -> Launch {
@@ -209,7 +214,7 @@ impl Launch {
             true => last_host.to_owned(),
             false => Box::pin(host_address::next_host(session.endpoints, last_host)).await,
         };
-        let mut instance = flags.build(Some(&host), port, TTL_DEFAULT)?;
+        let mut instance = self.flags.record(Some(&host), port, TTL_DEFAULT)?;
         instance.version = version;
         instance.metadata.extend(self.follower.clone().map(|id| (FOLLOWER_KEY.to_owned(), id)));
         crate::instance_flags::mark_supervised(&mut instance);

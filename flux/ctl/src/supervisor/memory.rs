@@ -1,5 +1,6 @@
-//! The files with the last version and the slots, for the next start of the supervisor.
+//! The files with the last version, the slots and the TCP ports of used services, for the next start of the supervisor.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -90,6 +91,18 @@ pub(super) fn last_version(launch: &Launch) -> io::Result<String> {
 pub(super) fn last_ports(launch: &Launch) -> Vec<Option<u16>> {
     let slots = read(launch, "slots").ok().and_then(|text| serde_json::from_str::<Vec<Saved>>(&text).ok());
     slots.into_iter().flatten().map(|slot| slot.port).collect()
+}
+
+/// Returns the TCP port that each service of `--uses` last had.
+pub(super) fn last_used_ports(launch: &Launch) -> BTreeMap<String, u16> {
+    read(launch, "uses").ok().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
+}
+
+/// Stores the result of the next [`last_used_ports`].
+pub(super) async fn keep_used_ports(session: &Session<'_>, launch: &Launch, ports: &BTreeMap<String, u16>) {
+    if let Some(path) = path(launch, "uses") {
+        write(session, &path, &serde_json::to_string(ports).expect("its keys are strings")).await;
+    }
 }
 
 /// Returns the path of one of the service's files in the state directory.

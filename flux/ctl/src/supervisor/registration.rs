@@ -162,7 +162,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     /// at a registry that has lost its data.
     async fn become_internal(&mut self) -> Result<(), CliError> {
         loop {
-            match internal_marks(&self.session.client, &self.instance.service).await {
+            match internal_marks(&self.session.client, &self.launch).await {
                 Ok(marks) => {
                     self.instance.metadata.extend(marks);
                     return Ok(());

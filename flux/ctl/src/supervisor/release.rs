@@ -65,7 +65,7 @@ impl Release {
             let added = Box::pin(calls::variables(session, &launch, image.as_deref(), is_set)).await;
             variables.extend(added.map_err(invalid)?);
         }
-        let rank = (image.is_none() && is_installed(&launch)).then(|| Rc::new(Rank::new(family)));
+        let rank = (image.is_none() && launch.is_installed()).then(|| Rc::new(Rank::new(family)));
         Ok(Release { launch, version, notes, variables: Rc::new(variables), engine_variables, image, rank })
     }
 
@@ -97,7 +97,7 @@ impl Release {
             None => None,
         };
         Ok(Release {
-            rank: (image.is_none() && is_installed(&launch)).then(|| Rc::new(Rank::new(family))),
+            rank: (image.is_none() && launch.is_installed()).then(|| Rc::new(Rank::new(family))),
             launch,
             version,
             notes: Vec::new(),
@@ -135,13 +135,9 @@ impl Release {
         // systemd gives a dynamic user no home, or `/`.
         let lacks_home = launch.variable("HOME").is_none_or(|home| home == OsStr::new("/"));
         let state = launch.variable("STATE_DIRECTORY").and_then(|all| std::env::split_paths(all).next());
-        let home = state.filter(|_| lacks_home && is_installed(launch) && !geteuid().is_root());
+        let home = state.filter(|_| lacks_home && launch.is_installed() && !geteuid().is_root());
         let version = launch.flags.follow.then_some((VERSION_VARIABLE, self.version.as_str()));
         let given = self.variables.pairs().chain(version).map(|(name, value)| (name, value.into()));
         home.map(|home| ("HOME", home.into_os_string())).into_iter().chain(given).collect()
     }
-}
-
-fn is_installed(launch: &Launch) -> bool {
-    launch.variable("FLUX_INSTALLED").is_some_and(|value| value == "1")
 }

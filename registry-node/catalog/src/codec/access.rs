@@ -39,6 +39,8 @@ enum RoleV3 {
     // Since version 8.
     KeyRead,
     KeyWrite,
+    // Since version 9.
+    TcpPort,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -52,6 +54,8 @@ pub enum ScopeV3<'a> {
     HostsBelow(Cow<'a, str>),
     // Since version 8.
     Keys(Cow<'a, str>),
+    // Since version 9.
+    Port(u16),
 }
 
 impl<'a> From<&'a Token> for TokenV3<'a> {
@@ -94,6 +98,7 @@ impl<'a> From<&'a Scope> for ScopeV3<'a> {
             Scope::Service(name) => ScopeV3::Service(name.as_str().into()),
             Scope::Prefix(prefix) => ScopeV3::Prefix(prefix.as_str().into()),
             Scope::Keys(prefix) => ScopeV3::Keys(prefix.as_str().into()),
+            Scope::Port(port) => ScopeV3::Port(*port),
             Scope::Hosts(HostScope::All) => ScopeV3::AllHosts,
             Scope::Hosts(HostScope::Exact(name)) => ScopeV3::Host(name.as_str().into()),
             Scope::Hosts(HostScope::Below(domain)) => ScopeV3::HostsBelow(domain.as_str().into()),
@@ -109,6 +114,7 @@ impl TryFrom<ScopeV3<'_>> for Scope {
             ScopeV3::Service(name) => Scope::Service(ServiceName::new(name)?),
             ScopeV3::Prefix(prefix) => Scope::Prefix(prefix.into()),
             ScopeV3::Keys(prefix) => Scope::Keys(prefix.into()),
+            ScopeV3::Port(port) => Scope::Port(port),
             ScopeV3::AllHosts => Scope::Hosts(HostScope::All),
             ScopeV3::Host(name) => Scope::Hosts(HostScope::Exact(name.into())),
             ScopeV3::HostsBelow(domain) => Scope::Hosts(HostScope::Below(domain.into())),

@@ -3,8 +3,8 @@
 use std::{borrow::Cow, sync::Arc};
 
 use super::{
-    CommandV1, ForeignV4, OriginV1, OutcomeV1, ProposalV1, ProposalV3, ProposalV4, ProvenanceV1,
-    RecordTailV1, RecordV1, SettingsV5, SettingsV7, SpecV1,
+    ChangeV7, CommandV1, ForeignV4, OriginV1, OutcomeV1, ProposalV1, ProposalV3, ProposalV4, ProvenanceV1,
+    RecordTailV1, RecordV1, SettingsV5, SettingsV7, SettingsV9, SpecV1,
 };
 use crate::{
     Command, Foreign, InstanceId, Invalid, Origin, Outcome, Proposal, Provenance, Record, Scope, ServiceName,
@@ -60,15 +60,16 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
                 service: service.as_ref().map(|service| service.as_str().into()),
             },
             Command::Leave { id } => CommandV1::Leave { id: id.into() },
-            Command::SetSettings { service, change } if change.needs_level_6() => CommandV1::SetSettingsV7 {
-                service: service.as_str().into(),
-                min_ready: change.min_ready,
-                traffic: change.traffic.as_ref().map(Cow::Borrowed),
-                min_drain_ms: change.min_drain_ms,
-                previous_traffic: change.previous_traffic.as_deref().map(Cow::Borrowed),
-                internal: change.internal,
-                max_requests: change.max_requests,
-            },
+            Command::SetSettings { service, change } if !change.calls.is_empty() => {
+                CommandV1::SetSettingsV9 {
+                    service: service.as_str().into(),
+                    change: change.into(),
+                    calls: Cow::Borrowed(&change.calls),
+                }
+            }
+            Command::SetSettings { service, change } if change.needs_level_6() => {
+                CommandV1::SetSettingsV7 { service: service.as_str().into(), change: change.into() }
+            }
             Command::SetSettings { service, change } if change.needs_level_4() => CommandV1::SetSettingsV5 {
                 service: service.as_str().into(),
                 min_ready: change.min_ready,
@@ -152,25 +153,11 @@ impl CommandV1<'_> {
                 };
                 Command::SetSettings { service: ServiceName::new(service)?, change }
             }
-            CommandV1::SetSettingsV7 {
-                service,
-                min_ready,
-                traffic,
-                min_drain_ms,
-                previous_traffic,
-                internal,
-                max_requests,
-            } => {
-                let (traffic, previous_traffic) =
-                    (traffic.map(Cow::into_owned), previous_traffic.map(Cow::into_owned));
-                let change = SettingsChange {
-                    min_ready,
-                    traffic,
-                    min_drain_ms,
-                    previous_traffic,
-                    internal,
-                    max_requests,
-                };
+            CommandV1::SetSettingsV7 { service, change } => {
+                Command::SetSettings { service: ServiceName::new(service)?, change: change.into() }
+            }
+            CommandV1::SetSettingsV9 { service, change, calls } => {
+                let change = SettingsChange { calls: calls.into_owned(), ..change.into() };
                 Command::SetSettings { service: ServiceName::new(service)?, change }
             }
             CommandV1::Drain { term, id, reg_rev, ready } => {
@@ -228,6 +215,45 @@ impl<'a> From<&'a Settings> for SettingsV7<'a> {
 impl From<SettingsV7<'_>> for Settings {
     fn from(SettingsV7 { base, internal, max_requests }: SettingsV7<'_>) -> Settings {
         Settings { internal, max_requests, ..Settings::from(base) }
+    }
+}
+
+impl<'a> From<&'a Settings> for SettingsV9<'a> {
+    fn from(settings: &'a Settings) -> SettingsV9<'a> {
+        SettingsV9 { base: settings.into(), calls: Cow::Borrowed(&settings.calls) }
+    }
+}
+
+impl From<SettingsV9<'_>> for Settings {
+    fn from(SettingsV9 { base, calls }: SettingsV9<'_>) -> Settings {
+        Settings { calls: calls.into_owned(), ..Settings::from(base) }
+    }
+}
+
+impl<'a> From<&'a SettingsChange> for ChangeV7<'a> {
+    fn from(change: &'a SettingsChange) -> ChangeV7<'a> {
+        ChangeV7 {
+            min_ready: change.min_ready,
+            traffic: change.traffic.as_ref().map(Cow::Borrowed),
+            min_drain_ms: change.min_drain_ms,
+            previous_traffic: change.previous_traffic.as_deref().map(Cow::Borrowed),
+            internal: change.internal,
+            max_requests: change.max_requests,
+        }
+    }
+}
+
+impl From<ChangeV7<'_>> for SettingsChange {
+    fn from(change: ChangeV7<'_>) -> SettingsChange {
+        SettingsChange {
+            min_ready: change.min_ready,
+            traffic: change.traffic.map(Cow::into_owned),
+            min_drain_ms: change.min_drain_ms,
+            previous_traffic: change.previous_traffic.map(Cow::into_owned),
+            internal: change.internal,
+            max_requests: change.max_requests,
+            ..SettingsChange::default()
+        }
     }
 }
 
@@ -321,6 +347,9 @@ impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
             Outcome::Refused(refusal) => OutcomeV1::Refused(*refusal),
             Outcome::Joined => OutcomeV1::Joined,
             Outcome::Left { found } => OutcomeV1::Left { found: *found },
+            Outcome::SettingsSet { settings, revision } if !settings.calls.is_default() => {
+                OutcomeV1::SettingsSetV9 { settings: settings.into(), revision: *revision }
+            }
             Outcome::SettingsSet { settings, revision } if settings.needs_level_6() => {
                 OutcomeV1::SettingsSetV7 { settings: settings.into(), revision: *revision }
             }
@@ -365,6 +394,9 @@ impl OutcomeV1<'_> {
                 Outcome::SettingsSet { settings: settings.into(), revision }
             }
             OutcomeV1::SettingsSetV7 { settings, revision } => {
+                Outcome::SettingsSet { settings: settings.into(), revision }
+            }
+            OutcomeV1::SettingsSetV9 { settings, revision } => {
                 Outcome::SettingsSet { settings: settings.into(), revision }
             }
             OutcomeV1::RowsWritten { revision, mod_revs } => {

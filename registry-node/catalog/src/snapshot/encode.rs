@@ -153,6 +153,9 @@ impl Catalog {
             annotated(owner, None, item)
         });
         let settings = self.settings.iter().map(|(service, settings)| {
+            if !settings.calls.is_default() {
+                return ItemV1::SettingsV9 { service: service.as_str(), settings: settings.into() };
+            }
             if settings.needs_level_6() {
                 return ItemV1::SettingsV7 { service: service.as_str(), settings: settings.into() };
             }

@@ -5,7 +5,7 @@ use std::{borrow::Cow, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    codec::{ForeignV4, OutcomeV1, RecordV1, SettingsV5, SettingsV7, TokenV3},
+    codec::{ForeignV4, OutcomeV1, RecordV1, SettingsV5, SettingsV7, SettingsV9, TokenV3},
     keys::Value,
     lineage::Past,
     tables::Table,
@@ -121,6 +121,11 @@ pub enum ItemV1<'a> {
         past: Arc<Past>,
         proposals: u64,
     },
+    /// Since version 10.
+    SettingsV9 {
+        service: &'a str,
+        settings: SettingsV9<'a>,
+    },
 }
 
 impl ItemV1<'_> {
@@ -138,7 +143,7 @@ impl ItemV1<'_> {
             Self::SettingsV5 { .. } | Self::Table { .. } | Self::Row { .. } | Self::DeletedRow { .. } => 6,
             Self::SettingsV7 { .. } => 8,
             Self::KeyPiece { .. } => 9,
-            Self::Lineage { .. } => 10,
+            Self::Lineage { .. } | Self::SettingsV9 { .. } => 10,
         }
     }
 }

@@ -290,6 +290,8 @@ pub enum Refusal {
     CheckTaken,
     /// Another service owns a host of the route, or has an identical match.
     RouteTaken,
+    /// The service cannot have the TCP port or the tag.
+    PortUnavailable,
     /// A row does not have the `mod_rev` that a write expects.
     RowChanged {
         /// The index of the write.

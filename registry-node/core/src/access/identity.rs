@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use registry_catalog::{ANONYMOUS, Grants, ROOT, Role, ServiceName, Token};
+use registry_catalog::{ANONYMOUS, Grant, Grants, ROOT, Role, Scope, ServiceName, Token};
 
 /// The roles that may register, renew and deregister an instance.
 pub(crate) const REGISTER: &[Role] = &[Role::Register];
@@ -28,6 +28,8 @@ pub enum Need<'a> {
     OneOf(&'static [Role], Option<&'a ServiceName>),
     /// `route` for this canonical host or wildcard. `None` is a route without a host, which needs `route` for all.
     Route(Option<&'a str>),
+    /// `tcp-port` for this port.
+    TcpPort(u16),
     /// `certificates`.
     Certificates,
     /// The role for this key and all that start with it. `None` stands for at least one key.
@@ -64,6 +66,7 @@ impl Need<'_> {
             Need::OneOf(roles, service) => named(roles, service),
             Need::Route(Some(host)) => format!("route:{host}"),
             Need::Route(None) => named(&[Role::Route], None),
+            Need::TcpPort(port) => format!("tcp-port:{port}"),
             Need::Certificates => named(&[Role::Certificates], None),
             Need::Admin => named(&[Role::Admin], None),
         }
@@ -174,6 +177,9 @@ impl Identity {
             Need::OneOf(roles, Some(service)) => roles.iter().any(|role| self.allows(*role, service)),
             Need::OneOf(roles, None) => roles.iter().any(|role| self.grants().allows_any(*role)),
             Need::Route(host) => self.grants().allows_route(host),
+            Need::TcpPort(port) => {
+                self.grants().covers(&Grant { role: Role::TcpPort, scope: Scope::Port(port) })
+            }
             Need::Certificates => self.grants().allows_certificates(),
             Need::Keys(role, Some(key)) => self.grants().allows_key(role, key),
             Need::Keys(role, None) => self.grants().allows_any_key(role),

@@ -187,7 +187,10 @@ impl Registry {
 
 impl Core {
     /// Fails unless every member of the cluster can store a token with these grants.
-    async fn require_grants(&self, grants: &Grants) -> Result<(), Error> {
+    pub(super) async fn require_grants(&self, grants: &Grants) -> Result<(), Error> {
+        if grants.needs_level_8() {
+            self.require_level(registry_catalog::LEVEL_8, "TCP ports").await?;
+        }
         if grants.needs_level_7() {
             self.require_keys().await?;
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flux_records::calls::{CallsChange, check_tcp_port};
 use proto::registry::v1 as pb;
 use registry_catalog::{ServiceName, SettingsChange};
 use registry_core::registry::{Answer, Error, Revised};
@@ -38,7 +39,16 @@ pub async fn update_settings(
         ));
     }
     let previous = request.previous_traffic.into_iter().map(|earlier| earlier.shares).collect();
+    let tcp_port = request.tcp_port.map(|port| if port == 0 { Ok(0) } else { check_tcp_port(port) });
+    let calls = CallsChange {
+        response_timeout_ms: request.response_timeout_ms,
+        retry: request.retry.map(|text| text.parse()).transpose().map_err(|why| invalid("retry", why))?,
+        add_prefix: request.add_prefix,
+        tcp_port: tcp_port.transpose().map_err(|why| invalid("tcp_port", why))?,
+        tcp_tag: request.tcp_tag,
+    };
     let change = SettingsChange {
+        calls,
         min_ready: request.min_ready,
         traffic: (request.clear_traffic || has_traffic).then_some(request.traffic),
         min_drain_ms: request.min_drain_ms,

@@ -45,7 +45,7 @@ pub(crate) struct ChangeFlags {
     #[arg(long, requires = "routes")]
     allow_public: bool,
     /// Check the routes and print what would change.
-    #[arg(long, requires = "routes", conflicts_with_all = ["wait", "min_ready", "min_drain", "traffic", "internal", "max_requests"])]
+    #[arg(long, requires = "routes", conflicts_with_all = ["wait", "min_ready", "min_drain", "traffic", "internal", "max_requests", "tcp_port", "tcp_tag", "response_timeout", "retry", "add_prefix"])]
     pub(crate) dry_run: bool,
 }
 

@@ -36,6 +36,10 @@ impl Record {
         let mut text = format!("min-ready {}, min-drain {drain}", settings.min_ready);
         text.extend((settings.max_requests > 0).then(|| format!(", max-requests {}", settings.max_requests)));
         text.extend(settings.internal.then_some(", internal"));
+        let calls = crate::call_flags::describe(&settings.calls).into_iter();
+        text.extend(
+            calls.map(|(name, value)| format!(", {} {value}", name.to_lowercase().replace(' ', "-"))),
+        );
         Record::new("settings", service, text)
     }
 

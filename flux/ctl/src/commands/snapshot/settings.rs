@@ -1,6 +1,7 @@
 //! Restores the service settings of a backup.
 
 use flux_client::{Code, ServiceSettings, SettingsChange};
+use flux_records::calls::CallsChange;
 
 use super::job::Job;
 use super::record::Record;
@@ -40,8 +41,19 @@ pub(super) async fn restore(job: &mut Job<'_, '_>, has_level_4: bool) -> Result<
     let current = job.rules.both.live.settings.clone();
     let (defaults, replace) = (ServiceSettings::default(), job.flags.replace);
     let others = current.keys().filter(|service| replace && !settings.contains_key(*service));
+    let mut ports = Vec::new();
     for (service, saved) in others.map(|service| (service, &defaults)).chain(&settings) {
         let mut change = plan_settings(job, service, saved, current.get(service))?;
+        if let Some(port @ 1..) = change.calls.tcp_port {
+            // A later service may still have the port, and give it up.
+            let calls = CallsChange {
+                tcp_port: Some(port),
+                tcp_tag: Some(saved.calls.tcp_tag.clone()),
+                ..CallsChange::default()
+            };
+            ports.push((service, SettingsChange { calls, ..SettingsChange::default() }));
+            (change.calls.tcp_port, change.calls.tcp_tag) = (None, None);
+        }
         let shares = plan_shares(job, service, saved, current.get(service), &mut change)?;
         if !has_level_4 {
             change.min_drain = None;
@@ -51,6 +63,15 @@ pub(super) async fn restore(job: &mut Job<'_, '_>, has_level_4: bool) -> Result<
         }
         if change != SettingsChange::default() && !job.flags.dry_run {
             write(job, service, change, &shares).await?;
+        }
+    }
+    for (service, change) in ports.into_iter().take_while(|_| !job.flags.dry_run).collect::<Vec<_>>() {
+        match job.session.client.because("restored from a backup").set_service_settings(service, change).await
+        {
+            Err(error) if error.code() == Code::Precondition => {
+                job.report(&Record::new("tcp-port", service, ""), &Action::Skip(error.to_string()))?;
+            }
+            result => drop(result.map_err(|error| job.failed(PART, error))?),
         }
     }
     Ok(())
@@ -78,9 +99,14 @@ fn plan_settings(
     }
     let values =
         |it: &ServiceSettings| (it.min_ready, it.min_drain, it.max_requests, it.internal || was_internal);
+    let mut calls = current.map(|it| it.calls.clone()).unwrap_or_default().change_to(&saved.calls);
+    if was_internal && !saved.internal {
+        // Its callers still need the port.
+        (calls.tcp_port, calls.tcp_tag) = (None, None);
+    }
     let action = match current {
         None => Action::Add,
-        Some(it) if values(it) == values(saved) => Action::Keep,
+        Some(it) if values(it) == values(saved) && calls.is_empty() => Action::Keep,
         Some(_) if is_kept && change.internal.is_none() => {
             Action::Skip("this cluster has other settings".to_owned())
         }
@@ -91,6 +117,7 @@ fn plan_settings(
         (change.min_ready, change.min_drain) = (Some(saved.min_ready), Some(saved.min_drain));
         // Older clusters refuse the field.
         change.max_requests = Some(saved.max_requests).filter(|max| *max != max_requests);
+        change.calls = calls;
     }
     Ok(change)
 }

@@ -1,13 +1,16 @@
 //! The `install` command.
 
+use std::time::Duration;
+
 use clap::Args;
+use flux_client::Client;
 use flux_routes::StoredRoute;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::sandbox::{Sandbox, SandboxFlags};
 use super::unit::Files;
 use super::{Service, interruptible, volumes};
-use crate::commands::{pause, service::warn_if_public};
+use crate::commands::{barriers, pause, service::warn_if_public, tcp_ports};
 use crate::install::changes::Changes;
 use crate::install::layout::{Layout, failed};
 use crate::install::record::is_name;
@@ -15,7 +18,7 @@ use crate::install::run_flags::RunFlags;
 use crate::install::service_files::{env_file, follows};
 use crate::install::service_routes::{self, Routes};
 use crate::install::{internal, secret};
-use crate::supervisor::{self, UnitStatus, Variables, Words};
+use crate::supervisor::{self, Run, UnitStatus, Variables, Words};
 use crate::{CliError, Session, dotenv};
 
 pub(in crate::install) const HELP: &str = "Examples:
@@ -32,6 +35,9 @@ Repeat the command to change the service. The old copy serves until the new one 
 
 /// The longest name without `--image`. systemd adds 73 bytes to name the unit's private `/tmp`.
 const SANDBOXED_NAME_BYTES_MAX: usize = 182;
+
+/// How long the balancers may take to open a TCP port.
+const PORT_WAIT: Duration = Duration::from_secs(30);
 
 /// The state of a service that the command has started or replaced.
 const READY: &str = "ready";
@@ -181,18 +187,19 @@ impl Service<'_> {
         kept_token: &mut Option<String>,
     ) -> Result<&'static str, CliError> {
         let (flags, hosts) = (&files.flags, service_routes::hosts(wanted));
+        let run = Box::new(flags.check()?);
+        let grants = Vec::from_iter(
+            files.grants.iter().cloned().chain(run.tcp_port.map(|port| format!("tcp-port:{port}"))),
+        );
         if flags.has("uses") {
-            let run = Box::new(flags.check()?);
             Box::pin(internal::provide(session, self.layout, changes, &run, flags.has("image"))).await?;
         }
         let old_token = self.layout.read(&self.token)?.map(|text| text.trim().to_owned());
         let token = match &old_token {
-            Some(old) if self.add_token(session, changes, old, &hosts, files.grants).await?.is_ok() => {
-                old.clone()
-            }
+            Some(old) if self.add_token(session, changes, old, &hosts, &grants).await?.is_ok() => old.clone(),
             _ => {
                 let new = secret::token()?;
-                self.add_token(session, changes, &new, &hosts, files.grants).await??;
+                self.add_token(session, changes, &new, &hosts, &grants).await??;
                 *kept_token = Some(old_token.as_deref().map(secret::hash).unwrap_or_default());
                 new
             }
@@ -201,7 +208,7 @@ impl Service<'_> {
         if self.seed()?.is_none() {
             routes.check(session, flags.has("policy") || flags.has("strip-prefix")).await?;
             if flags.has("internal") {
-                let stored = Box::pin(supervisor::make_internal(&routes.client, self.name)).await;
+                let stored = Box::pin(supervisor::make_internal(&routes.client, &run, false)).await;
                 stored.map_err(|error| failed("cannot use --internal", &error))?;
                 if wanted.is_empty() {
                     Box::pin(warn_if_public(session, self.name)).await;
@@ -236,11 +243,49 @@ impl Service<'_> {
                     .to_owned(),
             });
         }
+        if run.tcp_port.is_some() && self.seed()?.is_none() {
+            Box::pin(self.open_tcp_port(session, &routes.client, &run)).await?;
+        }
         Ok(match (self.layout.is_system, is_new) {
             (false, _) => "written, not started",
             (true, false) => "unchanged",
             (true, true) => READY,
         })
+    }
+
+    /// Stores the port with the service's `client`, and waits until the balancers have opened it. The callers of an earlier
+    /// port keep that until the new flags have proved to work.
+    async fn open_tcp_port(&self, session: &Session<'_>, client: &Client, run: &Run) -> Result<(), CliError> {
+        let done = format!("{} is installed", self.name);
+        let failure = |error| failed(&format!("{done}, but its TCP port is not open"), &error);
+        let before = Box::pin(client.service_settings(self.name))
+            .await
+            .map_err(failure)?
+            .value
+            .services
+            .remove(self.name);
+        let mark = Box::pin(supervisor::make_internal(client, run, true)).await.map_err(failure)?;
+        if let Some(old) =
+            before.map(|it| it.calls.tcp_port).filter(|old| *old > 0 && Some(*old) != run.tcp_port)
+        {
+            session.log(&format!(
+                "warning: the TCP port {old} is now closed; restart the programs that use {}",
+                self.name
+            ));
+        }
+        if !self.layout.is_system {
+            return Ok(());
+        }
+        let barrier = client.settings_barrier(mark.revision).deadline(PORT_WAIT);
+        let report = barriers::follow(session, self.name, barrier).await?;
+        barriers::require_confirmed(
+            session,
+            &format!("{done}, but its TCP port is not open everywhere"),
+            PORT_WAIT,
+            &report,
+        )?;
+        let settings = Box::pin(client.service_settings(self.name)).await.map_err(failure)?.value;
+        tcp_ports::require_applied(&session.client, &settings, &done).await
     }
 
     async fn mention_pause(&self, session: &Session<'_>) {

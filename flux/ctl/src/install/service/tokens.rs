@@ -77,7 +77,7 @@ impl Service<'_> {
         let what = format!("cannot obtain a token for {}", self.name);
         match session.call(request).await {
             Ok(answer) if !grants.is_empty() && answer.value.grants.is_empty() => Err(CliError::Refused {
-                what: format!("{what}: the registry is too old for --grant"),
+                what: format!("{what}: the registry is too old for --grant and --tcp-port"),
                 hint: "upgrade all its nodes".to_owned(),
             }),
             Ok(_) => Ok(Ok(())),

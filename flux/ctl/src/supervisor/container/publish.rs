@@ -50,6 +50,13 @@ impl Published {
                 "this host does not have {late}, on which the container's port is to be published; bring that address \
                  up, or if it belongs to a NAT gateway, give it as --host with --nat"
             ))),
+            // The balancers of an internal service are on the hosts' own network.
+            _ if flags.internal && (own.is_empty() || own.iter().any(IpAddr::is_unspecified)) => {
+                let recorded = local_host(endpoints).await.and_then(|own| own.parse().ok());
+                let unknown =
+                    || CliError::Other("this host's address is unknown; give it as --host".to_owned());
+                Ok(Published(BTreeSet::from([recorded.ok_or_else(unknown)?])))
+            }
             _ => Ok(Published(own)),
         }
     }

@@ -10,8 +10,8 @@ use futures_util::{
     future::{self, Either},
 };
 use registry_catalog::{
-    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, LEVEL_6, Outcome, Record, Refusal, Role,
-    SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange, Status,
+    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, LEVEL_6, LEVEL_8, Outcome, Record, Refusal,
+    Role, SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange, Status,
 };
 use registry_deploys::{
     barriers::{Barrier, Budget, Failure, Unconfirmed, Verdict},
@@ -195,12 +195,20 @@ impl Registry {
         change: SettingsChange,
         caller: Caller,
     ) -> Result<Answer<Revised<Settings>>, Error> {
-        let need = match change.is_only_internal() {
+        let need = match change.is_for_own_token() {
             true => Need::OneOf(&[Role::Register, Role::Operate], Some(&service)),
             false => Need::Service(Role::Operate, &service),
         };
         let core = self.authorize("set_settings", need)?;
+        if let Some(port @ 1..) = change.calls.tcp_port
+            && !self.identity().allows(Role::Operate, &service)
+        {
+            self.require("set_settings", Need::TcpPort(port))?;
+        }
         core.require_deploys().await?;
+        if !change.calls.is_empty() {
+            core.require_level(LEVEL_8, "the settings of internal calls").await?;
+        }
         if change.needs_level_6() {
             core.require_level(LEVEL_6, "internal services and request limits").await?;
         }
@@ -210,8 +218,8 @@ impl Registry {
         if change.needs_level_4() {
             core.require_level(LEVEL_4, "least drain times and previous shares").await?;
         }
-        let Effect { revision, outcome } =
-            self.propose(core, Command::SetSettings { service: service.clone(), change }, caller).await?;
+        let command = Command::SetSettings { service: service.clone(), change: change.clone() };
+        let Effect { revision, outcome } = self.propose(core, command, caller).await?;
         match outcome {
             Outcome::SettingsSet { settings, revision: settings_revision } => {
                 let deploys = core.watchable.read(|catalog| versions_of(catalog, [&service]));
@@ -219,6 +227,13 @@ impl Registry {
             }
             Outcome::Refused(Refusal::Forbidden) => {
                 Err(core.read_fresh(|catalog| shares_are_owned(catalog, &service)).await?.value)
+            }
+            Outcome::Refused(Refusal::PortUnavailable) => {
+                let why = core
+                    .read_fresh(|catalog| catalog.settings().port_obstacle(&service, &change))
+                    .await?
+                    .value;
+                Err(refused(why.unwrap_or_else(|| "the TCP port was in use a moment ago: try again".into())))
             }
             Outcome::Refused(Refusal::Full) => Err(refused(format!(
                 "the settings of all services would exceed {SETTINGS_BYTES_MAX} bytes: reset the settings of services \

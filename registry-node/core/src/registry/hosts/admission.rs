@@ -132,7 +132,7 @@ impl Gate {
         let caller = Caller { by: "seed file".into(), ..Caller::default() };
         registry.add_host_tokens(core, &row, balancer, &caller).await?;
         for service in &seed.services {
-            registry.add_owned(core, service_token(&row, service, at_ms)?, &caller).await?;
+            registry.add_owned(core, service_token(&row, service, None, at_ms)?, &caller).await?;
         }
         let mut cluster =
             ClusterRow { joins: 1, last_node_id: row.host.node_id, automatic_certificates: false };

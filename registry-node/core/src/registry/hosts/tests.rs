@@ -125,13 +125,13 @@ fn service_token_stays_within_the_limits_of_its_host() {
         let mut request = pb::AddServiceTokenRequest::default();
         (request.service, request.routes, request.token_sha256) =
             (service.to_owned(), texts(routes), "1".repeat(64));
-        let token = service_token(&row, &request, 0).ok();
+        let token = service_token(&row, &request, None, 0).ok();
         assert_eq!(
             token.map(|token| token.grants.to_strings().join(" ")).as_deref(),
             grants,
             "{service} {routes:?}"
         );
-        assert!(service_token(&host(2), &request, 0).is_err(), "the host has no roles");
+        assert!(service_token(&host(2), &request, None, 0).is_err(), "the host has no roles");
     }
 }
 

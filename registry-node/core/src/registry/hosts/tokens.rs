@@ -36,7 +36,11 @@ impl Registry {
     ) -> Result<Answer<pb::AddServiceTokenResponse>, Error> {
         let core = self.authorize("add_service_token", Need::Authenticated)?;
         let row = self.calling_host(core).await?;
-        let new = service_token(&row, request, access::now_ms())?;
+        let stored_port = core.watchable.read(|catalog| {
+            Some(catalog.settings().get(&ServiceName::new(request.service.as_str()).ok()?)?.calls.tcp_port)
+        });
+        let new = service_token(&row, request, stored_port, access::now_ms())?;
+        core.require_grants(&new.grants).await?;
         let existing = core.watchable.read(|catalog| catalog.tokens().find(&new.hash).cloned());
         let mut response = pb::AddServiceTokenResponse::default();
         (response.name, response.grants) = (new.name.to_string(), new.grants.to_strings());
@@ -162,6 +166,7 @@ impl Registry {
 pub(super) fn service_token(
     row: &HostRow,
     request: &pb::AddServiceTokenRequest,
+    stored_port: Option<u16>,
     now_ms: u64,
 ) -> Result<Token, Error> {
     let pb::Host { name, roles, services, routes, .. } = &row.host;
@@ -191,15 +196,30 @@ pub(super) fn service_token(
             grant.scope
         )));
     }
-    let further = further_grants(&row.host, &request.grants)?;
+    let further = further_grants(&row.host, request, stored_port)?;
     let grants = Grants::parse(wanted.iter().chain([&register]).chain(further.iter()).map(Grant::to_string))?;
     Ok(token(row, service, hash("token_sha256", &request.token_sha256)?, grants, now_ms))
 }
 
-/// Returns the grants with which a service finds others, if `host` may give them.
-fn further_grants(host: &pb::Host, texts: &[String]) -> Result<Grants, Error> {
-    let grants = texts.iter().map(|text| text.parse::<Grant>()).collect::<Result<Grants, _>>()?;
+/// Returns the grants with which a service finds others or is found, if `host` may give them. `stored_port` is the service's
+/// TCP port.
+fn further_grants(
+    host: &pb::Host,
+    request: &pb::AddServiceTokenRequest,
+    stored_port: Option<u16>,
+) -> Result<Grants, Error> {
+    let grants = request.grants.iter().map(|text| text.parse::<Grant>()).collect::<Result<Grants, _>>()?;
     for grant in grants.iter() {
+        if let Scope::Port(port) = grant.scope {
+            if (host.services.is_empty() && host.routes.is_empty()) || stored_port == Some(port) {
+                continue;
+            }
+            return Err(refused(format!(
+                "host {} has limits, and may not open a port on every host: first run `registryctl service set {} \
+                 --internal --tcp-port {port}` as an operator",
+                host.name, request.service
+            )));
+        }
         if !matches!((grant.role, &grant.scope), (Role::Read, _) | (Role::Balance, Scope::Service(_))) {
             let why =
                 format!("has {grant}; a host can give only read, or balance for one service, as in read:pay");

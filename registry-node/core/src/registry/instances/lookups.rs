@@ -93,7 +93,7 @@ impl Registry {
         // Every role for services includes `read`.
         self.identity().grants().iter().any(|grant| match &grant.scope {
             Scope::All => true,
-            Scope::Hosts(_) | Scope::Keys(_) => false,
+            Scope::Hosts(_) | Scope::Keys(_) | Scope::Port(_) => false,
             Scope::Service(service) => service.as_str().eq_ignore_ascii_case(name),
             Scope::Prefix(prefix) => {
                 name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))

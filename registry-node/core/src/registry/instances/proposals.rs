@@ -300,6 +300,11 @@ fn describe(core: &Core, command: &Command) -> Value {
                 "previousTraffic": change.previous_traffic,
                 "internal": change.internal,
                 "maxRequests": change.max_requests,
+                "responseTimeoutMs": change.calls.response_timeout_ms,
+                "retry": change.calls.retry.map(|retry| retry.to_string()),
+                "addPrefix": change.calls.add_prefix,
+                "tcpPort": change.calls.tcp_port,
+                "tcpTag": change.calls.tcp_tag,
             })
         }
         Command::CreateToken { token, .. } => json!({

@@ -1,0 +1,48 @@
+//! Keeps the listeners of the internal services' TCP ports in step with their settings, and reports those that cannot open.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use flux_client::tables::{Problem, ProblemKind, Table};
+use flux_records::calls::PORT_NOTICE_PREFIX;
+use tracing::warn;
+
+use super::Control;
+
+/// Makes these services, and no others, have a port. The argument before them is the cluster's id. It returns why a service's
+/// port is not open, or `None` if the listeners cannot change now.
+pub type OpenPorts = Box<dyn Fn(&str, &[(Arc<str>, u16)]) -> Option<PortFailures> + Send + Sync>;
+
+/// A reason for each service.
+pub type PortFailures = BTreeMap<Arc<str>, String>;
+
+impl Control {
+    /// Opens and closes ports for the published routes. It also tries again those that have failed.
+    pub(super) fn update_tcp_ports(&mut self) {
+        // Without settings, the ports that an upgrade has passed on would be closed.
+        if !self.internal.has_settings() && self.internal.calls().is_empty() {
+            return;
+        }
+        let routes = self.table.load().routes.clone();
+        let with_port = routes.internal_services().filter(|(_, calls)| calls.tcp_port > 0);
+        let wanted: Vec<_> = with_port.map(|(service, calls)| (service.clone(), calls.tcp_port)).collect();
+        let Some(failures) = (self.open_ports)(self.settings.cluster_id(), &wanted) else { return };
+        if failures == self.port_failures {
+            return;
+        }
+        let before = std::mem::replace(&mut self.port_failures, failures);
+        let key = |service: &str| format!("{PORT_NOTICE_PREFIX}{service}");
+        self.participant.report(|report| {
+            for service in before.keys().filter(|service| !self.port_failures.contains_key(*service)) {
+                report.set_problem(Table::PORT_NOTES, &key(service), None);
+            }
+            for (service, reason) in
+                self.port_failures.iter().filter(|(it, why)| before.get(*it) != Some(why))
+            {
+                warn!(%service, reason, "cannot open the TCP port of a service");
+                let notice = Problem { kind: ProblemKind::Notice, reason: reason.clone() };
+                report.set_problem(Table::PORT_NOTES, &key(service), Some(notice));
+            }
+        });
+    }
+}
