@@ -3,6 +3,7 @@
 //! In each scene, every contender gets two new proxies, five backends of its own and the same arrivals.
 
 mod backends;
+mod chain;
 mod contenders;
 mod cost;
 mod results;
@@ -149,6 +150,11 @@ pub(crate) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
 
 async fn play(launcher: &Launcher, scene: Scene, contenders: &[Contender], args: &Args) -> Result<Vec<Line>> {
     let script = Arc::new(Script::new(scene, args.timing(), args.seed));
+    if matches!(scene, Scene::Chain | Scene::ChainRetryAfter) {
+        let chains =
+            stream::iter(contenders).map(|&contender| Box::pin(chain::run(launcher, contender, &script)));
+        return chains.buffered(args.trials_at_once()).try_collect().await;
+    }
     let trials: Vec<Trial> = stream::iter(contenders)
         .map(|&contender| Box::pin(trial::run(launcher, contender, &script)))
         .buffered(args.trials_at_once())

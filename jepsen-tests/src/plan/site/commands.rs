@@ -241,8 +241,17 @@ pub(super) fn settings(seed: u64, layout: &Layout, limit: Duration) -> Vec<Step>
     while draw.waited <= limit {
         draw.wait(300..2_000);
         let service = draw.pick(&[Service::Web, Service::Web, Service::Pay]);
-        let kind =
-            draw.pick(&["pause", "drain", "route", "route", "internal", "limit", "backup", "drain rules"]);
+        let kind = draw.pick(&[
+            "pause",
+            "drain",
+            "route",
+            "route",
+            "internal",
+            "limit",
+            "backup",
+            "drain rules",
+            "calls",
+        ]);
         match kind {
             _ if !draw.uses(kind, 100) => {}
             "pause" => draw.pause(service),
@@ -260,6 +269,7 @@ pub(super) fn settings(seed: u64, layout: &Layout, limit: Duration) -> Vec<Step>
                 }
             }
             "limit" => draw.limit(service),
+            "calls" => draw.calls(),
             "backup" => draw.backup(),
             _ => {
                 let flag = draw.pick(&["--min-ready=0", "--min-ready=1", "--min-drain=0s", "--min-drain=2s"]);
@@ -288,6 +298,22 @@ impl Draw {
         let limit = self.pick(&[0, 1, 1, 2]);
         let command = Invocation::set(service, Setting::Limit(limit), "service set");
         self.change(command.with(format!("--max-requests={limit}")));
+    }
+
+    /// Changes the settings of the calls to `pay`. Each value leaves the retries that hide a crash.
+    fn calls(&mut self) {
+        let choices: [&[&str]; 4] = [
+            &["--response-timeout=20s", "--response-timeout=none"],
+            &["--retry=connect,stale,broke", "--retry=all"],
+            &["--add-prefix=true", "--add-prefix=false"],
+            &["--tcp-port=6400", "--tcp-port=6401", "--tcp-port=none"],
+        ];
+        let mut command = Invocation::new(Action::Other, "service set", &[Service::Pay.name()]);
+        command.flags.extend(choices.map(|values| self.pick(values).to_owned()));
+        if self.uses("--tcp-tag", 40) {
+            command = command.with("--tcp-tag=none");
+        }
+        self.change(command);
     }
 
     fn pause(&mut self, service: Service) {

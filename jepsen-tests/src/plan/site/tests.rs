@@ -63,10 +63,10 @@ fn twenty_seeds_use_every_command_and_flag() {
         let flags = it.flags.iter().map(|flag| flag.split('=').next().unwrap_or_default().to_owned());
         used.extend(flags.chain([it.verb.to_owned()]));
     }
-    let all = "--abort-command --add --allow-public --allow-status-change --check --deadline --detach --force --hold \
+    let all = "--abort-command --add --add-prefix --allow-public --allow-status-change --check --deadline --detach --force --hold \
         --ignore-lost-balancers --internal --keep --manual --max-errors --max-hold --max-latency --max-requests \
-        --min-drain --min-ready --min-requests --no-pin --only --policy --queue --replace --revert --route \
-        --skip-tokens --standby --start-timeout --steps --stop-first --to --wait --yes backup deploy drain maintenance \
+        --min-drain --min-ready --min-requests --no-pin --only --policy --queue --replace --response-timeout --retry --revert --route \
+        --skip-tokens --standby --start-timeout --steps --stop-first --tcp-port --tcp-tag --to --wait --yes backup deploy drain maintenance \
         promote restart rollback service pause service resume service set service stop snapshot restore snapshot save";
     assert_eq!(Vec::from_iter(used).join(" "), all);
     assert!(kills >= 20, "{kills}");

@@ -74,6 +74,13 @@ impl Running {
         metric(admin, "balancer_ejections_total").await.map(Some)
     }
 
+    /// Whether this is a balancer that says how an instance compares with the others.
+    pub async fn explains(&self) -> Result<bool> {
+        let Some(admin) = self.admin else { return Ok(false) };
+        let endpoints = http::get(&format!("http://{admin}/v1/endpoints"), READY_WITHIN).await?;
+        Ok(String::from_utf8_lossy(&endpoints.body).contains(" elsewhere"))
+    }
+
     async fn wait_ready(mut self, service: &Service, log: &Path) -> Result<Running> {
         let deadline = Instant::now() + READY_WITHIN;
         while Instant::now() < deadline && self.process.0.try_wait()?.is_none() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{
     contenders::Contender,
-    scene::{BACKENDS, CLIENT_TIMEOUT, PROXIES, SICK, Scene, Script},
+    scene::{PROXIES, SICK, Scene, Script},
     trial::Trial,
 };
 use crate::{
@@ -32,7 +32,8 @@ struct Figures<'a> {
     /// The requests that backends received beyond the first of each arrival, in the whole trial.
     extra: usize,
     posts_repeated: usize,
-    /// The sick backend's requests at the end of the recovery, as a percentage of an even share.
+    specials_repeated: usize,
+    /// The sick backend's requests at the end of the recovery or of its cold start, as a percentage of an even share.
     recovered_percent: Option<f64>,
 }
 
@@ -48,13 +49,15 @@ impl<'a> Figures<'a> {
             let all = script.arrivals.iter().zip(&trial.outcomes);
             all.filter(|(arrival, _)| script.fault.contains(&arrival.at) && !arrival.is_special)
         };
-        let millis: Vec<f64> =
-            counted().map(|(_, it)| it.latency.unwrap_or(CLIENT_TIMEOUT).as_secs_f64() * 1e3).collect();
+        let millis: Vec<f64> = counted()
+            .map(|(_, it)| it.latency.unwrap_or(script.scene.client_timeout()).as_secs_f64() * 1e3)
+            .collect();
         let failed = |is_post: bool| {
             percent(counted().filter(|(it, _)| it.is_post == is_post).map(|(_, it)| it.latency.is_none()))
         };
         let received = || script.arrivals.iter().zip(&trial.receivers);
-        let from = script.end.saturating_sub(SHARE_WINDOW).max(script.fault.end);
+        let recovery = if script.scene == Scene::Cold { Duration::ZERO } else { script.fault.end };
+        let from = script.end.saturating_sub(SHARE_WINDOW).max(recovery);
         let share = percent(received().filter(|(it, _)| it.at >= from).map(|(_, by)| by.contains(&SICK)));
         Figures {
             trial,
@@ -65,13 +68,16 @@ impl<'a> Figures<'a> {
             posts_failed_percent: failed(true),
             extra: trial.receivers.iter().map(|by| by.len().saturating_sub(1)).sum(),
             posts_repeated: received().filter(|(it, by)| it.is_post && by.len() > 1).count(),
-            recovered_percent: share.map(|share| share * BACKENDS as f64),
+            specials_repeated: received().filter(|(it, by)| it.is_special && by.len() > 1).count(),
+            recovered_percent: share.map(|share| share * script.scene.backends() as f64),
         }
     }
 
     fn line(&self, scene: Scene) -> Line {
         let (what, value, unit) = match scene {
-            Scene::Healthy | Scene::Slow | Scene::Pausing | Scene::Costly => ("p95", self.p95_ms, "ms"),
+            Scene::Healthy | Scene::Slow | Scene::Pausing | Scene::Costly | Scene::Cold | Scene::Reports => {
+                ("p95", self.p95_ms, "ms")
+            }
             _ => ("failed", self.failed_percent, "%"),
         };
         let details = [
@@ -79,6 +85,7 @@ impl<'a> Figures<'a> {
             self.gets_failed_percent.map(|it| format!("GETs failed {it:.2} %")),
             self.posts_failed_percent.map(|it| format!("POSTs failed {it:.2} %")),
             Some(format!("{} extra requests", self.extra)),
+            (scene == Scene::Reports).then(|| format!("{} long requests ran twice", self.specials_repeated)),
             self.trial.ejections.map(|it| format!("{it} ejections")),
             self.recovered_percent.map(|it| format!("share regained {it:.0} %")),
         ];
@@ -136,7 +143,23 @@ fn targets(script: &Script, ours: &Figures<'_>, all: &[Figures<'_>]) -> Vec<Line
             lines.extend(ours.trial.ejections.map(|it| target("ejections", it as f64, "", 0.0)));
             lines.push(target("extra requests", ours.extra as f64, "", budget));
         }
-        Scene::Overload | Scene::Cost => {}
+        Scene::Refuses | Scene::Closes | Scene::BreaksBody | Scene::StallsBody => {
+            lines.push(target("failed requests", ours.failed_percent, "%", 2.0));
+            lines.push(target(
+                "balancers that give no reason",
+                (PROXIES - ours.trial.explanations) as f64,
+                "",
+                0.0,
+            ));
+        }
+        Scene::Reports => {
+            lines.push(target("long requests that ran twice", ours.specials_repeated as f64, "", 0.0));
+            let plain = others.iter().find(|it| it.trial.contender == Contender::LeastConnections);
+            lines.extend(
+                plain.map(|it| target("p95 vs least_connections", ours.p95_ms / it.p95_ms, "x", 1.0)),
+            );
+        }
+        Scene::Cold | Scene::Chain | Scene::ChainRetryAfter | Scene::Overload | Scene::Cost => {}
     }
     if script.scene == Scene::Slow {
         for other in
@@ -152,7 +175,8 @@ fn targets(script: &Script, ours: &Figures<'_>, all: &[Figures<'_>]) -> Vec<Line
     }
     lines.push(target("POSTs sent twice", ours.posts_repeated as f64, "", 0.0));
     if let Some(share) = ours.recovered_percent {
-        let what = format!("share regained after {} s", script.timing.recovery.as_secs());
+        let after = if script.scene == Scene::Cold { script.timing.fault } else { script.timing.recovery };
+        let what = format!("share regained after {} s", after.as_secs());
         lines.push(line(&what, share, "%").with_bound(Bound::AtLeast { must: 50.0, goal: 75.0 }));
     }
     lines

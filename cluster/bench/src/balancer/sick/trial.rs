@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     backends::{ARRIVAL, Backends},
     contenders::{Contender, Launcher},
-    scene::{CLIENT_TIMEOUT, PROXIES, Script},
+    scene::{PROXIES, Script},
 };
 
 /// What the client saw of one arrival. Both times count from when it was due.
@@ -32,6 +32,8 @@ pub(super) struct Trial {
     pub receivers: Vec<Vec<usize>>,
     /// Known only for the balancer.
     pub ejections: Option<usize>,
+    /// The number of balancers that say why they avoid an instance, at the end.
+    pub explanations: usize,
     /// How long the proxies ran.
     pub uptime: Duration,
 }
@@ -50,15 +52,17 @@ pub(super) async fn run(launcher: &Launcher, contender: Contender, script: &Arc<
     let load =
         send_all(script.clone(), proxies.iter().map(|proxy| proxy.address).collect(), backends.start());
     let outcomes = AbortOnDropHandle::new(tokio::spawn(load)).await??;
-    let (uptime, mut ejections) = (launched.elapsed(), Vec::new());
+    let (uptime, mut ejections, mut explanations) = (launched.elapsed(), Vec::new(), 0);
     for proxy in &proxies {
         ejections.push(proxy.ejections().await?);
+        explanations += usize::from(proxy.explains().await?);
     }
     Ok(Trial {
         contender,
         outcomes,
         receivers: backends.receivers(),
         ejections: ejections.into_iter().sum(),
+        explanations,
         uptime,
     })
 }
@@ -74,11 +78,11 @@ async fn send_all(script: Arc<Script>, proxies: Vec<SocketAddr>, start: Instant)
         );
         let request =
             Request::builder().method(method).uri(url).header(ARRIVAL, index).body(Full::from(body))?;
-        let (client, due) = (client.clone(), start + arrival.at);
+        let (client, due, timeout) = (client.clone(), start + arrival.at, script.scene.client_timeout());
         sleep_until(due).await;
         calls.push(tokio::spawn(Box::pin(async move {
             let lag = due.elapsed();
-            Outcome { lag, latency: client.send(request, CLIENT_TIMEOUT).await.ok().map(|_| due.elapsed()) }
+            Outcome { lag, latency: client.send(request, timeout).await.ok().map(|_| due.elapsed()) }
         })));
     }
     let mut outcomes = Vec::new();
