@@ -138,6 +138,10 @@ impl Baseline {
             let is_due = now >= vitals.trial_at.get() + rest + delay;
             return if is_due { Standing::Trial } else { Standing::Resting };
         }
+        // A queue at a cold endpoint would time out, and make it look broken.
+        if vitals.waiting() > 0 && self.is_cold(vitals) && vitals.last_round() > self.slow_time() {
+            return Standing::Slow(BUSY_SLOWNESS);
+        }
         let Some((rounds, time)) = self.slowness(vitals) else { return Standing::Normal };
         let rest = (time.max(50 * MILLISECOND) << (2 * rounds - 2)).min(REST_MAX);
         match now < vitals.started_at().max(vitals.round_at.get()) + rest + delay {

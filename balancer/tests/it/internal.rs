@@ -118,7 +118,8 @@ async fn call_has_the_settings_of_its_service_and_the_headers_of_its_caller() {
         ("x-forwarded-user", "ops"),
     ];
     let seen = send("/pay/a", &headers).await.json()["headers"].take();
-    headers.iter().for_each(|(name, value)| assert_eq!(seen[name], *value, "{seen}"));
+    let seen = seen.as_array().expect("the headers are pairs");
+    assert!(headers.iter().all(|header| seen.contains(&json!(header))), "{seen:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ use crate::adaptive::{Baseline, Candidate, Micros, Observation, Request, Vitals,
 /// The fault lasts from `ONSET` until `RECOVERY`.
 const ONSET: Micros = 20 * SECOND;
 const RECOVERY: Micros = ONSET + 60 * SECOND;
+const REPORT: Micros = 4 * SECOND;
 const CLIENT_TIMEOUT: Micros = 3 * SECOND;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -60,7 +61,8 @@ pub struct Totals {
     failures: [u32; 2],
     at_first: u32,
     repeats: u32,
-    pub repeated_reports: u32,
+    /// Those that were running when they were repeated, and those that were queued.
+    pub repeated_reports: [u32; 2],
     pub ejections: u32,
 }
 
@@ -270,10 +272,7 @@ impl Model<'_> {
             (Fault::LongPolls(share), _) if call.lot < share => return (now + 20 * SECOND, Some(200)),
             (Fault::Refuses, 0) => return (now + MILLISECOND, Some(429)),
             (_, 0) if self.scene.fault == Fault::Cold && self.served_by_first <= 40 => 10 * call.work,
-            (Fault::Reports(share), _) if call.lot < share => {
-                self.totals.repeated_reports += u32::from(call.tried.is_some());
-                4 * SECOND
-            }
+            (Fault::Reports(share), _) if call.lot < share => REPORT,
             (Fault::Slow, 0) => 10 * call.work,
             (Fault::Costly(share), _) if call.lot < share => 10 * call.work,
             (Fault::Pauses, 0) if phase < SECOND + call.work => {
@@ -321,6 +320,9 @@ impl Model<'_> {
         endpoint.peak = (now, if took >= average { took } else { average + took * (1.0 - kept) });
         endpoint.in_flight -= 1;
         if may_repeat && (now < ends || status == Some(500)) {
+            if matches!(self.scene.fault, Fault::Reports(share) if call.lot < share && started >= ONSET) {
+                self.totals.repeated_reports[usize::from(now + REPORT < ends)] += 1;
+            }
             self.send(Call { tried: Some(backend), ..call }, now);
         } else if call.arrived >= if self.scene.measures_recovery { RECOVERY + 70 * SECOND } else { ONSET } {
             self.count(&attempt, now);

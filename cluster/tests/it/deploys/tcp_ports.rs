@@ -44,15 +44,17 @@ async fn ctl(cluster: &Cluster, code: i32, line: &str) -> String {
     expect(cluster, code, &Vec::from_iter(line.split(' '))).await
 }
 
-fn site(name: &str, balancers: usize) -> Options {
-    let balancer_args = vec!["--internal".to_owned(), "127.0.0.1:0".to_owned()];
+/// The internal listeners have the IP address of `address`.
+fn site(name: &str, balancers: usize, address: SocketAddr) -> Options {
+    let balancer_args = vec!["--internal".to_owned(), format!("{}:0", address.ip())];
     Options { nodes: 1, balancers, backends: 0, balancer_args, ..options(name) }
 }
 
 #[test]
 fn port_follows_the_tag_and_names_what_keeps_it_closed() {
-    with_cluster(site("tcp_port_tag", 2), async |cluster| {
-        let (address, servers) = (free_address(), [server(1).await, server(2).await]);
+    let address = free_address();
+    with_cluster(site("tcp_port_tag", 2, address), async |cluster| {
+        let servers = [server(1).await, server(2).await];
         let register = async |number: usize, tag: &str| {
             let line = format!(
                 "register db --id db-{number} --host 127.0.0.1 --port {} --ttl 10m --tag {tag}",
@@ -94,12 +96,13 @@ fn port_follows_the_tag_and_names_what_keeps_it_closed() {
 
 #[test]
 fn port_outlasts_an_upgrade_a_restore_and_a_restart_without_the_registry() {
-    with_cluster(site("tcp_port_lasts", 1), async |cluster| {
-        let (address, file) = (free_address(), cluster.dir().join("saved").display().to_string());
+    let address = free_address();
+    with_cluster(site("tcp_port_lasts", 1, address), async |cluster| {
+        let file = cluster.dir().join("saved").display().to_string();
         let set = format!("service set db --internal --tcp-port {} --wait", address.port());
         ctl(cluster, 0, &set).await;
-        ctl(cluster, 0, &format!("register db --host 127.0.0.1 --port {} --ttl 10m --wait", server(1).await))
-            .await;
+        ctl(cluster, 0, &format!("register db --host 127.0.0.1 --port {} --ttl 10m", server(1).await)).await;
+        reach(address, 1).await;
         let running = cluster.running().expect("the state is readable");
         let old =
             running.into_iter().find(|(name, _)| name == "lb-1").and_then(|(_, pid)| pid).expect("it runs");

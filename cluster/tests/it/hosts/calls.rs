@@ -96,8 +96,8 @@ fn tcp_port_needs_its_grant_and_gives_callers_a_host_and_a_port() {
 
         first.ctl(&install).await.ok();
         limited.ctl(&install).await.ok();
-        let token = first.path("etc/flux/services/cache.token").display().to_string();
-        let set = |flags: &str| format!("--token-file {token} service set cache {flags}");
+        let token = first.read("etc/flux/services/cache.token");
+        let set = |flags: &str| format!("--token {token} service set cache {flags}");
         first.ctl(&set("--tcp-port 2000")).await.fails(5, "lacks the grant tcp-port:2000");
         first.ctl(&set("--retry none")).await.fails(5, "lacks the grant operate:cache");
 
