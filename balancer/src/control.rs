@@ -138,6 +138,10 @@ pub struct Control {
 
 /// The dependencies of [`Control`].
 pub struct Parts {
+    /// The name of this balancer.
+    pub name: String,
+    /// Takes the drain of its host.
+    pub readiness: Arc<crate::readiness::Readiness>,
     /// The health check settings.
     pub policy: Policy,
     /// This balancer on the roster of deploy barriers. It provides the watch on the catalog.
@@ -214,7 +218,7 @@ impl Control {
             resolver: parts.resolver,
             pending_queue: parts.pending_queue,
             tables,
-            pauses: PauseTracker::default(),
+            pauses: PauseTracker::new(&parts.name, parts.readiness),
             notes: Notes::default(),
             internal: InternalServices::default(),
             open_ports: parts.open_ports,

@@ -30,6 +30,7 @@ pub mod config;
 pub mod control;
 mod dial;
 mod error_pages;
+mod floating_address;
 mod free_list;
 mod grpc;
 #[doc(hidden)]
@@ -47,6 +48,8 @@ mod policy_digests;
 pub mod pool;
 mod preflight;
 mod priority;
+#[doc(hidden)]
+pub mod readiness;
 #[doc(hidden)]
 pub mod refusals;
 mod reload;

@@ -87,6 +87,16 @@ pub struct Routes {
     policies: Arc<[Arc<Policy>]>,
     /// `keepExpired`. It is here because a reload changes it.
     keep_expired: Duration,
+    entry: Entry,
+}
+
+/// How visitors find this balancer. It is part of [`Routes`] because a reload changes it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Entry {
+    /// `readinessUrl`.
+    pub has_readiness_url: bool,
+    /// `floatingAddress`.
+    pub floating_address: Option<std::net::IpAddr>,
 }
 
 /// The handling of the requests that match one set of rules.
@@ -315,6 +325,7 @@ impl Routes {
             schemes: &["http"],
             policies: Arc::default(),
             keep_expired: Duration::ZERO,
+            entry: Entry::default(),
         };
         (0..all.routes.len()).for_each(|index| all.link_services(index));
         all.routes.clone().iter().for_each(|route| all.count_name(route, |count| count + 1));
@@ -382,6 +393,16 @@ impl Routes {
     /// Returns how long expired instances are kept.
     pub fn keep_expired(&self) -> Duration {
         self.keep_expired
+    }
+
+    /// Sets how visitors find this balancer.
+    pub fn with_entry(self, entry: Entry) -> Routes {
+        Routes { entry, ..self }
+    }
+
+    /// Returns how visitors find this balancer.
+    pub fn entry(&self) -> Entry {
+        self.entry
     }
 
     /// Sets the handling of forwarding headers.

@@ -38,6 +38,8 @@ pub struct Admin {
     pub drain_grace: Duration,
     /// Whether a shutdown has started.
     pub draining: AtomicBool,
+    /// The state of the readiness URL.
+    pub readiness: Arc<crate::readiness::Readiness>,
     /// Cancelled when a new process has taken over the admin socket.
     pub replaced: CancellationToken,
 }
@@ -69,6 +71,9 @@ impl Admin {
     pub(super) fn not_ready_reason(&self) -> Option<String> {
         if self.is_draining() {
             return Some("draining".to_owned());
+        }
+        if self.readiness.is_out() {
+            return Some("its host is drained; see `registryctl hosts resume`".to_owned());
         }
         if !self.discovery.is_known() {
             let cause = self.discovery.access_error().map(|error| format!(": {error}")).unwrap_or_default();

@@ -131,6 +131,11 @@ pub struct File {
     /// How long to [keep serving instances](load-balancing.md#expired-instances) that pass their health checks, if most of
     /// a service's leases expire together. Default: `0s`.
     pub keep_expired: Option<GoDuration>,
+    /// Answers the [readiness URL](balancer.md#readiness-url) on every public listener. Default: `false`.
+    pub readiness_url: Option<bool>,
+    /// The [floating address](hosts.md#floating-address) of this host. The balancer only reports whether the host holds it.
+    /// Default: none.
+    pub floating_address: Option<IpAddr>,
     /// Overrides the [ejection settings](#outlierdetection). Default: none.
     pub outlier_detection: Option<OutlierFile>,
     /// Limit on requests in flight to one endpoint. Default: none.

@@ -57,6 +57,10 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         .with_protocols(protocols.collect())
         .with_forwarding(forwarding)
         .with_keep_expired(flags.keep_expired.or(file.keep_expired.map(|span| span.0)).unwrap_or_default())
+        .with_entry(route::Entry {
+            has_readiness_url: file.readiness_url.unwrap_or_default(),
+            floating_address: file.floating_address,
+        })
         .with_features(&features);
     let (host, port) = (flags.host.or(file.host), flags.port.or(file.port));
     let mut listeners = match file.listeners {

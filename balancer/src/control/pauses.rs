@@ -1,4 +1,5 @@
-//! Follows the services that are paused or stopped, and tells the registry when their last request has ended.
+//! Follows the services that are paused or stopped, and tells the registry when their last request has ended. The
+//! drain of this balancer's host arrives in the same table.
 //!
 //! # Why a pause is exact
 //! The control task [marks](crate::pool::Endpoint::set_paused) a service's endpoints and then reads their in-flight counts.
@@ -6,15 +7,18 @@
 //! before it sends anything.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flux_client::tables::{Problem, ProblemKind, Table, TableUpdate};
 use flux_records::PauseOwner;
+use flux_records::drain::HostDrain;
 use tracing::{info, warn};
 
 use super::state::State;
 use super::tables::Tables;
 use crate::pause::Mode;
+use crate::readiness::Readiness;
 
 /// How often the requests of a service are counted until none is left.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(25);
@@ -26,9 +30,11 @@ const LOST_PAUSE_MAX: Duration = Duration::from_secs(60);
 pub type Rows = BTreeMap<String, String>;
 
 /// The balancer's copy of the table.
-#[derive(Default)]
 pub struct PauseTracker {
     rows: Rows,
+    /// The key of the row that drains this balancer's host.
+    drain_key: String,
+    readiness: Arc<Readiness>,
     /// The services that may still have requests from before their last change.
     busy: BTreeSet<String>,
     /// The pauses that the registry has lost, each with its latest end. Their services may be between two copies.
@@ -38,6 +44,12 @@ pub struct PauseTracker {
 }
 
 impl PauseTracker {
+    /// Creates an empty copy for the balancer `name`.
+    pub fn new(name: &str, readiness: Arc<Readiness>) -> PauseTracker {
+        let (rows, busy, lost) = Default::default();
+        PauseTracker { rows, drain_key: HostDrain::key(name), readiness, busy, lost, has_arrived: false }
+    }
+
     /// Returns the rows, for the cache on disk.
     pub fn rows(&self) -> &Rows {
         &self.rows
@@ -45,7 +57,8 @@ impl PauseTracker {
 
     /// Applies the rows from the cache on disk.
     pub fn restore(&mut self, rows: Rows, state: &mut State) {
-        for (service, row) in &rows {
+        self.apply_drain(rows.get(&self.drain_key));
+        for (service, row) in rows.iter().filter(|(key, _)| HostDrain::host_of(key).is_none()) {
             state.set_pause(service, Some((mode(service, row), PauseOwner::of(row.as_bytes()))));
         }
         self.rows = rows;
@@ -73,9 +86,14 @@ impl PauseTracker {
             if row.as_ref() == self.rows.get(&service) {
                 continue;
             }
+            if HostDrain::host_of(&service).is_some() && service != self.drain_key {
+                continue;
+            }
             has_changed = true;
             let was_paused = || matches!(mode(&service, &self.rows[&service]), Mode::Paused { .. });
-            if update.reset && history_lost && row.is_none() && was_paused() {
+            if service == self.drain_key {
+                self.apply_drain(row.as_ref());
+            } else if update.reset && history_lost && row.is_none() && was_paused() {
                 warn!(
                     service,
                     "the registry has lost the pause; it ends once the service has a healthy instance"
@@ -103,6 +121,17 @@ impl PauseTracker {
         has_changed
     }
 
+    fn apply_drain(&self, row: Option<&String>) {
+        let is_drained = row.is_some_and(|row| HostDrain::decode(row.as_bytes()).is_drained());
+        if is_drained != self.readiness.is_out() {
+            info!(
+                "this host is {}",
+                if is_drained { "drained, so the balancer is not ready" } else { "resumed" }
+            );
+        }
+        self.readiness.set_drained(is_drained, Instant::now());
+    }
+
     /// Ends the lost pauses that are no longer needed, or have lasted long enough.
     pub fn review_lost(&mut self, state: &mut State, now: Instant) {
         self.lost.retain(|service, end| {
@@ -118,10 +147,14 @@ impl PauseTracker {
     /// Reports the requests that are still in flight. The workers must have the table of `state`.
     pub fn count(&mut self, state: &State, tables: &mut Tables) {
         self.busy.retain(|service| {
-            let reason = match state.enforce_pause(service) {
-                0 => None,
-                1 => Some("1 request in flight".to_owned()),
-                count => Some(format!("{count} requests in flight")),
+            let reason = if *service == self.drain_key {
+                self.readiness.obstacle(Instant::now()).filter(|_| self.readiness.is_out())
+            } else {
+                match state.enforce_pause(service) {
+                    0 => None,
+                    1 => Some("1 request in flight".to_owned()),
+                    count => Some(format!("{count} requests in flight")),
+                }
             };
             let is_busy = reason.is_some();
             let problem = reason.map(|reason| Problem { kind: ProblemKind::Pending, reason });

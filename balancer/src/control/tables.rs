@@ -20,6 +20,7 @@ const FEATURES: &[&str] = &[
     "standby",
     flux_records::internal::FEATURE,
     flux_records::calls::FEATURE,
+    flux_records::drain::FEATURE,
 ];
 
 /// The followed tables, and what is still to be acknowledged about them.

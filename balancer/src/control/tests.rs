@@ -7,6 +7,8 @@ pub(super) fn control(store: Option<Store>) -> Control {
     let (_, routes) = watch::channel(Table::default().routes);
     let client = flux_client::Client::connect(["http://127.0.0.1:1"]).unwrap();
     Control::new(Parts {
+        name: "test".to_owned(),
+        readiness: Arc::default(),
         policy: Policy::default(),
         participant: client.participate("lb", None),
         settings: client.watch_settings(),

@@ -216,7 +216,8 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             return local_reply::filter_internal(&mut self.context, request);
         }
         let must_redirect = matches!(listener, ListenerKind::Redirecting) && client.scheme != "https";
-        https::filter(&self.context.worker.automatic, request, must_redirect)
+        local_reply::readiness(&mut self.context, request, &client)
+            .or_else(|| https::filter(&self.context.worker.automatic, request, must_redirect))
             .or_else(|| local_reply::filter_request(&mut self.context, request, &client))
     }
 

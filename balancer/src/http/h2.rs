@@ -178,7 +178,8 @@ where
                 let earliest = sent_at + GOAWAY_TIMEOUT;
                 return timer.poll(cx, if error.is_some() { earliest } else { until.max(earliest) }).map(Ok);
             }
-            if error.is_none() && !worker.is_draining() && timer.poll(cx, until).is_pending() {
+            let is_leaving = worker.is_draining() || worker.readiness.is_out() && streams.any();
+            if error.is_none() && !is_leaving && timer.poll(cx, until).is_pending() {
                 return Poll::Pending;
             }
             match error {

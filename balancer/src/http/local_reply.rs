@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt::Display;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use balancer_http1::{Framing, Request};
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use super::context::RequestContext;
 use super::headers::{ALLOWED_METHODS, LocalReplyParts, PLAIN};
 use super::max_forwards;
 use super::worker::Worker;
+use crate::readiness;
 use crate::route::limit::RateLimitKey;
 use crate::route::{Action, MatchError, Route, Routes};
 use crate::telemetry::access::reason::Reason;
@@ -86,6 +87,30 @@ pub fn is_scrape(request: &Request, routes: &Routes, index: usize) -> bool {
         && matches!(request.method, Method::GET | Method::HEAD)
         && !routes.has_path(METRICS_PATH)
         && !routes.rules(index).is_some_and(|rules| rules.has_path(METRICS_PATH))
+}
+
+/// Returns the reply to a check of the readiness URL. Any other request counts as a visit.
+#[inline]
+pub fn readiness(
+    context: &mut RequestContext,
+    request: &Request,
+    client: &ClientInfo<'_>,
+) -> Option<LocalReply> {
+    let worker = &context.worker;
+    if request.path() != readiness::PATH || !context.local.table.routes.entry().has_readiness_url {
+        if worker.readiness.is_out() {
+            worker.readiness.note_visit(Instant::now());
+        }
+        return None;
+    }
+    let (status, text) =
+        match worker.readiness.check(client.peer, (worker.catalog_age)().is_some(), Instant::now()) {
+            true => (StatusCode::OK, "ready"),
+            false => (StatusCode::SERVICE_UNAVAILABLE, "not ready"),
+        };
+    context.metrics.exclude();
+    let headers = b"cache-control: no-store\r\n".to_vec();
+    Some(LocalReply { headers, kind: ReplyKind::Verbatim, ..LocalReply::plain(status, text) })
 }
 
 /// Returns the reply to a request that its route must not handle. Authentication follows these checks.

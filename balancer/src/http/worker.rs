@@ -28,6 +28,7 @@ use crate::net::splice::PipePool;
 use crate::net::tls::automatic::Automatic;
 use crate::policy::PasswordChecker;
 use crate::pool::{PendingQueue, hash};
+use crate::readiness::Readiness;
 use crate::report::Reporter;
 use crate::route::Route;
 use crate::table::Table;
@@ -62,6 +63,8 @@ pub struct Shared {
     pub passwords: Arc<PasswordChecker>,
     /// The services whose repetitions fail.
     pub suspensions: Arc<Suspensions>,
+    /// The state of the readiness URL.
+    pub readiness: Arc<Readiness>,
     /// Limits and timeouts of the data path.
     pub limits: Limits,
     /// Sends endpoint failures to the control plane.
@@ -155,9 +158,11 @@ pub struct Worker {
     pub date: DateCache,
     /// All tasks that serve a client.
     pub tasks: TaskTracker,
-    /// Indexed by the hash of the route's name, so that a budget survives a configuration reload.
     /// The services whose repetitions fail.
     pub suspensions: Arc<Suspensions>,
+    /// The state of the readiness URL.
+    pub readiness: Arc<Readiness>,
+    /// Indexed by the hash of the route's name, so that a budget survives a configuration reload.
     retry_budgets: RefCell<HashMap<u64, RetryBudget, RandomState>>,
     /// When a client at its stream limit was last logged.
     stream_limit_logged: Cell<Option<Instant>>,
@@ -203,6 +208,7 @@ impl Worker {
             date: DateCache::default(),
             tasks: TaskTracker::new(),
             suspensions: shared.suspensions.clone(),
+            readiness: shared.readiness.clone(),
             retry_budgets: RefCell::default(),
             stream_limit_logged: Cell::default(),
             is_draining: Cell::default(),

@@ -1,12 +1,12 @@
-//! Graceful shutdown, in this order: report not ready, stop accepting, finish requests in flight until the grace period
-//! ends, leave the roster, save the endpoints, flush spans and the access log, exit.
+//! Graceful shutdown, in this order: report not ready until those who check have seen it, stop accepting, finish requests
+//! in flight until the grace period ends, leave the roster, save the endpoints, flush spans and the access log, exit.
 //!
 //! After an upgrade, the process stays ready and first lets its connections end by themselves.
 
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -22,8 +22,12 @@ use crate::tasks::Tasks;
 /// The time allowed for each final step: saving the endpoints, exporting spans and writing the access log.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The time that systemd is asked to allow after the grace period, for the final steps.
-const EXIT_ALLOWANCE: Duration = Duration::from_secs(15);
+/// The longest that the balancer keeps accepting for those who check its readiness URL.
+const CHECKERS_WAIT: Duration = Duration::from_secs(10);
+const CHECKERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time that systemd is asked to allow besides the grace period, for the other steps.
+const EXIT_ALLOWANCE: Duration = Duration::from_secs(25);
 
 /// The minimum time from an upgrade to the exit, in which admin clients can finish and a supervisor can learn the new pid.
 const UPGRADE_LINGER: Duration = Duration::from_secs(1);
@@ -130,8 +134,23 @@ impl Running {
 
     /// Returns once the workers have exited. Fails with the signal's name if a further signal interrupts the drain.
     async fn drain(&mut self, trigger: Trigger) -> Result<(), &'static str> {
-        self.stop.idle_connections.cancel();
-        self.stop.accepting.cancel();
+        let (readiness, stop, workers) = (&self.admin.readiness, &self.stop, &mut self.workers);
+        let drained = async {
+            // The successor of an upgrade answers the checks.
+            if !stop.accepting.is_cancelled() && trigger != Trigger::FailedTakeover {
+                readiness.stop();
+                let end = Instant::now() + CHECKERS_WAIT;
+                while Instant::now() < end && readiness.unaware_checker(Instant::now()).is_some() {
+                    tokio::time::sleep(CHECKERS_POLL_INTERVAL).await;
+                }
+            }
+            stop.idle_connections.cancel();
+            stop.accepting.cancel();
+            if tokio::time::timeout(self.admin.drain_grace, workers.exited()).await.is_err() {
+                stop.requests.cancel();
+                workers.exited().await;
+            }
+        };
         let interrupted = async {
             // An orchestrator's pre-stop hook calls the API, and its usual SIGTERM follows. That signal is not a second
             // request to stop.
@@ -141,11 +160,7 @@ impl Running {
             self.signals.next().await
         };
         tokio::select! {
-            () = self.workers.exited() => {}
-            () = tokio::time::sleep(self.admin.drain_grace) => {
-                self.stop.requests.cancel();
-                self.workers.exited().await;
-            }
+            () = drained => {}
             signal = interrupted => return Err(signal),
         }
         Ok(())

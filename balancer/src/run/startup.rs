@@ -30,12 +30,14 @@ use crate::control::resolver::{Resolver, ResolverSettings};
 use crate::control::store::Store;
 use crate::control::tcp_ports::OpenPorts;
 use crate::control::{Control, DiscoveryStatus, Parts, traffic};
+use crate::floating_address;
 use crate::http::Shared;
 use crate::net::listeners::ListenerSockets;
 use crate::net::tls::automatic::Automatic;
 use crate::policy::PasswordChecker;
 use crate::policy_digests;
 use crate::pool::{InternalAddresses, PendingQueue, UpstreamTls};
+use crate::readiness::Readiness;
 use crate::reload::{ApplyListeners, Reloader};
 use crate::report::{self, Reporter};
 use crate::route::Routes;
@@ -67,6 +69,7 @@ struct Common {
     metrics: Arc<Metrics>,
     automatic: Arc<Automatic>,
     internal: InternalAddresses,
+    readiness: Arc<Readiness>,
 }
 
 /// Binds the listeners and starts the workers and all background tasks.
@@ -103,6 +106,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         metrics: Arc::new(Metrics::new()),
         automatic: listeners.automatic().clone(),
         internal: listeners.internal_addresses(),
+        readiness: Arc::default(),
     };
     let apply_listeners = listeners::updater(listeners.clone(), reloads.clone(), stop.accepting.clone());
     let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks);
@@ -124,6 +128,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     tasks.spawn(systemd::report_reloads(admin.clone()));
     let exporters = Exporters::start(config, &common.metrics, &tasks)?;
     tasks.spawn(policy_digests::report(common.table.clone(), control.participant()));
+    tasks.spawn(floating_address::report(common.table.clone(), control.participant()));
     if let Some(mut acme) = acme.map(Box::new) {
         acme.load(if is_upgrade { config.upgrade_timeout } else { FIRST_CERTIFICATES_TIMEOUT }).await;
         tasks.spawn(Box::pin(acme.run()));
@@ -229,6 +234,8 @@ fn build_control(
         .context("cannot set up the registry client")?;
     let store = config.state_dir.as_ref().map(|dir| Store::open(dir, &config.name)).transpose();
     let control = Control::new(Parts {
+        name: config.name.clone(),
+        readiness: common.readiness.clone(),
         policy: config.health.clone(),
         participant: client.participate(&config.name, None),
         settings: client.watch_settings(),
@@ -293,6 +300,7 @@ fn build_admin(
         drain: CancellationToken::new(),
         drain_grace: config.limits.drain_grace,
         draining: AtomicBool::new(false),
+        readiness: common.readiness.clone(),
         replaced: CancellationToken::new(),
     }))
 }
@@ -311,6 +319,7 @@ fn worker_state(
         table: common.table.clone(),
         pending_queue: common.pending_queue.clone(),
         suspensions: Arc::default(),
+        readiness: common.readiness.clone(),
         passwords: Arc::new(PasswordChecker::new(config.workers)),
         limits,
         reporter,

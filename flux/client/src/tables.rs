@@ -141,7 +141,7 @@ impl Client {
     }
 
     /// Applies all of `writes` or none, at most once. It fails with [`Code::Precondition`](crate::Code::Precondition) if
-    /// a row has changed. Only [`Table::Certificates`] can be written.
+    /// a row has changed. Only [`Table::Certificates`] and the rows of drained hosts can be written.
     pub async fn write_rows(&self, table: Table, writes: Vec<RowWrite>) -> Result<Written, Error> {
         let mut request = wire::WriteRowsRequest::default();
         request.table = table.as_str().to_owned();

@@ -8,6 +8,8 @@ pub(crate) mod cluster;
 pub(crate) mod deploys;
 pub(crate) mod doctor;
 pub(crate) mod expired;
+pub(crate) mod floating;
+pub(crate) mod hosts;
 pub(crate) mod kv;
 pub(crate) mod leases;
 pub(crate) mod logs;

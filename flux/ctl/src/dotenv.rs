@@ -1,25 +1,51 @@
 //! Reads and writes files of variables. The syntax is dotenv's without `$` expansion, which the usual crates cannot turn off.
 //! No message quotes a bad line, because it may be a part of a secret.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
 use flux_input::file::{self, Streams};
+use serde::{Deserialize, Serialize};
 
 /// Linux's limit for one `NAME=VALUE`, without its final NUL.
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
 
-#[derive(Clone, Default)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Variable {
     pub name: String,
     pub value: String,
     /// What follows the value and a `#`.
     pub comment: String,
-    /// Whether it has a `${NAME}` that other readers would expand.
+    /// Whether other readers would expand a part of it: `${NAME}`, or `$NAME` with a name that its file defines.
     pub has_reference: bool,
+    /// The names that follow a `$` that is neither escaped nor in single quotes.
+    #[serde(skip)]
+    pub mentions: Vec<String>,
 }
 
 impl Variable {
+    /// Reads the value of the flag `--env` with this `number`. `exported` looks up a name without a value.
+    pub fn of_flag(
+        word: &str,
+        number: usize,
+        exported: impl Fn(&str) -> Option<String>,
+    ) -> Result<Variable, String> {
+        let given = word.split_once('=').map(|(name, value)| (name, value.to_owned()));
+        let (name, value) =
+            given.or_else(|| Some((word, exported(word)?))).filter(|it| is_name(it.0)).ok_or_else(|| {
+                format!("--env number {number} is neither NAME=VALUE nor the name of an exported variable")
+            })?;
+        Ok(Variable { name: name.to_owned(), value, ..Variable::default() })
+    }
+
+    /// Notes what follows a `$`.
+    fn mention(&mut self, rest: &str) {
+        self.has_reference |= rest.starts_with('{');
+        self.mentions
+            .extend(rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().map(str::to_owned));
+    }
+
     /// Returns a line from which [`read`] gets the same value.
     pub fn line(&self) -> String {
         let escapes = [('\\', r"\\"), ('"', r#"\""#), ('$', r"\$"), ('\n', r"\n"), ('\r', r"\r")];
@@ -36,13 +62,20 @@ pub(crate) fn is_name(text: &str) -> bool {
 
 /// Reads a file of up to 1 MiB. It blocks on a pipe.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<Variable>> {
-    let text = file::text(&file::read(path, 1, Streams::AllowSlow)?)?;
+    parse(&file::text(&file::read(path, 1, Streams::AllowSlow)?)?)
+}
+
+pub(crate) fn parse(text: &str) -> io::Result<Vec<Variable>> {
     let text = text.replace("\r\r\n", "\n").replace("\r\n", "\n").replace('\r', "\n");
     let (mut rest, mut variables) = (text.as_str(), Vec::new());
     while !rest.is_empty() {
         let start = text.len() - rest.len();
         let invalid = |flaw| io::Error::other(format!("line {} {flaw}", text[..start].split('\n').count()));
         variables.extend(take_variable(&mut rest).map_err(invalid)?);
+    }
+    let names = BTreeSet::from_iter(variables.iter().map(|it: &Variable| it.name.clone()));
+    for variable in &mut variables {
+        variable.has_reference |= variable.mentions.iter().any(|name| names.contains(name));
     }
     Ok(variables)
 }
@@ -74,15 +107,18 @@ fn take_variable(rest: &mut &str) -> Result<Option<Variable>, &'static str> {
         _ => {
             let end = right.match_indices('#').find(|(at, _)| right[..*at].ends_with(is_blank));
             let (value, comment) = right.split_at(end.map_or(right.len(), |(at, _)| at));
-            (variable.value, variable.has_reference) =
-                (value.trim_matches(is_blank).to_owned(), value.contains("${"));
+            value.trim_matches(is_blank).clone_into(&mut variable.value);
+            value.split('$').skip(1).for_each(|rest| variable.mention(rest));
             comment
         }
     };
     if !comment.is_empty() && !comment.starts_with('#') {
-        return Err(
-            "has text after its closing quote, or lacks that quote; write a quote in a value as \\\"",
-        );
+        return Err(match written.starts_with('"') {
+            true => "has text after its closing quote, or lacks that quote; write a quote in a value as \\\"",
+            false => {
+                "has text after its closing quote, or lacks that quote; put a value that has this quote in double quotes"
+            }
+        });
     }
     if name.len() + 1 + variable.value.len() > VARIABLE_BYTES_MAX {
         return Err("exceeds the limit of 128 KiB for one variable; give the program a file instead");
@@ -93,8 +129,9 @@ fn take_variable(rest: &mut &str) -> Result<Option<Variable>, &'static str> {
 
 /// Reads the value up to the closing `quote`, and returns what follows that.
 fn unquote<'a>(text: &'a str, quote: char, variable: &mut Variable) -> Option<&'a str> {
-    let (mut chars, value) = (text.chars(), &mut variable.value);
+    let mut chars = text.chars();
     loop {
+        let value = &mut variable.value;
         match chars.next()? {
             c if c == quote => return Some(chars.as_str()),
             '\\' if quote == '"' => match chars.next()? {
@@ -105,8 +142,10 @@ fn unquote<'a>(text: &'a str, quote: char, variable: &mut Variable) -> Option<&'
                 c => value.extend(['\\', c]),
             },
             c => {
-                variable.has_reference |= quote == '"' && c == '$' && chars.as_str().starts_with('{');
                 value.push(c);
+                if quote == '"' && c == '$' {
+                    variable.mention(chars.as_str());
+                }
             }
         }
     }

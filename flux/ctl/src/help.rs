@@ -17,7 +17,7 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 6] = [
         "Common commands",
         &[
             ("init", "Create a cluster on this host"),
-            ("install", "Run a program or an image as a service of this host"),
+            ("install", "Run a program or an image as a service of one host or of all"),
             ("deploy", "Deploy a new version step by step, and roll it back if it fails"),
             ("rollback", "Undo the running deploy, or return to the previous version"),
             ("restart", "Replace the copies of a service, unless the new ones fail"),
@@ -59,7 +59,7 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 6] = [
     (
         "Hosts",
         &[
-            ("hosts", "List or remove hosts, or change this host's address and ports"),
+            ("hosts", "List, drain and remove hosts, or set their addresses and ports"),
             ("invite", "Create an invitation for another host"),
             ("join", "Add this host to a cluster, with an invitation"),
             ("upgrade", "Switch this host to the installed package of flux"),
@@ -106,9 +106,13 @@ const GLOBAL_FLAGS_SUMMARY: &str = "  --endpoints URLS       The registry's node
 `registryctl COMMAND --help` explains a command. --version prints the version.";
 
 /// Each heading in the help of `run` and `install`, with its flags. Some flags belong to `install` alone.
-const FLAG_GROUPS: [(&str, &[&str]); 8] = [
+const FLAG_GROUPS: [(&str, &[&str]); 9] = [
+    ("Hosts", &["on", "upload"]),
     ("Program", &["port", "copies", "directory", "env", "env-file", "unset-env", "restart", "no-capture"]),
-    ("Routes and calls", &["route", "strip-prefix", "policy", "internal", "tcp-port", "tcp-tag", "uses"]),
+    (
+        "Routes and calls",
+        &["route", "strip-prefix", "policy", "share-host", "internal", "tcp-port", "tcp-tag", "uses"],
+    ),
     (
         "Versions and deploys",
         &[

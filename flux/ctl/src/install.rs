@@ -2,7 +2,8 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `init`, `join`, `invite`, `service`, `list`, `remove`, `refresh`, `ports`, `internal`, `reloaded` | The commands |
+//! | `init`, `join`, `invite`, `service`, `remove`, `refresh`, `ports`, `internal`, `float`, `reloaded` | The commands |
+//! | `over_ssh`, `releases` | This host's side of `--on` and `--upload` |
 //! | `layout`, `record`, `checks` | A host's paths, what it has become, and what it needs first |
 //! | `files`, `shared`, `service_files`, `run_flags`, `unit_syntax` | The contents of its files |
 //! | `upgrade`, `running`, `turn` | The upgrade, the units that need it, and the order among hosts |
@@ -24,6 +25,7 @@ mod confirm;
 mod differences;
 mod failpoint;
 mod files;
+mod float;
 mod init;
 mod internal;
 mod invitation;
@@ -31,15 +33,16 @@ mod invite;
 mod join;
 mod journal;
 mod layout;
-mod list;
 mod metrics;
 mod new_settings;
+mod over_ssh;
 mod pin;
 mod ports;
 mod query;
 mod record;
 mod recover;
 mod refresh;
+mod releases;
 mod reloaded;
 mod remove;
 mod reset;
@@ -63,6 +66,7 @@ use clap::Subcommand;
 pub(crate) use self::layout::Layout;
 pub(crate) use self::pin::{fetch_ca, parse_hash};
 use crate::commands::doctor::HostFinding;
+use crate::commands::hosts;
 use crate::{CliError, Session};
 
 #[derive(Debug, Subcommand)]
@@ -100,10 +104,18 @@ pub(crate) enum Command {
     /// Switch this host's node, balancer and services to the installed package. The hosts take turns.
     #[command(after_help = upgrade::HELP)]
     Upgrade(upgrade::Upgrade),
+    /// Serve `--on` and `--upload` on standard input.
+    #[command(hide = true)]
+    OverSsh(over_ssh::OverSsh),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum HostsCommand {
+    #[command(flatten)]
+    InRegistry(hosts::Command),
+    /// Let this host's balancer take a floating address whenever its holder fails.
+    #[command(after_help = float::HELP)]
+    Float(float::Float),
     /// Retire a host, dead or alive: remove its node, balancer and instances, and revoke its tokens and invitations.
     Remove(remove::Remove),
     /// Revoke an invitation. Exits with 3 if there is no such invitation.
@@ -139,7 +151,12 @@ impl Command {
             Command::Invite(_)
                 | Command::Uninstall(service::uninstall::Uninstall { host: Some(_), .. })
                 | Command::Hosts {
-                    command: None | Some(HostsCommand::Remove(_) | HostsCommand::Revoke { .. })
+                    command: None
+                        | Some(
+                            HostsCommand::Remove(_)
+                                | HostsCommand::Revoke { .. }
+                                | HostsCommand::InRegistry(_)
+                        )
                 }
         )
     }
@@ -149,6 +166,7 @@ impl Command {
 pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
     let outdated = differences::outdated(layout).await.into_iter();
     let of_host = outdated.map(|(message, remedy)| HostFinding::warning(message, remedy));
+    let of_host = of_host.chain(Box::pin(float::examine(layout)).await);
     of_host.chain(Box::pin(service::findings::examine(layout)).await).collect()
 }
 
@@ -164,7 +182,14 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         Command::Hosts { command: Some(HostsCommand::Address(flags)) } => {
             Box::pin(address::run(session, layout, flags)).await
         }
-        Command::Hosts { command: None } => Box::pin(list::run(session)).await,
+        Command::Hosts { command: None } => hosts::run(session, None).await,
+        Command::Hosts { command: Some(HostsCommand::InRegistry(command)) } => {
+            hosts::run(session, Some(command)).await
+        }
+        Command::Hosts { command: Some(HostsCommand::Float(flags)) } => {
+            Box::pin(float::run(session, layout, flags)).await
+        }
+        Command::OverSsh(flags) => Box::pin(over_ssh::run(session, layout, flags)).await,
         Command::Hosts { command: Some(HostsCommand::Remove(flags)) } => {
             Box::pin(remove::run(session, flags)).await
         }

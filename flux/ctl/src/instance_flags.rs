@@ -11,8 +11,7 @@ use crate::health_flags::HealthFlags;
 use crate::values::duration;
 use crate::{CliError, Session};
 
-/// The service whose instances are the turns that hosts take in `upgrade`. They are in maintenance.
-pub(crate) const TURN_SERVICE: &str = "flux-upgrade";
+pub(crate) use flux_records::drain::TURN_SERVICE;
 
 /// The `--why` option.
 #[derive(Clone, Debug, Args)]

@@ -6,14 +6,15 @@
 // Helpers that only the Linux commands use stay in their modules.
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
 
-// `commands` call the registry, `supervisor` runs a program as an instance, and `install` sets up hosts and their
-// services. The other modules hold the flags and the output that those share.
+// `commands` call the registry, `supervisor` runs a program as an instance, `install` sets up hosts and their
+// services, and `remote` reaches the hosts over SSH. The other modules hold the flags and the output that those share.
 
 mod call_flags;
 mod commands;
 mod console;
 mod contexts;
 mod credential_flags;
+mod digests;
 mod dotenv;
 mod error;
 mod health_flags;
@@ -26,6 +27,7 @@ mod mix_up;
 mod out_file;
 mod output;
 mod process;
+mod remote;
 mod repeat;
 mod seal_keys;
 #[cfg(target_os = "linux")]
@@ -211,8 +213,10 @@ enum Command {
     #[command(subcommand, after_help = tls::HELP)]
     Tls(tls::Command),
     #[command(flatten)]
-    #[cfg(target_os = "linux")]
     Host(install::Command),
+    /// The form that a command with `--on` is given.
+    #[command(hide = true, name = remote::command_line::COMMAND)]
+    OnHosts(remote::OnHosts),
     #[command(flatten)]
     Context(contexts::Command),
 }
@@ -332,6 +336,16 @@ pub fn command() -> clap::Command {
 }
 
 fn parse<A: Into<OsString> + Clone>(args: impl IntoIterator<Item = A>) -> Result<Args, clap::Error> {
+    let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
+    let Some(rewritten) = remote::command_line::rewrite(&args) else { return parse_words(args) };
+    // Elsewhere, only the hosts know the command's flags.
+    if cfg!(target_os = "linux") {
+        parse_words(args)?;
+    }
+    parse_words(rewritten)
+}
+
+fn parse_words(args: Vec<OsString>) -> Result<Args, clap::Error> {
     let mut command = command();
     if std::env::var("REGISTRY_ENDPOINTS").is_ok_and(|value| internal::is_unset(&value)) {
         command = command.mut_arg("endpoints", |arg| arg.env(None));
@@ -430,6 +444,7 @@ async fn dispatch(
         Command::Host(
             command @ (install::Command::Exec(_)
             | install::Command::Install(_)
+            | install::Command::OverSsh(_)
             | install::Command::Upgrade(_)),
         ) => Box::pin(install::run(session, command)).await,
         command => stop
@@ -493,8 +508,8 @@ async fn run_command(session: &mut Session<'_>, command: &Command) -> Result<(),
         Command::Prometheus(flags) => Box::pin(prometheus::run(session, flags)).await,
         Command::Whoami => tokens::whoami(session).await,
         Command::Tls(command) => tls::run(session, command),
-        #[cfg(target_os = "linux")]
         Command::Host(command) => Box::pin(install::run(session, command)).await,
+        Command::OnHosts(flags) => Box::pin(remote::run(session, flags)).await,
         Command::Context(command) => Box::pin(contexts::run(session, command)).await,
     }
 }

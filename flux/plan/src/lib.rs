@@ -322,6 +322,7 @@ impl HostPlan {
             image: image(self.wanted),
             next_image: image(self.candidate.or(self.prepared)),
             restarts: self.restarts(),
+            digests: None,
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{LostBalancers, PinnedImage, ReleaseId, level_5};
+use crate::{Digests, LostBalancers, PinnedImage, ReleaseId, level_5};
 
 /// The maximum number of entries in [`Report::copies`], and of [`Report::notes`].
 pub const ENTRIES_MAX: usize = 8;
@@ -193,6 +193,9 @@ pub struct Report {
     pub next_image: Option<PinnedImage>,
     /// How often a copy of the wanted release has exited or failed to start in the last [`RESTARTS_PERIOD`].
     pub restarts: u32,
+    /// The digests of the release that should serve, if `install` has given the supervisor a key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub digests: Option<Digests>,
 }
 
 impl Report {

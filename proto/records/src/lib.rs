@@ -4,7 +4,9 @@
 pub mod calls;
 pub mod certificates;
 mod deploys;
+pub mod drain;
 mod expired;
+mod floating;
 pub mod follow;
 pub mod history;
 pub mod internal;
@@ -22,9 +24,10 @@ mod version;
 
 pub use self::deploys::{DEPLOYS_JSON, recorded_version};
 pub use self::expired::ExpiredInstance;
+pub use self::floating::FloatingAddress;
 pub use self::lost::LostBalancers;
 pub use self::pause::{Pause, PauseOwner};
-pub use self::placement::{Placement, PlacementRow};
+pub use self::placement::{Digests, Placement, PlacementRow};
 pub use self::refusals::{OVERLOAD_NOTICE_SUFFIX, REFUSED_NOTICE_SUFFIX};
 pub use self::release::{CHECKING_KEY, GENERATION_KEY, PinnedImage, ReleaseId};
 pub use self::table::{KEY_SEPARATOR, Limits, POLICY_NOTICE_PREFIX, Table, UnknownTable};

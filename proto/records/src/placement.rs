@@ -65,4 +65,19 @@ pub struct Placement {
     /// Whether it still runs the `--before-deploy` of a deploy that was rolled back, which keeps the next from starting.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocks_deploys: bool,
+    /// How its supervisor was set up, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digests: Option<Digests>,
+}
+
+/// Keyed digests of what a supervisor runs. Two hosts run the same if they have the same key and the same digests. The
+/// registry does not have the key, so it cannot guess a variable's value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digests {
+    /// Identifies the key.
+    pub key: u32,
+    /// Covers the command, and the flags that should be the same on all hosts.
+    pub flags: u32,
+    /// Covers the names and values of the variables.
+    pub variables: u32,
 }

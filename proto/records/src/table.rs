@@ -19,7 +19,7 @@ pub enum Table {
     Certificates,
     /// Hosts and invitations.
     Hosts,
-    /// The services that are paused or stopped.
+    /// The services that are paused or stopped, and the [hosts that are drained](crate::drain).
     Pauses,
     /// The index of the hosts and matches that routes hold.
     Claims,

@@ -7077,7 +7077,12 @@ pub struct RevokeInvitationResponse {
 }
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListHostsRequest {}
+pub struct ListHostsRequest {
+    /// Return only each host's name, address, roles, allowed services and installed services. This needs `read` instead of
+    /// `admin`, or a host's token.
+    #[prost(bool, tag = "1")]
+    pub brief: bool,
+}
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListHostsResponse {
@@ -12859,6 +12864,23 @@ pub struct FollowRequest {
     /// How often a copy of the release that should serve has exited or failed to start in the last ten minutes.
     #[prost(uint32, tag = "21")]
     pub restarts: u32,
+    /// Set if `registryctl install` has given it a key.
+    #[prost(message, optional, tag = "22")]
+    pub digests: ::core::option::Option<SetupDigests>,
+}
+/// Keyed digests of what a supervisor runs. The registry does not have the key.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetupDigests {
+    /// Identifies the key. Only digests with the same key can be compared.
+    #[prost(uint32, tag = "1")]
+    pub key: u32,
+    /// Covers the command, and the flags that should be the same on all hosts.
+    #[prost(uint32, tag = "2")]
+    pub flags: u32,
+    /// Covers the names and values of the variables.
+    #[prost(uint32, tag = "3")]
+    pub variables: u32,
 }
 /// How a follower runs its service.
 #[non_exhaustive]
@@ -14178,6 +14200,9 @@ pub struct Placement {
     /// Whether it still runs the command of a deploy that was rolled back, which keeps the next deploy from starting.
     #[prost(bool, tag = "12")]
     pub blocks_deploys: bool,
+    /// What its supervisor has reported, if anything.
+    #[prost(message, optional, tag = "13")]
+    pub digests: ::core::option::Option<SetupDigests>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -16356,7 +16381,8 @@ pub mod tables_client {
             self.inner.unary(req, path, codec).await
         }
         /// Changes rows of the table `certificates`, all or none. Fails with reason PRECONDITION if an `expected` does not
-        /// match.
+        /// match. With the grant `admin`, it also changes the rows of drained hosts in the table `pauses`, whose keys are a tab
+        /// and the host's name.
         pub async fn write_rows(
             &mut self,
             request: impl tonic::IntoRequest<super::WriteRowsRequest>,
@@ -16502,7 +16528,8 @@ pub mod tables_server {
             tonic::Status,
         >;
         /// Changes rows of the table `certificates`, all or none. Fails with reason PRECONDITION if an `expected` does not
-        /// match.
+        /// match. With the grant `admin`, it also changes the rows of drained hosts in the table `pauses`, whose keys are a tab
+        /// and the host's name.
         async fn write_rows(
             &self,
             request: tonic::Request<super::WriteRowsRequest>,

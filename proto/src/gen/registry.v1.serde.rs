@@ -9625,6 +9625,9 @@ impl serde::Serialize for FollowRequest {
         if self.restarts != 0 {
             len += 1;
         }
+        if self.digests.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.FollowRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -9697,6 +9700,9 @@ impl serde::Serialize for FollowRequest {
         if self.restarts != 0 {
             struct_ser.serialize_field("restarts", &self.restarts)?;
         }
+        if let Some(v) = self.digests.as_ref() {
+            struct_ser.serialize_field("digests", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -9736,6 +9742,7 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
             "next_image",
             "nextImage",
             "restarts",
+            "digests",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -9761,6 +9768,7 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
             Image,
             NextImage,
             Restarts,
+            Digests,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -9804,6 +9812,7 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                             "image" => Ok(GeneratedField::Image),
                             "nextImage" | "next_image" => Ok(GeneratedField::NextImage),
                             "restarts" => Ok(GeneratedField::Restarts),
+                            "digests" => Ok(GeneratedField::Digests),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -9844,6 +9853,7 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                 let mut image__ = None;
                 let mut next_image__ = None;
                 let mut restarts__ = None;
+                let mut digests__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -9982,6 +9992,12 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Digests => {
+                            if digests__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("digests"));
+                            }
+                            digests__ = map_.next_value()?;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -10009,6 +10025,7 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                     image: image__.unwrap_or_default(),
                     next_image: next_image__.unwrap_or_default(),
                     restarts: restarts__.unwrap_or_default(),
+                    digests: digests__,
                 })
             }
         }
@@ -17505,8 +17522,14 @@ impl serde::Serialize for ListHostsRequest {
         S: serde::Serializer,
     {
         use serde::ser::SerializeStruct;
-        let len = 0;
-        let struct_ser = serializer.serialize_struct("registry.v1.ListHostsRequest", len)?;
+        let mut len = 0;
+        if self.brief {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ListHostsRequest", len)?;
+        if self.brief {
+            struct_ser.serialize_field("brief", &self.brief)?;
+        }
         struct_ser.end()
     }
 }
@@ -17517,10 +17540,12 @@ impl<'de> serde::Deserialize<'de> for ListHostsRequest {
         D: serde::Deserializer<'de>,
     {
         const FIELDS: &[&str] = &[
+            "brief",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
+            Brief,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -17542,7 +17567,10 @@ impl<'de> serde::Deserialize<'de> for ListHostsRequest {
                     where
                         E: serde::de::Error,
                     {
-                            Ok(GeneratedField::__SkipField__)
+                        match value {
+                            "brief" => Ok(GeneratedField::Brief),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
                     }
                 }
                 deserializer.deserialize_identifier(GeneratedVisitor)
@@ -17560,10 +17588,22 @@ impl<'de> serde::Deserialize<'de> for ListHostsRequest {
                 where
                     V: serde::de::MapAccess<'de>,
             {
-                while map_.next_key::<GeneratedField>()?.is_some() {
-                    let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                let mut brief__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Brief => {
+                            if brief__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("brief"));
+                            }
+                            brief__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
                 }
                 Ok(ListHostsRequest {
+                    brief: brief__.unwrap_or_default(),
                 })
             }
         }
@@ -25089,6 +25129,9 @@ impl serde::Serialize for Placement {
         if self.blocks_deploys {
             len += 1;
         }
+        if self.digests.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.Placement", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -25126,6 +25169,9 @@ impl serde::Serialize for Placement {
         if self.blocks_deploys {
             struct_ser.serialize_field("blocksDeploys", &self.blocks_deploys)?;
         }
+        if let Some(v) = self.digests.as_ref() {
+            struct_ser.serialize_field("digests", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -25149,6 +25195,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
             "restarts",
             "blocks_deploys",
             "blocksDeploys",
+            "digests",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -25165,6 +25212,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
             Kept,
             Restarts,
             BlocksDeploys,
+            Digests,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -25199,6 +25247,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             "kept" => Ok(GeneratedField::Kept),
                             "restarts" => Ok(GeneratedField::Restarts),
                             "blocksDeploys" | "blocks_deploys" => Ok(GeneratedField::BlocksDeploys),
+                            "digests" => Ok(GeneratedField::Digests),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -25230,6 +25279,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                 let mut kept__ = None;
                 let mut restarts__ = None;
                 let mut blocks_deploys__ = None;
+                let mut digests__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -25310,6 +25360,12 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             }
                             blocks_deploys__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Digests => {
+                            if digests__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("digests"));
+                            }
+                            digests__ = map_.next_value()?;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -25328,6 +25384,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                     kept: kept__.unwrap_or_default(),
                     restarts: restarts__.unwrap_or_default(),
                     blocks_deploys: blocks_deploys__.unwrap_or_default(),
+                    digests: digests__,
                 })
             }
         }
@@ -35510,6 +35567,141 @@ impl<'de> serde::Deserialize<'de> for SettingsResponse {
             }
         }
         deserializer.deserialize_struct("registry.v1.SettingsResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for SetupDigests {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.key != 0 {
+            len += 1;
+        }
+        if self.flags != 0 {
+            len += 1;
+        }
+        if self.variables != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.SetupDigests", len)?;
+        if self.key != 0 {
+            struct_ser.serialize_field("key", &self.key)?;
+        }
+        if self.flags != 0 {
+            struct_ser.serialize_field("flags", &self.flags)?;
+        }
+        if self.variables != 0 {
+            struct_ser.serialize_field("variables", &self.variables)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SetupDigests {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "key",
+            "flags",
+            "variables",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Key,
+            Flags,
+            Variables,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "key" => Ok(GeneratedField::Key),
+                            "flags" => Ok(GeneratedField::Flags),
+                            "variables" => Ok(GeneratedField::Variables),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SetupDigests;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.SetupDigests")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SetupDigests, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut key__ = None;
+                let mut flags__ = None;
+                let mut variables__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Key => {
+                            if key__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("key"));
+                            }
+                            key__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Flags => {
+                            if flags__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("flags"));
+                            }
+                            flags__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Variables => {
+                            if variables__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("variables"));
+                            }
+                            variables__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(SetupDigests {
+                    key: key__.unwrap_or_default(),
+                    flags: flags__.unwrap_or_default(),
+                    variables: variables__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.SetupDigests", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for SnapshotRequest {

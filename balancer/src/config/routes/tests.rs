@@ -240,7 +240,7 @@ fn invalid_routes_are_rejected_with_position() {
     refused_route(
         "service: a\nresponseHeaders: { add: { X: \"a\\r\\nb\" } }",
         expect![
-            "c.yaml:4:29: X: a header value must be one line of plain text without leading or trailing whitespace"
+            "c.yaml:4:29: X: a header value must be one line of ASCII text, without accents and without leading or trailing whitespace"
         ],
     );
     refused_route(

@@ -96,7 +96,10 @@ impl H1Downstream<'_> {
     /// Returns whether the connection may serve another request. It may not if part of this request is unread, because that
     /// part would be mistaken for the next request.
     fn can_keep_alive(&self, request_complete: bool) -> bool {
-        self.request.keep_alive && request_complete && !self.client.worker.is_draining()
+        self.request.keep_alive
+            && request_complete
+            && !self.client.worker.is_draining()
+            && !self.client.worker.readiness.is_out()
     }
 
     /// Returns whether the connection can be closed without lingering. A client that expects it to stay open may be sending

@@ -237,6 +237,7 @@ fn worker(table: Table) -> Rc<Worker> {
     let metrics = Arc::new(Metrics::new());
     let (reporter, _) = report::channel(metrics.reports_dropped.clone());
     Rc::new(Worker::new(&Shared {
+        readiness: Arc::default(),
         suspensions: Arc::default(),
         io_uring: false,
         open: CancellationToken::new(),

@@ -233,6 +233,11 @@ fn placement(from: wire::Placement) -> Placement {
     (to.service, to.host, to.installed, to.worker) = (from.service, from.host, from.installed, from.worker);
     (to.version, to.copies, to.ready, to.problem) = (from.version, from.copies, from.ready, from.problem);
     to.unreported = from.unreported;
+    to.digests = from.digests.map(|it| flux_records::Digests {
+        key: it.key,
+        flags: it.flags,
+        variables: it.variables,
+    });
     (to.kept, to.restarts, to.blocks_deploys) = (from.kept, from.restarts, from.blocks_deploys);
     to
 }

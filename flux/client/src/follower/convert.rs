@@ -30,11 +30,19 @@ pub(super) fn set_report(to: &mut wire::FollowRequest, from: Report) {
         image,
         next_image,
         restarts,
+        digests,
     } = from.bounded();
     (to.can_keep, to.can_renew, to.restarts) = (can_keep, can_renew, restarts);
+    to.digests = digests.map(wire_digests);
     [to.image, to.next_image] = [image, next_image].map(|it| PinnedImage::text(it.as_ref()));
     (to.copies, to.task) = (copies.into_iter().map(copy).collect(), task.map(task_report));
     (to.has_started, to.wants_pause, to.notes, to.output) = (has_started, wants_pause, notes, output);
+}
+
+fn wire_digests(from: flux_records::Digests) -> wire::SetupDigests {
+    let mut to = wire::SetupDigests::default();
+    (to.key, to.flags, to.variables) = (from.key, from.flags, from.variables);
+    to
 }
 
 fn copy(from: CopyReport) -> wire::FollowerCopy {

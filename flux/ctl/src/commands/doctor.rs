@@ -4,6 +4,7 @@ mod acme;
 mod backups;
 mod checks;
 mod copies;
+mod entry;
 mod history;
 mod instances;
 mod key_store;
@@ -92,6 +93,7 @@ pub(crate) async fn run(
             findings.extend(Box::pin(routes::examine(&session.client)).await);
             findings.extend(Box::pin(policies::examine(&session.client)).await);
             findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
+            findings.extend(Box::pin(entry::examine(&session.client)).await);
             findings.extend(Box::pin(history::examine(&session.client)).await);
             findings
         }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 pub(crate) use self::add::{add_missing, add_on_reload, addresses};
 pub(crate) use self::change::ChangeFlags;
-pub(crate) use self::flags::RouteFlags;
+pub(crate) use self::flags::{RouteFlags, is_host_taken};
 use crate::output::{line, table};
 use crate::{CliError, Session};
 

@@ -182,6 +182,16 @@ pub(crate) async fn set_status(
         Code::NotFound => not_registered(id),
         _ => failed(format!("cannot set {id:?} to {}", status.as_str()), error),
     })?;
+    if status == Status::Up {
+        let (drained, instance) =
+            (Box::pin(super::hosts::drain::drained(&session.client)).await, &answer.value);
+        if let Some((host, _)) =
+            drained.iter().find(|(_, drain)| drain.covers(&instance.service, &instance.host))
+        {
+            let what = format!("{id} returns to maintenance, because its host is drained");
+            return Err(CliError::Refused { what, hint: format!("run `registryctl hosts resume {host}`") });
+        }
+    }
     session.print(&session.output.instance(&answer))?;
     if answer.value.is_unhealthy() {
         session.log(&format!("{id} is set to up, but takes no requests while one of its checks is critical"));

@@ -112,7 +112,7 @@ impl Store {
     }
 }
 
-pub(super) fn write_file(path: &Path, contents: &[u8]) -> io::Result<()> {
+pub(crate) fn write_file(path: &Path, contents: &[u8]) -> io::Result<()> {
     Replacement::prepare(path, 0o600)?.with_access(0o600, None)?.commit(contents)
 }
 

@@ -15,7 +15,7 @@ use crate::internal_listener::{NOT_LISTENING_REMEDY, is_listening, parse_url, ur
 use crate::supervisor::is_own;
 
 /// The keys of `balancer.yaml` whose values belong to one host.
-const OWN_KEYS: [&str; 8] = [
+const OWN_KEYS: [&str; 9] = [
     "name",
     "serviceRegistryURL",
     "registryCaFile",
@@ -24,6 +24,7 @@ const OWN_KEYS: [&str; 8] = [
     "adminTokenFile",
     "admin",
     "metrics",
+    "floatingAddress",
 ];
 
 /// The keys that an invitation passes on.

@@ -44,6 +44,9 @@ streamDrainTimeout: 10s
 # If most of a service's leases expire together, its instances are served this long while they pass their health checks.
 keepExpired: 1h
 
+# /.well-known/flux/ready tells keepalived and outside load balancers whether to send visitors here.
+readinessUrl: true
+
 # Services bring their own routes.
 registryRoutes: true
 routes:

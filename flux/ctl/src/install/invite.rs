@@ -9,10 +9,10 @@ use serde_json::json;
 use super::differences::left_behind;
 use super::invitation::Invitation;
 use super::layout::{self, Layout};
-use super::list::{self, call_failed};
 use super::pin::parse_hash;
 use super::record::{BALANCER, INTERNAL, NODE, Record, SERVICES};
 use super::shared::Shared;
+use crate::commands::hosts::{self, call_failed};
 use crate::credential_flags::have_same_ca;
 use crate::output::{line, table, time};
 use crate::values::duration;
@@ -90,7 +90,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Invi
     invitation.endpoints = response.endpoints;
 
     let stored = response.invitation.unwrap_or_default();
-    let mut value = list::invitation_json(&stored);
+    let mut value = hosts::invitation_json(&stored);
     value["invitation"] = invitation.text().into();
     let text =
         if session.output.json { line(&value) } else { format!("registryctl join {}\n", invitation.text()) };
@@ -100,7 +100,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Invi
             stored.id
         ))
     })?;
-    let (hosts, roles) = (if stored.uses == 1 { "host" } else { "hosts" }, list::roles(&stored));
+    let (hosts, roles) = (if stored.uses == 1 { "host" } else { "hosts" }, hosts::roles(&stored));
     session.log(&format!(
         "invitation {} admits {} {hosts} until {}, as {roles}",
         stored.id,

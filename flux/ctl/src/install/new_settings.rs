@@ -7,8 +7,10 @@ use super::record::Record;
 use crate::{CliError, Session};
 
 /// Each key with its value and its effect. The balancer applies them without a restart.
-const SETTINGS: [(&str, &str, &str); 1] =
-    [("keepExpired", "1h", "keeps serving healthy instances that cannot reach the registry")];
+const SETTINGS: [(&str, &str, &str); 2] = [
+    ("keepExpired", "1h", "keeps serving healthy instances that cannot reach the registry"),
+    ("readinessUrl", "true", "tells outside load balancers at /.well-known/flux/ready whether it is ready"),
+];
 
 /// Names the settings that this host's balancer lacks, and with `adds` writes them to its file.
 pub(super) fn offer(
@@ -27,7 +29,7 @@ pub(super) fn offer(
                 "new hosts have `{line}`, with which the balancer {effect}; `registryctl upgrade --add-settings` adds it \
                  to {file}"
             ));
-        } else if parse(&edited)[key] == value {
+        } else if parse(&edited)[key] == parse(&line)[key] {
             changes.edit(BALANCER_CONFIG, &edited)?;
             session.log(&format!("added `{line}` to {file}, so the balancer {effect}"));
         } else {

@@ -92,6 +92,7 @@ async fn change(
     }
     [record.http_port, record.https_port] = new;
     record.write(changes)?;
+    Box::pin(super::float::update(layout, changes, &record, None)).await?;
     Ok(addresses)
 }
 

@@ -18,8 +18,9 @@ use super::changes::Changes;
 use super::files::JOIN_KEY;
 use super::layout::{self, Layout, failed};
 use super::record::{NODE, Record};
-use super::{checks, confirm, failpoint, list, refresh, remove, units};
+use super::{checks, confirm, failpoint, refresh, remove, units};
 use crate::commands::cluster;
+use crate::commands::hosts;
 use crate::output::line;
 use crate::{CliError, Session};
 
@@ -251,10 +252,11 @@ async fn await_election(session: &Session<'_>) -> Result<(), CliError> {
 
 /// Removes the hosts whose nodes are no members, unless it `keeps` them, and returns the names of those that it removed.
 async fn remove_lost_hosts(session: &mut Session<'_>, keeps: bool) -> Result<Vec<String>, CliError> {
-    let wire::ListHostsResponse { hosts, mut invitations, .. } = list::fetch(session).await?;
+    let wire::ListHostsResponse { hosts, mut invitations, .. } = hosts::fetch(session).await?;
     let members = cluster::members(session).await?.value;
     let mut removed = Vec::new();
-    for host in hosts.into_iter().filter(|host| host.node_id != 0 && list::member(host, &members).is_none()) {
+    for host in hosts.into_iter().filter(|host| host.node_id != 0 && hosts::member(host, &members).is_none())
+    {
         if keeps {
             session.log(&format!(
                 "{0} stays without a node; `registryctl hosts remove {0}` retires it",

@@ -1,15 +1,16 @@
-//! The `hosts refresh` command, which keeps the nodes' addresses in a host's files current.
+//! The `hosts refresh` command, which keeps the nodes' addresses and keepalived's peers in a host's files current.
 //!
 //! Running programs follow the members by themselves, but start from these files.
 
-use flux_client::Member;
+use flux_client::{ErrorKind, Member};
 use serde_json::json;
 
 use super::changes::Changes;
-use super::checks;
 use super::files::{JOIN_KEY, REGISTRY_KEY, scalar};
 use super::layout::{self, ENDPOINTS_VARIABLE, Layout, failed};
 use super::record::{NODE, Record};
+use super::{checks, float};
+use crate::commands::hosts;
 use crate::output::line;
 use crate::{CliError, Session};
 
@@ -20,7 +21,12 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout) -> Result<()
     layout.connect(session, &known)?;
     // The linearizable read finds a node that is up to date.
     let members = async { session.client.services().await.and(session.client.members().await) };
-    let members = Box::pin(members).await.map_err(|error| failed("cannot list the nodes", &error))?.value;
+    let members = Box::pin(members).await;
+    if members.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unauthenticated) {
+        float::give_up(session, layout).await;
+    }
+    let members = members.map_err(|error| failed("cannot list the nodes", &error))?.value;
+    let hosts = if layout.has(float::DIRECTORY) { hosts::fetch_brief(session).await.ok() } else { None };
     let endpoints: Vec<&str> = members.iter().map(|member| member.rest.as_str()).collect();
     let mut changes = Changes::new(layout);
     let result = async {
@@ -29,7 +35,13 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout) -> Result<()
         if endpoints.is_empty() || layout.endpoints()? != known || !layout.has(layout::HOST_TOKEN) {
             Ok(())
         } else {
-            update(layout, &mut changes, &record, &members, &endpoints.join(","))
+            update(layout, &mut changes, &record, &members, &endpoints.join(","))?;
+            // `hosts ports` may have changed the record meanwhile.
+            let updated =
+                Box::pin(float::update(layout, &mut changes, &Record::complete(layout)?, hosts.as_deref()))
+                    .await;
+            changes.are_kept = true;
+            updated
         }
     };
     let result = result.await;

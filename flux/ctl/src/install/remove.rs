@@ -7,9 +7,9 @@ use flux_client::Role;
 use proto::registry::v1 as wire;
 use serde_json::json;
 
-use super::list::{self, call_failed};
 use super::record::{BALANCER, NODE, SERVICES};
 use crate::commands::cluster;
+use crate::commands::hosts::{self, call_failed};
 use crate::instance_flags::Reason;
 use crate::output::{line, table};
 use crate::{CliError, Session};
@@ -46,16 +46,8 @@ pub(crate) struct Remove {
 
 pub(super) async fn run(session: &mut Session<'_>, flags: &Remove) -> Result<(), CliError> {
     let Remove { name, keep_invitations, reason } = flags;
-    let wire::ListHostsResponse { hosts, invitations, .. } = list::fetch(session).await?;
-    let host = hosts.iter().find(|host| host.name.eq_ignore_ascii_case(name));
-    let host = host.or_else(|| hosts.iter().find(|host| host.address == *name)).ok_or_else(|| {
-        CliError::NotFound {
-            what: format!("there is no host {:?}", name.chars().take(48).collect::<String>()),
-            hint:
-                "`registryctl hosts` lists the hosts, and `registryctl hosts revoke ID` revokes an invitation"
-                    .to_owned(),
-        }
-    })?;
+    let wire::ListHostsResponse { hosts, invitations, .. } = hosts::fetch(session).await?;
+    let host = hosts::find(&hosts, name)?;
     let wire::RemoveHostResponse { revoked, revoked_invitations, .. } =
         Box::pin(remove(session, host, &reason.why, *keep_invitations)).await?;
     if session.output.json {
@@ -139,7 +131,7 @@ pub(super) async fn remove(
     keeps_invitations: bool,
 ) -> Result<wire::RemoveHostResponse, CliError> {
     let members = cluster::members(session).await?.value;
-    if let Some(node) = list::member(host, &members) {
+    if let Some(node) = hosts::member(host, &members) {
         let others = || members.iter().filter(|other| other.id != node.id);
         if others().all(|other| other.role == Role::Learner) {
             let successor = others().next().ok_or_else(|| CliError::Refused {

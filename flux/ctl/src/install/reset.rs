@@ -16,8 +16,9 @@ use super::files::INTERNAL_SOCKETS;
 use super::layout::{self, BACKUP_KEY, Layout, failed};
 use super::record::{NODE, Record};
 use super::service::upkeep;
-use super::{address, checks, confirm, failpoint, list, recover, refresh, remove, start, units};
+use super::{address, checks, confirm, failpoint, recover, refresh, remove, start, units};
 use crate::commands::cluster;
+use crate::commands::hosts;
 use crate::output::{line, unix_ms};
 use crate::{CliError, Session};
 
@@ -93,6 +94,9 @@ async fn reset(
     confirm::ask(session, &format!("Reset {}?", record.name), flags.yes).await?;
 
     changes.are_kept = true;
+    if layout.has(super::float::DIRECTORY) {
+        Box::pin(super::float::remove(session, layout, changes)).await?;
+    }
     for name in &services {
         Box::pin(upkeep::discard(session, layout, changes, name)).await?;
     }
@@ -152,7 +156,7 @@ async fn standing(session: &mut Session<'_>, layout: &Layout, record: &Record) -
         host.name.clone_from(&record.name);
         return Ok(Standing::Member { host, members });
     }
-    let hosts = list::fetch(session).await?.hosts;
+    let hosts = hosts::fetch(session).await?.hosts;
     // Another host may have taken the name. An unfinished `join` has not recorded its node's id.
     let is_own = |host: &&wire::Host| {
         host.name == record.name
@@ -160,7 +164,7 @@ async fn standing(session: &mut Session<'_>, layout: &Layout, record: &Record) -
                 || (record.node_id == 0 && host.address == record.address.to_string()))
     };
     let Some(host) = hosts.iter().find(is_own) else { return Ok(Standing::Removed) };
-    if let Some(node) = list::member(host, &members)
+    if let Some(node) = hosts::member(host, &members)
         && members.iter().any(|other| other.id != node.id && other.role != Role::Learner)
     {
         Box::pin(cluster::check_majority_without(session, node)).await.map_err(|error| match error {

@@ -17,6 +17,10 @@ const FLAGS_OF_0_1_2: &str = "any-listener container-port deadline directory dra
     health-statuses health-timeout host id image meta pass-credentials policy port route start-timeout state-dir status \
     stop-signal strip-prefix tag ttl url version version-file weight why zone";
 
+/// The flags that may differ between the hosts of a service. Variables are compared by themselves.
+const OF_ONE_HOST: &str =
+    "copies env env-file host id meta nat no-nat status tag url version weight why zone";
+
 const DIRECTORY_HELP: &str = "The program's working directory, such as `.` for the current one. Symbolic links in the path are \
     resolved again for each new copy [default: /var/lib/flux-run/SERVICE]";
 
@@ -135,6 +139,27 @@ impl RunFlags {
             Some(value) => vec![format!("--{flag}"), value.clone()],
         };
         self.flags.iter().flat_map(words).collect()
+    }
+
+    /// Returns the words that all hosts of the service should have in common.
+    pub(super) fn common_words(&self) -> Vec<String> {
+        let mut common = self.clone();
+        // `install` adds these three by itself.
+        let is_own =
+            |flag: &str| OF_ONE_HOST.split(' ').chain(["follow", "port", "stop-first"]).any(|it| it == flag);
+        common.flags.retain(|(flag, _)| !is_own(flag));
+        [common.options(), vec!["--".to_owned()], common.command].concat()
+    }
+
+    /// Returns a path that depends on the caller's working directory.
+    pub(super) fn relative_path(&self) -> Option<&str> {
+        let program =
+            self.command.first().filter(|it| it.contains('/') && !self.has("image")).map(String::as_str);
+        let below = program.into_iter().chain(self.values("version-file")).filter(|_| !self.has("directory"));
+        self.values("directory")
+            .chain(self.values("state-dir"))
+            .chain(below)
+            .find(|path| !path.starts_with('/'))
     }
 
     /// Parses and checks the command line as `run` will.

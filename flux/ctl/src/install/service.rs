@@ -9,11 +9,12 @@
 //! | `restart`, `hold` | Its part of `upgrade` |
 //! | `unit`, `hints` | Applying its files, and explaining a failed start |
 //! | `nat`, `volumes`, `findings` | Its address, its containers' data, and what `doctor` says about both |
-//! | `tokens`, `variables` | Its secrets |
+//! | `tokens`, `variables`, `comparison` | Its secrets, and whether they are those of the other hosts and of the original |
 //! | `sandbox`, `account`, `writable`, `acl` | Its user, and what that may use |
 
 mod account;
 mod acl;
+mod comparison;
 pub(super) mod exec;
 pub(super) mod findings;
 mod hints;

@@ -5,6 +5,7 @@
 
 use super::secret;
 use super::unit_syntax::assignments;
+use crate::digests::{self, Setup};
 
 const BEGIN: &str = "# `registryctl install` replaces the lines up to the next comment.\n";
 const END: &str = "# Give variables with `install --env-file`. Any that follow here have systemd's syntax, and reach no container.\n";
@@ -27,7 +28,7 @@ Delegate=yes
 
 /// Returns whether `install` sets the variable in the environment file.
 pub(super) fn is_own_variable(name: &str) -> bool {
-    matches!(name, "COMMAND" | "OPTIONS")
+    matches!(name, "COMMAND" | "OPTIONS" | digests::VARIABLE)
 }
 
 /// Removes the differences between environment files that have no effect.
@@ -67,15 +68,22 @@ pub(super) fn env_file(
 ) -> String {
     let command = join(command.iter().map(|word| quote(word, expands_port)));
     let options = join(options.iter().map(|word| quote(word, false)));
-    let edited = Some([user_part, variables].concat()).filter(|text| !text.is_empty());
-    let checksum = edited
-        .map(|text| format!("# Checksum of the variables: {}\n", secret::hash(&text)))
-        .unwrap_or_default();
+    let checksum = checksum_line(user_part, variables);
     format!(
         "{BEGIN}COMMAND={}\nOPTIONS={}\n{checksum}{END}{user_part}",
         env_value(&command),
         env_value(&options)
     )
+}
+
+pub(super) fn checksum_line(user_part: &str, variables: &str) -> String {
+    let edited = Some([user_part, variables].concat()).filter(|text| !text.is_empty());
+    edited.map(|text| format!("# Checksum of the variables: {}\n", secret::hash(&text))).unwrap_or_default()
+}
+
+/// Adds the supervisor's key to the result of [`env_file`].
+pub(super) fn with_digests(text: &str, setup: &Setup) -> String {
+    text.replacen(END, &format!("{}={}\n{END}", digests::VARIABLE, env_value(&setup.text())), 1)
 }
 
 /// Returns `text` as a value in an environment file.

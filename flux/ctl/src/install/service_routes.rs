@@ -6,12 +6,16 @@ use flux_client::{Client, RoutesChange, RoutesChanged};
 use flux_routes::StoredRoute;
 use tokio::time::Instant;
 
-use super::layout::failed;
+use super::layout::{Layout, ROOT_TOKEN, failed};
 use crate::commands::certs;
+use crate::commands::routes::is_host_taken;
 use crate::{CliError, Session};
 
 /// How long `install` waits for the certificates of its routes. The balancers keep trying afterwards.
 const CERTIFICATE_WAIT: Duration = Duration::from_secs(20);
+
+const SHARE_HINT: &str = "use another host name, or add --share-host on a host that has a node, or first store the route with \
+                          `registryctl service set SERVICE --add --share-host --route HOST/PATH`";
 
 /// The routes in a service's flags, and a client with that service's token.
 pub(super) struct Routes<'a> {
@@ -64,6 +68,25 @@ impl Routes<'_> {
         Ok(())
     }
 
+    /// Stores the routes although their hosts belong to other services, which takes the root token of a node.
+    pub(super) async fn share(&self, session: &Session<'_>, layout: &Layout) -> Result<(), CliError> {
+        let Some(token) = layout
+            .read(ROOT_TOKEN)?
+            .as_deref()
+            .and_then(|text| text.split_whitespace().last())
+            .map(str::to_owned)
+        else {
+            return Ok(());
+        };
+        let routes = Routes { client: layout.client(session, &token)?, ..*self };
+        let stored = routes.send(self.change().share_host()).await?;
+        stored
+            .iter()
+            .flat_map(|it| &it.added)
+            .for_each(|name| session.log(&format!("added the route {name}")));
+        Ok(())
+    }
+
     /// Adds the routes that the service lacks.
     pub(super) async fn add(&self, session: &Session<'_>) -> Result<(), CliError> {
         let Some(result) = self.send(self.change()).await? else { return Ok(()) };
@@ -98,6 +121,10 @@ impl Routes<'_> {
             answer = Box::pin(client.set_routes(self.service, change.add_removed())).await;
         }
         let what = format!("cannot add the routes of {}", self.service);
-        Ok(Some(answer.map_err(|error| failed(&what, &error))?.value))
+        let answer = answer.map_err(|error| match is_host_taken(&error) {
+            true => CliError::Refused { what: format!("{what}: {error}"), hint: SHARE_HINT.to_owned() },
+            false => failed(&what, &error),
+        });
+        Ok(Some(answer?.value))
     }
 }

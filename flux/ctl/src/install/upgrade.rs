@@ -28,7 +28,7 @@ use crate::{CliError, Session, client};
 pub(super) const HELP: &str = "Example:
   apt-get install ./flux_*.deb && registryctl upgrade
 
-Run it on every host, at once or in any order. The hosts take turns, and a repetition skips what is done.
+Run it on every host, at once or in any order, or give --on all. The hosts take turns, and a repetition skips what is done.
 The programs of services keep running. One whose supervisor is of 0.1.2 restarts, and the balancers hold its
 requests if no other host serves it.";
 
@@ -48,6 +48,8 @@ pub(crate) struct Upgrade {
     /// Add the settings that `init` and `join` now write to the balancer's file. Otherwise the command only names them.
     #[arg(long)]
     add_settings: bool,
+    #[command(flatten)]
+    _on: crate::remote::On,
 }
 
 pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgrade) -> Result<(), CliError> {

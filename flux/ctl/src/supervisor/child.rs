@@ -42,7 +42,8 @@ const SYSTEMD_VARIABLES: [&str; 7] = [
 ];
 
 /// What the packaged unit tells the supervisor.
-const UNIT_VARIABLES: [&str; 3] = ["FLUX_RESTART", "FLUX_INSTALLED", prepare::SOCKET_VARIABLE];
+const UNIT_VARIABLES: [&str; 4] =
+    ["FLUX_RESTART", "FLUX_INSTALLED", prepare::SOCKET_VARIABLE, crate::digests::VARIABLE];
 
 /// The pause between two looks at the remaining processes during a stop. It grows to ten times this.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -2,6 +2,7 @@
 //! and the exit code.
 
 mod containers;
+mod control_group;
 mod engine;
 mod environment;
 mod image;
@@ -43,6 +44,7 @@ use crate::{CliError, Session};
 
 /// Limits the engine's copy of the output, which `run` passes on anyway.
 const LOG_LIMIT: [&str; 4] = ["--log-opt", "max-size=10m", "--log-opt", "max-file=3"];
+const PODMAN_LOG_LIMIT: [&str; 4] = ["--log-opt", "max-size=10m", "--log-driver", "k8s-file"];
 
 /// The engine's flags that take what the serving container has, or would send its requests to a single command.
 const SERVING_FLAGS: [&str; 8] =
@@ -159,7 +161,16 @@ impl Container {
             own.extend(["--stop-signal".to_owned(), signal.to_string()]);
         }
         if self.image.has_unlimited_log {
-            own.extend(LOG_LIMIT.map(String::from));
+            own.extend(if self.image.is_podman { PODMAN_LOG_LIMIT } else { LOG_LIMIT }.map(String::from));
+        }
+        let has_own_group =
+            ["--cgroups", "--cgroup-parent", "--pod"].iter().any(|flag| words.value(&[flag]).is_some());
+        if self.image.is_podman
+            && engine.launch.is_installed()
+            && !has_own_group
+            && control_group::enter(&self.name)
+        {
+            own.push("--cgroups=split".to_owned());
         }
         own.extend((words.pull == Some(Pull::Never)).then(|| "--pull=never".to_owned()));
         if let Job::Interactive(_) = job {

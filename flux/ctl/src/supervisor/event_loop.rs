@@ -289,7 +289,8 @@ impl Supervisor<'_, '_> {
     }
 
     fn report(&self) {
-        let report = Report { can_keep: self.launch.flags.is_replaceable(), ..self.plan.report() };
+        let digests = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref()?.digests);
+        let report = Report { can_keep: self.launch.flags.is_replaceable(), digests, ..self.plan.report() };
         self.follower.report_state(self.assignment.as_ref().unwrap_or(&Assignment::default()), report);
     }
 

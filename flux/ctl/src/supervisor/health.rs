@@ -43,6 +43,8 @@ pub(super) struct Check {
     has_own_timeout: bool,
     /// Whether the record leaves the protocol to the balancers' routes.
     may_be_http2: bool,
+    /// Whether the last check has got 404.
+    pub is_not_found: bool,
 }
 
 /// How a copy passed its check.
@@ -99,6 +101,7 @@ impl Check {
             base: url.path().trim_end_matches('/').to_owned(),
             has_own_timeout: !definition.timeout.is_empty(),
             may_be_http2: kind == Kind::Http && protocol.is_none() && probe.main_port.is_none(),
+            is_not_found: false,
             probe,
         })
     }
@@ -161,6 +164,7 @@ impl Check {
             Ok(passed) => return Ok(Healthy::Passed(passed)),
             Err(failure) => failure,
         };
+        self.is_not_found = matches!(failure, Failure::Status(http::StatusCode::NOT_FOUND));
         let may_be_refusal = match &failure {
             Failure::Tls(_) | Failure::Response(_) => true,
             Failure::Status(status) => matches!(status.as_u16(), 400 | 401 | 403),

@@ -65,6 +65,8 @@ pub(super) struct Release {
     pub variables: Variables,
     pub engine_variables: Vec<(String, String)>,
     pub image: Option<Image>,
+    #[serde(default)]
+    pub digests: Option<flux_records::Digests>,
     pub copies: Vec<Replica>,
 }
 
@@ -74,6 +76,8 @@ pub(super) struct Image {
     #[serde(default)]
     pub digest: Option<String>,
     pub has_unlimited_log: bool,
+    #[serde(default)]
+    pub is_podman: bool,
     /// `None` from a supervisor that leaves its containers' volumes anonymous.
     #[serde(default)]
     pub volume_targets: Option<Vec<String>>,

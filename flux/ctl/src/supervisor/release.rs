@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::rc::Rc;
 
 use flux_plan::Cause;
-use flux_records::PinnedImage;
+use flux_records::{Digests, PinnedImage};
 use nix::unistd::geteuid;
 
 use super::container::{self, Image};
@@ -14,6 +14,7 @@ use super::launch::{Launch, VERSION_VARIABLE};
 use super::oom::Rank;
 use super::variables::Variables;
 use super::{calls, inheritance};
+use crate::digests::{self, Setup};
 use crate::dotenv::Variable;
 use crate::{CliError, Session};
 
@@ -27,6 +28,7 @@ pub(super) struct Release {
     /// What the engine's own flags give a container.
     pub engine_variables: Vec<(String, String)>,
     pub image: Option<Rc<Image>>,
+    pub digests: Option<Digests>,
     /// Only an installed program has one.
     pub rank: Option<Rc<Rank>>,
 }
@@ -48,6 +50,9 @@ impl Release {
         };
         let mut variables = Variables::read(&launch, &version).await.map_err(invalid)?;
         variables.warnings(&launch.flags).for_each(|text| session.log(&text));
+        // The variables of `--uses`, which follow, depend on the host.
+        let setup = launch.variable(digests::VARIABLE).and_then(|text| Setup::parse(text.to_str()?));
+        let digests = setup.map(|setup| setup.with(variables.pairs()));
         let (mut engine_variables, mut image) = (Vec::new(), None);
         if launch.flags.image.is_some() {
             let mut found = Image::new(family, &launch, &version)?;
@@ -66,7 +71,16 @@ impl Release {
             variables.extend(added.map_err(invalid)?);
         }
         let rank = (image.is_none() && launch.is_installed()).then(|| Rc::new(Rank::new(family)));
-        Ok(Release { launch, version, notes, variables: Rc::new(variables), engine_variables, image, rank })
+        Ok(Release {
+            launch,
+            version,
+            notes,
+            variables: Rc::new(variables),
+            engine_variables,
+            image,
+            digests,
+            rank,
+        })
     }
 
     pub fn save(&self, is_wanted: bool, copies: Vec<inheritance::Replica>) -> inheritance::Release {
@@ -77,6 +91,7 @@ impl Release {
             variables: self.variables.pairs().map(|(name, value)| (name.into(), value.into())).collect(),
             engine_variables: self.engine_variables.clone(),
             image: self.image.as_ref().map(|image| image.save()),
+            digests: self.digests,
             copies,
         }
     }
@@ -101,6 +116,7 @@ impl Release {
             launch,
             version,
             notes: Vec::new(),
+            digests: saved.digests,
             variables: Rc::new(variables),
             engine_variables: saved.engine_variables.clone(),
             image,

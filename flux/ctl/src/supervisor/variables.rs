@@ -48,16 +48,8 @@ impl Variables {
             all.sources.extend(source);
         }
         for (word, number) in launch.flags.env.iter().zip(1..) {
-            let inherited = || Some((word.as_str(), launch.variable(word)?.to_str()?));
-            let (name, value) =
-                word.split_once('=').or_else(inherited).filter(|it| dotenv::is_name(it.0)).ok_or_else(
-                    || {
-                        format!(
-                            "--env number {number} is neither NAME=VALUE nor the name of an exported variable"
-                        )
-                    },
-                )?;
-            all.extend([Variable { name: name.to_owned(), value: value.to_owned(), ..Variable::default() }]);
+            let exported = |name: &str| Some(launch.variable(name)?.to_str()?.to_owned());
+            all.extend([Variable::of_flag(word, number, exported)?]);
         }
         if all.pairs().map(|(name, value)| name.len() + value.len()).sum::<usize>() > TOTAL_BYTES_MAX {
             return Err("the variables exceed the limit of 1 MiB; give the program a file instead".to_owned());
@@ -81,7 +73,7 @@ impl Variables {
         self.by_name.iter().filter_map(move |(name, variable)| match is_own(name) {
             true => Some(format!("warning: the variable {name} is ignored, because registryctl sets it")),
             false => variable.has_reference.then(|| {
-                format!("warning: `${{...}}` in the variable {name} is not expanded; if that is intended, use single quotes")
+                format!("warning: `${{...}}` or `$NAME` in the variable {name} is not expanded; if that is intended, use single quotes")
             }),
         })
     }

@@ -105,7 +105,8 @@ pub fn validate(table: Table, writes: &[RowWrite]) -> Result<(), Invalid> {
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
             return Err(Invalid::new("key", format!("has {} bytes; use 1 to {KEY_BYTES_MAX}", key.len())));
         }
-        if table.service_of(key).is_some_and(|service| ServiceName::new(service).is_err()) {
+        let is_of_host = table == Table::Pauses && flux_records::drain::HostDrain::host_of(key).is_some();
+        if !is_of_host && table.service_of(key).is_some_and(|service| ServiceName::new(service).is_err()) {
             return Err(Invalid::new("key", format!("is {key:?}; it must start with the name of a service")));
         }
         if !keys.insert(key) {

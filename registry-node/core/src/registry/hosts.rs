@@ -8,6 +8,7 @@
 //! | `narrowing` | The roles and limits of a host that restores a backup |
 //! | `nodes` | Which hosts count as nodes, and which are lost |
 //! | `backups` | The key and the results of the hosts' backups |
+//! | `drains` | The instances and the leadership of drained hosts |
 //! | `removal` | Removing a host |
 //! | `keeper` | The leader's task that adds and promotes the nodes of new hosts |
 //!
@@ -16,6 +17,7 @@
 
 mod admission;
 mod backups;
+mod drains;
 mod invitations;
 mod keeper;
 mod narrowing;
@@ -29,6 +31,7 @@ mod tokens;
 use std::path::PathBuf;
 
 use proto::registry::v1 as pb;
+use registry_catalog::Role;
 
 use self::rows::{HOST, HostRow, INVITATION, InvitationRow};
 use super::{Answer, Core, Error, Registry};
@@ -72,6 +75,26 @@ impl Registry {
                 .filter(|row| row.obstacle(now_ms).is_none() && self.has_valid_creator(catalog, row))
                 .map(|row| row.invitation)
                 .collect();
+            list
+        })
+        .await
+    }
+
+    /// Lists where the hosts are and what they run.
+    pub async fn brief_hosts(&self) -> Result<Answer<pb::ListHostsResponse>, Error> {
+        let core = self.authorize("list_hosts", Need::Authenticated)?;
+        if !self.identity().allows_all(Role::Read) && self.calling_host(core).await.is_err() {
+            self.require("list_hosts", Need::Admin)?;
+        }
+        core.read_fresh(|catalog| {
+            let (mut list, mut installed) = (pb::ListHostsResponse::default(), tokens::installed(catalog));
+            for row in rows::all::<HostRow>(catalog, HOST) {
+                let mut host = pb::Host::default();
+                host.installed.extend(installed.remove(&*tokens::host_token_name(&row)).unwrap_or_default());
+                let pb::Host { name, address, roles, services, .. } = row.host;
+                (host.name, host.address, host.roles, host.services) = (name, address, roles, services);
+                list.hosts.push(host);
+            }
             list
         })
         .await

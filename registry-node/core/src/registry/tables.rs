@@ -8,9 +8,10 @@ mod saved_keys;
 
 use std::time::Duration;
 
+use flux_records::drain::HostDrain;
 use flux_records::history::{KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX};
 use registry_catalog::{
-    Catalog, Command, Effect, LEVEL_4, LEVEL_5, Outcome, Refusal, Role, ServiceName,
+    Catalog, Command, Effect, LEVEL_4, LEVEL_5, LEVEL_8, Outcome, Refusal, Role, ServiceName,
     tables::{self, RowWrite, Table, Written},
 };
 use registry_deploys::barriers::{ParticipantReport, TableBarrier, TableVerdict};
@@ -27,7 +28,8 @@ use crate::{
 };
 
 impl Registry {
-    /// Changes rows for a client that keeps its own records, which only the owners of certificates do.
+    /// Changes rows for a client that keeps its own records, which only the owners of certificates and `registryctl hosts drain`
+    /// do.
     pub async fn write_own_rows(
         &self,
         table: Table,
@@ -35,7 +37,12 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<Written>, Error> {
         let core = self.authorize("write_rows", Need::Certificates)?;
-        if table != Table::Certificates {
+        if table == Table::Pauses && writes.iter().all(|it| HostDrain::host_of(&it.key).is_some()) {
+            self.require("write_rows", Need::Admin)?;
+            if !core.has_level(LEVEL_8).await? {
+                return Err(refused("draining a host needs feature level 8: upgrade every node".to_owned()));
+            }
+        } else if table != Table::Certificates {
             return Err(refused(format!(
                 "the table {table} cannot be written directly: use the calls for {table}"
             )));

@@ -160,6 +160,7 @@ impl PlacedHost<'_> {
             clip(Vec::from_iter(copies(CopyState::Kept).map(CopyReport::describe_kept)).join("; "));
         placement.restarts =
             self.supervisors.iter().map(|it| it.report.state.restarts).fold(0, u32::saturating_add);
+        placement.digests = self.supervisors.iter().find_map(|it| it.report.state.digests);
         placement.blocks_deploys = versions.orders.assigned.as_ref().is_some_and(|it| {
             let is_running = versions.running.is_some() || versions.orders.is_renewing;
             it.host == name && it.task.kind == TaskKind::BeforeDeploy && it.deploy_id > 0 && !is_running

@@ -15,8 +15,12 @@ macro_rules! with_header {
     }};
 }
 
-pub async fn list_hosts(_: pb::ListHostsRequest, client: Client) -> Result<pb::ListHostsResponse, Error> {
-    Ok(with_header!(client.registry.hosts().await?))
+pub async fn list_hosts(
+    request: pb::ListHostsRequest,
+    client: Client,
+) -> Result<pb::ListHostsResponse, Error> {
+    let registry = &client.registry;
+    Ok(with_header!(if request.brief { registry.brief_hosts().await? } else { registry.hosts().await? }))
 }
 
 pub async fn remove_host(

@@ -53,6 +53,10 @@ fn placement(from: Placement) -> pb::Placement {
     (to.service, to.host, to.installed, to.worker) = (from.service, from.host, from.installed, from.worker);
     (to.version, to.copies, to.ready, to.problem) = (from.version, from.copies, from.ready, from.problem);
     to.unreported = from.unreported;
+    if let Some(from) = from.digests {
+        let to = to.digests.insert(pb::SetupDigests::default());
+        (to.key, to.flags, to.variables) = (from.key, from.flags, from.variables);
+    }
     (to.kept, to.restarts, to.blocks_deploys) = (from.kept, from.restarts, from.blocks_deploys);
     to
 }

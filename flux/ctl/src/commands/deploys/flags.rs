@@ -13,6 +13,7 @@ use crate::values::duration;
 
 pub(crate) const DEPLOY_HELP: &str = "Examples:
   registryctl deploy web v2
+  registryctl deploy web v2 --upload build
   registryctl deploy web v2 --steps 5,25,100 --hold 1m
 
 Each host of the service starts the new version beside the old one and checks it. One host goes before the others. At first the new version gets only GET and HEAD requests, which are repeated on the old version if they fail. It then gets a growing percentage of all requests. The registry completes the deploy even if this command ends.
@@ -72,6 +73,12 @@ pub(crate) struct Start {
     /// Hold the requests and stop the old version before the new one starts, for a program that cannot run twice.
     #[arg(long, conflicts_with = "steps")]
     stop_first: bool,
+    /// First send this directory through `ssh` to the service's hosts, as the release's files.
+    #[arg(long, value_name = "DIR")]
+    pub(super) upload: Option<std::path::PathBuf>,
+    /// Upload only to these hosts, for example while another is down.
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', requires = "upload")]
+    pub(super) on: Vec<String>,
     #[command(flatten)]
     pub(super) replace: Replace,
 }

@@ -4,7 +4,7 @@ use flux_client::{Error, Placement};
 use proto::registry::v1::UnservedRoutes;
 
 use super::checks::{Finding, Severity, count};
-use crate::commands::availability::Services;
+use crate::commands::availability::{Availability, Services};
 use crate::commands::expired::Served;
 
 /// A host with this many recent restarts gets a warning, although its copies are ready at the moment.
@@ -28,6 +28,7 @@ pub(super) fn judge(services: &Result<Services, Error>, expired: &[Served]) -> V
     }
     let placements = services.values().flat_map(|service| &service.placements);
     findings.extend(placements.flat_map(|it| [kept(it), crashes(it), command(it)]).flatten());
+    findings.extend(services.iter().flat_map(|(name, service)| differences(name, service)));
     // Expired instances that serve have a finding of their own.
     let unserved = services.values().filter_map(|service| service.unserved.as_ref());
     let is_served = |service: &str| expired.iter().any(|it| it.instance.service == service);
@@ -50,6 +51,21 @@ fn host(Placement { service, host, installed, copies, ready, problem, .. }: &Pla
          {service} --host {host}`"
     );
     Finding { check: "copies", severity: Severity::Problem, message, remedy }
+}
+
+fn differences(name: &str, service: &Availability) -> Vec<Finding> {
+    let (key, others) = service.compared();
+    let unknown = (key.is_some() && !others.is_empty()).then(|| {
+        format!(
+            "the flags and variables of {name} on {} cannot be compared with the other hosts'",
+            others.join(", ")
+        )
+    });
+    let known = service.differences().into_iter().map(|difference| format!("{name} has {difference}"));
+    let remedy = format!("unless that is intended, repeat `registryctl install {name}` with --on all");
+    let finding =
+        |message| Finding { check: "copies", severity: Severity::Warning, message, remedy: remedy.clone() };
+    known.chain(unknown).map(finding).collect()
 }
 
 fn kept(Placement { service, host, kept, .. }: &Placement) -> Option<Finding> {

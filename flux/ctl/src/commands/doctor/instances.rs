@@ -1,4 +1,5 @@
-//! Finds the instances that are served although they have expired, and those that are in maintenance.
+//! Finds the instances that are served although they have expired, those that are in maintenance, and the
+//! hosts that are drained.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,9 @@ use flux_client::{Client, Status};
 
 use super::checks::{Finding, Severity, count};
 use crate::commands::expired::Served;
+use crate::commands::hosts::drain;
 use crate::instance_flags::TURN_SERVICE;
+use crate::output::time;
 
 /// The number of instances that a finding names.
 const NAMED_MAX: usize = 5;
@@ -25,7 +28,15 @@ pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding>
                 .to_owned(),
         });
     }
+    let drained = Box::pin(drain::drained(client)).await;
+    findings.extend(drained.iter().map(|(host, drain)| Finding {
+        check: "instances",
+        severity: Severity::Warning,
+        message: format!("{host} has been drained since {}, by {}", time(drain.at_ms), drain.by),
+        remedy: format!("it gets no requests until you run `registryctl hosts resume {host}`"),
+    }));
     let resting = listed.iter().filter(|it| it.status == Status::Maintenance && it.service != TURN_SERVICE);
+    let resting = resting.filter(|it| !drained.values().any(|drain| drain.covers(&it.service, &it.host)));
     for (service, ids) in by_service(resting.map(|it| (&it.service, &it.id))) {
         findings.push(Finding {
             check: "instances",

@@ -60,10 +60,15 @@ fn is_none(text: &str) -> bool {
     text.trim().eq_ignore_ascii_case("none")
 }
 
+/// Returns whether the registry has refused a route because its host belongs to another service.
+pub(crate) fn is_host_taken(error: &Error) -> bool {
+    error.code() == Code::Precondition && error.to_string().contains("belongs to")
+}
+
 /// Describes the failure to change routes. `share` is the command line that would share a host.
 pub(super) fn refused(service: &str, error: Error, share: &str) -> CliError {
     let hint = match error.code() {
-        Code::Precondition if error.to_string().contains("belongs to") => {
+        _ if is_host_taken(&error) => {
             format!("use another host, or {share} with the grant operate for both services")
         }
         Code::Precondition if error.to_string().contains("--allow-public") => {

@@ -25,7 +25,8 @@ use crate::output::unix_ms;
 use crate::{CliError, Session};
 
 /// The private key, and what a restore makes anew. Copies with a longer name are left out too.
-const LEFT_OUT: [&str; 10] = [
+const LEFT_OUT: [&str; 11] = [
+    crate::install::float::DIRECTORY,
     layout::BACKUP_KEY,
     layout::RESTORE_PROGRESS,
     layout::RECORD,

@@ -2,12 +2,13 @@
 //! and their ids can change. So `install` creates a system user of the same name, which systemd then uses.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 
 use nix::unistd::{Gid, Pid, Uid, User};
 
 use super::Service;
 use crate::CliError;
-use crate::install::units;
+use crate::install::{secret, units};
 
 /// The running main process of a unit.
 pub(super) struct Supervisor {
@@ -59,6 +60,27 @@ impl Service<'_> {
                 self.unit
             ))),
         }
+    }
+
+    /// Returns the name of the service's own user if the unit must leave `DynamicUser=`. From version 257, systemd mounts such
+    /// a unit's state directory with `noexec` and gives it to `nobody`. The name is the one that flux-user-generator chooses.
+    pub(super) async fn user_to_declare(&self) -> Option<String> {
+        let version = match self.layout.is_system {
+            true => units::query("systemctl", &["show", "--value", "--property=Version"]).await,
+            false => return None,
+        };
+        let major: u32 =
+            version.split(|c: char| !c.is_ascii_digit()).find(|it| !it.is_empty())?.parse().ok()?;
+        (major >= 257).then(|| match self.name.len() > 22 || self.name.contains('.') {
+            true => format!("flux-run_{:.22}", secret::hash(self.name)),
+            false => format!("flux-run-{}", self.name),
+        })
+    }
+
+    /// Returns whether systemd has given the state directory to `nobody`, and would keep mounting it with other ids.
+    pub(super) fn has_mapped_state(&self) -> bool {
+        const NOBODY: u32 = 65_534;
+        fs::metadata(self.layout.path(&self.state)).is_ok_and(|it| it.uid() == NOBODY)
     }
 
     /// Returns the user `name`, and creates it if necessary. The unit must not be running with a dynamic user.

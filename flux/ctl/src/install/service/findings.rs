@@ -22,6 +22,10 @@ pub(in crate::install) async fn examine(layout: &Layout) -> Vec<HostFinding> {
         found.extend(
             service.volume_conflict(&run).map(|it| HostFinding::warning(it, CONFLICT_REMEDY.to_owned())),
         );
+        let remedy = format!("repeat `registryctl install {name}`, or undo the edit");
+        found.extend(
+            service.edited_originals().into_iter().map(|it| HostFinding::warning(it, remedy.clone())),
+        );
         if !layout.is_system {
             continue;
         }

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use crate::install::differences::parse;
+use crate::install::layout::{BALANCER_CONFIG, Layout};
 use crate::install::run_flags::RunFlags;
 
 /// The directories in which systemd looks for a program.
@@ -29,4 +31,17 @@ pub(super) fn after_failure(flags: &RunFlags, state: &str, log: &str) -> Vec<Str
         }),
     ];
     hints.into_iter().flatten().collect()
+}
+
+/// Returns warnings about what users of other tools expect of these flags.
+pub(super) fn before_start(layout: &Layout, flags: &RunFlags) -> Vec<String> {
+    let is_traefik = |word: &str| word.trim_start_matches("--label=").starts_with("traefik.");
+    let has_labels = flags.has("image") && flags.command.iter().any(|word| is_traefik(word));
+    let balancer = parse(&layout.read(BALANCER_CONFIG).ok().flatten().unwrap_or_default());
+    let has_unread_tags = flags.values("tag").any(is_traefik) && balancer.get("tagRoutes").is_none();
+    let warnings = [
+        has_labels.then_some("flux does not read a container's Traefik labels; give --route HOST[/PATH] instead"),
+        has_unread_tags.then_some("Traefik tags have no effect unless each balancer's file has `tagRoutes`; --route needs no such setting"),
+    ];
+    warnings.into_iter().flatten().map(str::to_owned).collect()
 }

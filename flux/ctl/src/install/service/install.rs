@@ -9,15 +9,19 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::sandbox::{Sandbox, SandboxFlags};
 use super::unit::Files;
-use super::{Service, interruptible, volumes};
+use super::{Service, hints, interruptible, volumes};
 use crate::commands::{barriers, pause, service::warn_if_public, tcp_ports};
+use crate::digests::{self, Setup};
 use crate::install::changes::Changes;
 use crate::install::layout::{Layout, failed};
 use crate::install::record::is_name;
+use crate::install::releases::Releases;
 use crate::install::run_flags::RunFlags;
-use crate::install::service_files::{env_file, follows};
+use crate::install::service_files::{env_file, follows, with_digests};
 use crate::install::service_routes::{self, Routes};
 use crate::install::{internal, secret};
+use crate::remote::On;
+use crate::remote::protocol::{Inspection, Sent, VARIABLES_SOURCE};
 use crate::supervisor::{self, Run, UnitStatus, Variables, Words};
 use crate::{CliError, Session, dotenv};
 
@@ -25,6 +29,7 @@ pub(in crate::install) const HELP: &str = "Examples:
   registryctl install web --route shop.example.com --version v1 -- '/srv/web/{version}/server'
   registryctl install blog --directory /srv/blog --writable /srv/blog/uploads -- npm start
   registryctl install shop --version v1 --image 'shop:{version}' --env-file shop.env
+  registryctl install api --on all --upload build --version v1 --directory '/srv/api/{version}' -- ./api
   registryctl install docs --health-path / -- python3 -m http.server '$PORT'
 
 The command creates a token and a systemd unit for the service. The unit starts `registryctl run` with these flags.
@@ -42,7 +47,7 @@ const PORT_WAIT: Duration = Duration::from_secs(30);
 /// The state of a service that the command has started or replaced.
 const READY: &str = "ready";
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct Install {
     #[command(flatten)]
     run: RunFlags,
@@ -58,6 +63,64 @@ pub(crate) struct Install {
     ignore_lost_balancers: bool,
     #[command(flatten)]
     sandbox: SandboxFlags,
+    /// Allow --route on a host name that belongs to another service. It works only on a host that has a node.
+    #[arg(long, requires = "route")]
+    share_host: bool,
+    #[command(flatten)]
+    _on: On,
+    /// With --on, give the current release to the hosts that lack it. The first release comes from this directory, and
+    /// a later one from a host that has it.
+    #[arg(long = "upload", value_name = "DIR", requires = "on")]
+    _upload: Option<std::path::PathBuf>,
+    /// What `--on` has sent.
+    #[arg(skip)]
+    pub(in crate::install) sent: Option<Sent>,
+}
+
+/// It leaves out the secrets.
+impl std::fmt::Debug for Install {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Install").field("service", &self.run.service).finish_non_exhaustive()
+    }
+}
+
+impl Install {
+    pub(in crate::install) fn releases<'a>(&self, layout: &'a Layout) -> Option<Releases<'a>> {
+        Releases::of_words(layout, &self.run.options(), &self.run.command)
+    }
+
+    async fn variables(&self, run: &Run) -> Result<Variables, CliError> {
+        let Some(sent) = &self.sent else { return Variables::given(run).await };
+        let mut all = Variables::default();
+        all.extend(sent.variables.iter().cloned());
+        all.sources.extend(sent.has_files.then(|| VARIABLES_SOURCE.to_owned()));
+        Ok(all)
+    }
+}
+
+/// Checks a command line from `--on`, and tells what the host has for it.
+pub(in crate::install) async fn inspect(
+    session: &mut Session<'_>,
+    layout: &Layout,
+    given: &Install,
+) -> Result<Inspection, CliError> {
+    let service = Service::new(layout, &given.run.service)?;
+    service.connect(session)?;
+    if let Some(path) = given.run.relative_path().or(given.sandbox.relative_path()) {
+        let hint = "give the absolute path that it has on the hosts".to_owned();
+        return Err(CliError::Usage {
+            what: format!("with --on, the path {path:?} cannot be relative"),
+            hint,
+        });
+    }
+    let follows = given.run.completed(true)?.has("follow");
+    let deploys = Box::pin(session.client.deploys(Some(service.name))).await;
+    let deploys = deploys.map_err(|error| failed("cannot read the service's version", &error))?.value;
+    let recorded = deploys.into_iter().map(|it| it.current_version).find(|it| follows && !it.is_empty());
+    let given_version = given.run.values("version").last().unwrap_or_default().to_owned();
+    let version = recorded.unwrap_or_else(|| given_version.clone());
+    let has_release = given.releases(layout).map(|it| it.directory(&version).is_ok_and(|path| path.is_dir()));
+    Ok(Inspection { digest_key: service.digest_key(), given_version, version, has_release })
 }
 
 /// The registry checks it too, but only after the first node has started.
@@ -156,20 +219,38 @@ impl Service<'_> {
         let (run, has_image, layout) = (Box::new(flags.check()?), flags.has("image"), self.layout);
         let own_lines = self.own_lines()?;
         let (all, variables) =
-            self.next_variables(session, Variables::given(&run).await?, &given.unset_env)?;
+            self.next_variables(session, given.variables(&run).await?, &given.unset_env)?;
         self.check_variables(session, &flags, &all)?;
         Box::pin(supervisor::preview(session, &run, &all, &layout.endpoints()?)).await?;
-        let sandbox = Sandbox::new(&given.sandbox, &layout.path(&self.state), has_image, layout.is_system)?;
+        hints::before_start(layout, &flags).iter().for_each(|text| session.log(&format!("warning: {text}")));
+        let mut sandbox =
+            Sandbox::new(&given.sandbox, &layout.path(&self.state), has_image, layout.is_system)?;
+        sandbox.own_user = self.user_to_declare().await;
+        let key =
+            given.sent.as_ref().and_then(|it| it.digest_key.clone()).or_else(|| Some(self.digest_key()?.key));
+        let words = [
+            flags.common_words(),
+            given.sandbox.common_words(),
+            given.grant.clone(),
+            vec![own_lines.clone()],
+        ]
+        .concat();
+        let setup = key.map(|key| Setup {
+            flags: digests::digest(&key, "flags", words.iter().map(String::as_str)),
+            key,
+        });
         if has_image {
             let added = sandbox.engine_flags(&Words::of(&run, &run.instance.version)?)?;
             flags.command = [added, flags.command].concat();
         }
         flags.take_variables_from(variables.as_ref().map(|_| layout.shown(&self.variables)));
         let copy = variables.as_deref().unwrap_or_default();
+        let env = env_file(&flags.command, !has_image, &flags.options(), &own_lines, copy);
         Ok(Files {
+            shares_host: given.share_host,
             grants: &given.grant,
             ignores_lost: given.ignore_lost_balancers,
-            env: env_file(&flags.command, !has_image, &flags.options(), &own_lines, copy),
+            env: setup.map(|setup| with_digests(&env, &setup)).unwrap_or(env),
             host: self.host_for(&run.instance).await,
             flags,
             variables,
@@ -206,6 +287,9 @@ impl Service<'_> {
         };
         let routes = Routes { client: self.layout.client(session, &token)?, service: self.name, wanted };
         if self.seed()?.is_none() {
+            if files.shares_host {
+                Box::pin(routes.share(session, self.layout)).await?;
+            }
             routes.check(session, flags.has("policy") || flags.has("strip-prefix")).await?;
             if flags.has("internal") {
                 let stored = Box::pin(supervisor::make_internal(&routes.client, &run, false)).await;

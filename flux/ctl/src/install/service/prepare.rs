@@ -30,7 +30,8 @@ pub(in crate::install) async fn run(layout: &Layout) -> Result<(), CliError> {
     if supervisor != Some((peer.pid(), peer.uid())) {
         return Err(CliError::Other(format!("the caller is not the main process of {}", service.unit)));
     }
-    let warnings = Box::pin(service.open_release(&request.version)).await?;
+    let mut warnings = Box::pin(service.open_release(&request.version)).await?;
+    warnings.extend(service.edited_originals());
     let environment = match layout.read(&service.env)?.as_deref().and_then(user_part) {
         Some(_) => Some(Box::pin(service.environment()).await?),
         None => None,

@@ -191,7 +191,7 @@ impl Service<'_> {
             let env = layout.read(&self.env)?.unwrap_or_default();
             changes.edit(&self.env, &env.replacen(first.as_str(), &flag(new), 1))?;
             let volumes =
-                rest.iter().skip_while(|word| word.starts_with("--user=") || word.starts_with("--memory="));
+                rest.iter().skip_while(|word| word.starts_with("--user=") || word.starts_with("--memory"));
             let volumes = volumes.map_while(|word| {
                 word.strip_prefix("--volume=")?.split_once(':').filter(|(from, to)| from == to)
             });

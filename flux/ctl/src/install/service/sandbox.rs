@@ -49,6 +49,18 @@ pub(super) struct SandboxFlags {
     memory: Option<u64>,
 }
 
+impl SandboxFlags {
+    /// Returns the words that all hosts of the service should have in common.
+    pub fn common_words(&self) -> Vec<String> {
+        let writable = self.writable.iter().map(|path| format!("--writable={}", path.display()));
+        self.user.iter().map(|name| format!("--user={name}")).chain(writable).collect()
+    }
+
+    pub fn relative_path(&self) -> Option<&str> {
+        self.writable.iter().find(|path| path.is_relative())?.to_str()
+    }
+}
+
 pub(super) struct Sandbox<'a> {
     flags: &'a SandboxFlags,
     has_image: bool,
@@ -56,6 +68,8 @@ pub(super) struct Sandbox<'a> {
     /// `None` for a user that only the image has, and below `--root`.
     user: Option<User>,
     volume_group: Option<u32>,
+    /// The service's own user, if the drop-in must name it.
+    pub own_user: Option<String>,
 }
 
 impl<'a> Sandbox<'a> {
@@ -92,7 +106,7 @@ impl<'a> Sandbox<'a> {
             })
         };
         let volume_group = (has_image && is_system && !writable.is_empty()).then(group).transpose()?;
-        Ok(Sandbox { flags, has_image, writable, user, volume_group })
+        Ok(Sandbox { flags, has_image, writable, user, volume_group, own_user: None })
     }
 
     /// Returns the texts of the [`DROP_INS`].
@@ -100,8 +114,9 @@ impl<'a> Sandbox<'a> {
         if self.has_image {
             return [Some(IMAGE_DROP_IN.to_owned()), None, None];
         }
-        let user = self.flags.user.iter().map(|name| format!("User={name}\n{OTHER_USER}"));
-        let access = user.chain(self.writable.iter().map(Writable::setting)).collect();
+        let own = || self.own_user.as_ref().map(|name| format!("User={name}\n{OTHER_USER}RemoveIPC=yes\n"));
+        let user = self.flags.user.as_ref().map(|name| format!("User={name}\n{OTHER_USER}")).or_else(own);
+        let access = user.into_iter().chain(self.writable.iter().map(Writable::setting)).collect();
         // With swap, a program that leaks would become slow instead of being restarted.
         let memory = self.flags.memory.map(|bytes| format!("MemoryMax={bytes}\nMemorySwapMax=0\n"));
         let file = |lines: String| {
@@ -137,6 +152,8 @@ impl<'a> Sandbox<'a> {
                 [text, text.trim_end_matches(['b', 'B'])].iter().any(|it| size::parse(it) == Ok(bytes))
             };
             add("--memory", given.value(&["--memory", "-m"]).map(is_same), format!("--memory={bytes}"))?;
+            // The value includes the memory, so this allows no swap.
+            add("--memory", given.value(&["--memory-swap"]).map(|_| true), format!("--memory-swap={bytes}"))?;
         }
         for path in self.writable.iter().map(|path| path.base.as_path()) {
             let mut volumes =

@@ -27,6 +27,8 @@ pub(crate) struct Uninstall {
     /// a new address.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     pub(in crate::install) host: Option<String>,
+    #[command(flatten)]
+    _on: crate::remote::On,
 }
 
 pub(in crate::install) async fn run(

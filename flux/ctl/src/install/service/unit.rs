@@ -28,12 +28,14 @@ pub(super) struct Files<'a> {
     pub host: Option<String>,
     /// `--ignore-lost-balancers`.
     pub ignores_lost: bool,
+    /// `--share-host`.
+    pub shares_host: bool,
 }
 
 impl Files<'_> {
     /// Returns whether files outside the state directory must name the user's id.
     fn needs_account(&self) -> bool {
-        self.variables.is_some() || !self.sandbox.writable.is_empty()
+        self.variables.is_some() || !self.sandbox.writable.is_empty() || self.sandbox.own_user.is_some()
     }
 }
 
@@ -95,6 +97,16 @@ impl Service<'_> {
         if has_dynamic_user && restarts {
             // That frees its name.
             units::control(session, "stop", &self.unit).await?;
+        }
+        if files.sandbox.own_user.is_some() && (restarts || !is_running) && self.has_mapped_state() {
+            units::control(session, "stop", &self.unit).await?;
+            // At the next start, systemd gives a directory that has another owner to the unit's user, with all its files.
+            std::os::unix::fs::chown(self.layout.path(&self.state), Some(0), Some(0)).map_err(|error| {
+                CliError::Other(format!(
+                    "cannot change the owner of {}: {error}",
+                    self.layout.shown(&self.state)
+                ))
+            })?;
         }
         start::reload_units().await?;
         if !has_dynamic_user || restarts {

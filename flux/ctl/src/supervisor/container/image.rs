@@ -56,6 +56,7 @@ pub(in crate::supervisor) struct Image {
     digest: Option<String>,
     /// Whether the engine would let a container's log grow without a limit.
     pub(super) has_unlimited_log: bool,
+    pub(super) is_podman: bool,
     /// The paths in the container at which the service keeps [volumes] of its own.
     pub(super) volume_targets: Vec<String>,
     /// Whether the warning about the published port has been logged.
@@ -126,6 +127,7 @@ impl Image {
             },
             digest: None,
             has_unlimited_log: false,
+            is_podman: false,
             volume_targets: Vec::new(),
             has_warned: Cell::new(false),
             earlier: Vec::new(),
@@ -138,6 +140,7 @@ impl Image {
             id: self.entry.id.clone(),
             digest: self.digest.clone(),
             has_unlimited_log: self.has_unlimited_log,
+            is_podman: self.is_podman,
             volume_targets: Some(self.volume_targets.clone()),
         }
     }
@@ -146,7 +149,7 @@ impl Image {
     pub fn restore(mut self, saved: &inheritance::Image) -> Result<Image, CliError> {
         self.entry.id.clone_from(&saved.id);
         self.digest.clone_from(&saved.digest);
-        self.has_unlimited_log = saved.has_unlimited_log;
+        (self.has_unlimited_log, self.is_podman) = (saved.has_unlimited_log, saved.is_podman);
         self.volume_targets = match &saved.volume_targets {
             Some(targets) => targets.clone(),
             None => {
@@ -218,8 +221,19 @@ impl Image {
         // Without this call, a stopped engine would look like a missing image.
         self.engine.containers().await?;
         let driver = self.engine.call(["info", "--format", "{{.LoggingDriver}}"], CALL_TIMEOUT).await;
-        let driver = self.words.value(&["--log-driver"]).or(driver.as_deref().ok()).map(str::trim);
-        self.has_unlimited_log = driver == Some("json-file")
+        let of_podman = match driver {
+            Ok(_) => None,
+            Err(_) => self.engine.call(["info", "--format", "{{.Host.LogDriver}}"], CALL_TIMEOUT).await.ok(),
+        };
+        self.is_podman = of_podman.is_some();
+        let default = driver.ok().or(of_podman);
+        let (given, default) = (self.words.value(&["--log-driver"]), default.as_deref().map(str::trim));
+        // The unit's journal would have each line twice.
+        let is_repeated = self.is_podman
+            && given.is_none()
+            && default == Some("journald")
+            && self.engine.launch.is_installed();
+        self.has_unlimited_log = (is_repeated || matches!(given.or(default), Some("json-file" | "k8s-file")))
             && !self.words.values(&["--log-opt"]).any(|it| it.starts_with("max-size"));
         let (ledger, note) = (Ledger::read(&self.engine.launch).await, &mut None);
         let pin = pin.filter(|it| it.name == self.entry.name);

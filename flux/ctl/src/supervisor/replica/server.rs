@@ -156,7 +156,12 @@ impl<'a, 's> Server<'a, 's> {
                 return Err(too_slow(entry, limit, &reason));
             }
             if started.elapsed() >= QUIET_TIME {
-                entry.progress(&format!("waiting for the health check: {reason}"));
+                let hint = if check.is_not_found {
+                    "; if the program has no such page, name one with --health-path"
+                } else {
+                    ""
+                };
+                entry.progress(&format!("waiting for the health check: {reason}{hint}"));
                 replica.context.send(Event::Waiting(reason));
             }
             sleep((started.elapsed() / 20).clamp(CHECK_INTERVAL, CHECK_INTERVAL * 10)).await;

@@ -156,7 +156,7 @@ pub fn edits(file: &EditsFile) -> Result<HeaderEdits, Problem> {
                 return fail(
                     fields.referenced,
                     format!(
-                        "{name}: a header value must be one line of plain text without leading or trailing whitespace"
+                        "{name}: a header value must be one line of ASCII text, without accents and without leading or trailing whitespace"
                     ),
                 );
             }

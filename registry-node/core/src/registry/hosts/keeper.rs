@@ -1,4 +1,5 @@
-//! The leader's task that adds the nodes of new hosts as learners, promotes them, and deletes old invitations.
+//! The leader's task that adds the nodes of new hosts as learners, promotes them, deletes old invitations, and applies the
+//! drains of hosts.
 //!
 //! A node is added only once it runs and has stored the cluster's id. One that first started as a member would take
 //! itself for a node that has lost its data.
@@ -89,6 +90,7 @@ impl View {
 
 impl Registry {
     async fn keep_hosts(&self, core: &Core, view: &View) -> Result<(), Error> {
+        Box::pin(self.keep_drains(core)).await?;
         let (consensus, members) = (&core.consensus, core.consensus.members());
         let voters = members.iter().filter(|member| member.role != Role::Learner).count();
         let (mut ready, mut probes) = (Vec::new(), Vec::new());

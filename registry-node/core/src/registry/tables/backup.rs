@@ -45,6 +45,8 @@ fn saved(table: Table, key: &str, value: &Arc<[u8]>) -> Option<Arc<[u8]>> {
         Table::Hosts if key == "rebuilt-from" => None,
         Table::Hosts => Some(value.clone()),
 
+        // A restored host is in service.
+        Table::Pauses if flux_records::drain::HostDrain::host_of(key).is_some() => None,
         Table::Pauses if PauseOwner::of(value) == PauseOwner::Deploy => None,
         Table::Pauses => Some(value.clone()),
 

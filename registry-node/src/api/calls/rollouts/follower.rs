@@ -36,6 +36,11 @@ pub(super) fn report(request: pb::FollowRequest) -> Result<FollowerReport, Inval
         image,
         next_image,
         restarts,
+        digests: request.digests.map(|it| flux_records::Digests {
+            key: it.key,
+            flags: it.flags,
+            variables: it.variables,
+        }),
     };
     let mut acted_on = Assignment::default();
     (acted_on.revision, acted_on.deploy_id) = (request.revision, request.deploy_id);

@@ -1,5 +1,10 @@
-//! The `hosts` command, which lists the hosts and the unused invitations.
+//! The `hosts` commands that need only the registry. `hosts` itself lists the hosts and the unused invitations.
 
+pub(crate) mod drain;
+mod resume;
+mod safety;
+
+use clap::Subcommand;
 use flux_client::{Code, Error, Member, Role};
 use proto::registry::v1 as wire;
 use serde_json::{Value, json};
@@ -8,8 +13,27 @@ use crate::commands::cluster;
 use crate::output::{line, table, time};
 use crate::{CliError, Session};
 
-pub(super) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Take a host's instances, balancer, floating address and leadership out of service, and wait until it can be
+    /// rebooted.
+    #[command(after_help = drain::HELP)]
+    Drain(drain::Drain),
+    /// Put a drained host back in service, and wait until its services are ready.
+    Resume(resume::Resume),
+}
+
+pub(crate) async fn run(session: &mut Session<'_>, command: Option<&Command>) -> Result<(), CliError> {
+    match command {
+        None => Box::pin(list(session)).await,
+        Some(Command::Drain(flags)) => Box::pin(drain::run(session, flags)).await,
+        Some(Command::Resume(flags)) => Box::pin(resume::run(session, flags)).await,
+    }
+}
+
+async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
     let wire::ListHostsResponse { hosts, invitations, .. } = fetch(session).await?;
+    let drained = Box::pin(drain::drained(&session.client)).await;
     let members = cluster::members(session).await?.value;
     if session.output.json {
         let host = |host: &wire::Host| {
@@ -19,6 +43,7 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
                 "roles": host.roles,
                 "node_id": (host.node_id != 0).then_some(host.node_id),
                 "node_state": node_state(host, &members),
+                "drained": drained.contains_key(&host.name),
                 "installed": host.installed,
                 "services": host.services,
                 "routes": host.routes,
@@ -41,7 +66,11 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
             limits
         };
         vec![
-            host.name.clone(),
+            if drained.contains_key(&host.name) {
+                format!("{} (drained)", host.name)
+            } else {
+                host.name.clone()
+            },
             host.address.clone(),
             roles,
             node,
@@ -67,13 +96,34 @@ pub(super) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
     session.print(&text)
 }
 
-pub(super) async fn fetch(session: &Session<'_>) -> Result<wire::ListHostsResponse, CliError> {
+pub(crate) async fn fetch(session: &Session<'_>) -> Result<wire::ListHostsResponse, CliError> {
     let answer = session.call(wire::ListHostsRequest::default()).await;
     Ok(answer.map_err(|error| call_failed("cannot list the hosts", error))?.value)
 }
 
+/// Returns each host's name, address, roles and services, for which the grant `read` is enough.
+pub(crate) async fn fetch_brief(session: &Session<'_>) -> Result<Vec<wire::Host>, Error> {
+    let mut request = wire::ListHostsRequest::default();
+    request.brief = true;
+    Ok(Box::pin(session.call(request)).await?.value.hosts)
+}
+
+/// Returns the host with this name or address.
+pub(crate) fn find<'a>(hosts: &'a [wire::Host], name: &str) -> Result<&'a wire::Host, CliError> {
+    let host = hosts.iter().find(|host| host.name.eq_ignore_ascii_case(name));
+    host.or_else(|| hosts.iter().find(|host| host.address == name)).ok_or_else(|| CliError::NotFound {
+        what: format!("there is no host {:?}", name.chars().take(48).collect::<String>()),
+        hint: "`registryctl hosts` lists the hosts, and `registryctl hosts revoke ID` revokes an invitation"
+            .to_owned(),
+    })
+}
+
+pub(crate) fn has_role(host: &wire::Host, role: &str) -> bool {
+    host.roles.iter().any(|own| own == role)
+}
+
 /// Returns the host's node. The name tells it from a node with the same id in a cluster that a backup was restored to.
-pub(super) fn member<'a>(host: &wire::Host, members: &'a [Member]) -> Option<&'a Member> {
+pub(crate) fn member<'a>(host: &wire::Host, members: &'a [Member]) -> Option<&'a Member> {
     members.iter().find(|member| member.id == host.node_id && member.name == host.name)
 }
 
@@ -85,7 +135,7 @@ fn node_state(host: &wire::Host, members: &[Member]) -> Option<&'static str> {
     })
 }
 
-pub(super) fn roles(invitation: &wire::Invitation) -> String {
+pub(crate) fn roles(invitation: &wire::Invitation) -> String {
     match invitation.roles.is_empty() {
         true => "node (up to three),balancer,services".to_owned(),
         false => invitation.roles.join(","),
@@ -97,7 +147,7 @@ fn limits(services: &[String], routes: &[String]) -> String {
     services.chain(routes.iter().map(|host| format!("route:{host}"))).collect::<Vec<_>>().join(",")
 }
 
-pub(super) fn invitation_json(invitation: &wire::Invitation) -> Value {
+pub(crate) fn invitation_json(invitation: &wire::Invitation) -> Value {
     let wire::Invitation { id, roles, services, routes, uses, used, expires_at_ms, created_by, .. } =
         invitation;
     json!({
@@ -113,7 +163,7 @@ pub(super) fn invitation_json(invitation: &wire::Invitation) -> Value {
 }
 
 /// The registry's refusals of these calls name their own remedy.
-pub(super) fn call_failed(what: &str, error: Error) -> CliError {
+pub(crate) fn call_failed(what: &str, error: Error) -> CliError {
     match error.code() {
         Code::Precondition => CliError::Refused { what: format!("{what}: {error}"), hint: String::new() },
         _ => CliError::call(what, error),

@@ -1,0 +1,116 @@
+//! The leader's part in `registryctl hosts drain` and `hosts resume`, which only write the host's row.
+//!
+//! A supervisor remembers a maintenance through a reboot. The row of a resumed host therefore lasts until each service that
+//! is installed there has registered.
+
+use std::collections::BTreeSet;
+
+use flux_records::drain::{DrainState, HostDrain, KEY_PREFIX};
+use flux_records::{KEY_SEPARATOR, PlacementRow};
+use registry_catalog::{
+    Catalog, Command, Status,
+    tables::{RowWrite, Table},
+};
+use serde_json::json;
+use tracing::info;
+
+use super::rows::{self, HOST, HostRow};
+use crate::registry::{Caller, Core, Error, Registry, Role};
+
+/// The most services that a row awaits, which keeps it within the size limit.
+const AWAITED_MAX: usize = 24;
+
+/// What one drained or resumed host needs next.
+struct Step {
+    host: String,
+    is_drained: bool,
+    /// The id of its node, or 0.
+    node_id: u64,
+    commands: Vec<Command>,
+}
+
+impl Registry {
+    /// Applies the drains. A round whose catalog has changed meanwhile is corrected by the next.
+    pub(super) async fn keep_drains(&self, core: &Core) -> Result<(), Error> {
+        let steps: Vec<Step> = core.watchable.read(|catalog| {
+            let rows = catalog.table(Table::Pauses).with_prefix(KEY_PREFIX);
+            rows.map(|(key, row)| step(catalog, key, HostDrain::decode(&row.value), row.mod_rev)).collect()
+        });
+        let drained: Vec<u64> = steps.iter().filter(|it| it.is_drained).map(|it| it.node_id).collect();
+        for Step { host, is_drained, commands, .. } in steps {
+            let why = format!("the host {host} is {}", if is_drained { "drained" } else { "resumed" });
+            for command in commands {
+                let caller = Caller { by: "registry".to_owned(), why: why.clone(), ..Caller::default() };
+                self.propose(core, command, caller).await?;
+            }
+        }
+        let consensus = &core.consensus;
+        let members = consensus.members();
+        if members.iter().any(|it| it.role == Role::Leader && drained.contains(&it.id)) {
+            let others = members.iter().filter(|it| it.role != Role::Learner && !drained.contains(&it.id));
+            if let Some(node) = others.map(|it| it.id).find(|id| consensus.has_caught_up(*id)) {
+                self.audit("transfer", || json!({ "to": node }))
+                    .record(consensus.transfer(Some(node)).await)?;
+                info!(node, "transferred the leadership, because this host is drained");
+            }
+        }
+        Ok(())
+    }
+}
+
+fn step(catalog: &Catalog, key: &str, mut drain: HostDrain, mod_rev: u64) -> Step {
+    let host = HostDrain::host_of(key).unwrap_or_default().to_owned();
+    let write =
+        |write: RowWrite| Command::WriteRows { table: Table::Pauses, writes: vec![write.expecting(mod_rev)] };
+    let Some((row, _)) = rows::get::<HostRow>(catalog, &format!("{HOST}{host}")) else {
+        return Step { host, is_drained: false, node_id: 0, commands: vec![write(RowWrite::delete(key))] };
+    };
+    drain.addresses.insert(row.host.address);
+    let mut commands = status_changes(catalog, &drain);
+    if commands.is_empty() && !drain.is_drained() {
+        let awaited = awaited(catalog, &drain);
+        if awaited.is_empty() {
+            commands.push(write(RowWrite::delete(key)));
+        } else if drain.state != DrainState::Awaiting(awaited.clone()) {
+            drain.state = DrainState::Awaiting(awaited);
+            commands.push(write(RowWrite::put(key, drain.encode())));
+        }
+    }
+    Step { host, is_drained: drain.is_drained(), node_id: row.host.node_id, commands }
+}
+
+fn is_due(drain: &HostDrain, service: &str) -> bool {
+    !matches!(&drain.state, DrainState::Awaiting(services) if !services.contains(service))
+}
+
+fn status_changes(catalog: &Catalog, drain: &HostDrain) -> Vec<Command> {
+    let (from, status) = match drain.is_drained() {
+        true => (Status::Up, Status::Maintenance),
+        false => (Status::Maintenance, Status::Up),
+    };
+    let records = catalog.records().chain(catalog.expired_in_maintenance()).filter(|record| {
+        let (spec, service) = (&record.spec, record.service().as_str());
+        spec.status == from
+            && drain.covers(service, &spec.host)
+            && is_due(drain, service)
+            && (drain.is_drained() || !drain.spared.contains(spec.id.as_str()))
+    });
+    records
+        .map(|it| Command::SetStatus { id: it.spec.id.clone(), status, reg_rev: Some(it.reg_rev) })
+        .collect()
+}
+
+/// Returns the services that have fewer instances on the host than its placements ask for.
+fn awaited(catalog: &Catalog, drain: &HostDrain) -> BTreeSet<String> {
+    let placements = catalog.table(Table::Placements).with_prefix("").filter_map(|(key, row)| {
+        let (service, address) = key.split_once(KEY_SEPARATOR)?;
+        if !drain.covers(service, address) || !is_due(drain, service) {
+            return None;
+        }
+        let profile = PlacementRow::decode(&row.value).profile;
+        let name = registry_catalog::ServiceName::new(service).ok()?;
+        let registered = catalog.members(&name).filter(|it| it.spec.host == address).count();
+        (!profile.worker && registered < profile.copies as usize).then(|| service.to_owned())
+    });
+    placements.take(AWAITED_MAX).collect()
+}
