@@ -135,6 +135,7 @@ step "fuzzing the HTTP/1, ClientHello and htpasswd readers" balancer/fuzz/run 60
 step "fuzzing the DNS, Consul and Eureka readers" registry-node/fuzz/run 20
 step "packages" cluster/deploy/package --no-build "$logs/package"
 step "both installation procedures and compose.yaml on scratch machines" cluster/tests/install/run.sh "$logs/package"
+step "Rails, Spring Boot, Next.js and Podman on Debian 13" cluster/tests/frameworks/run.sh "$logs/package"
 step "containers and the image, with a Docker daemon" cluster/tests/external/containers/run.sh "$bin/cluster"
 step "dashboard queries against Prometheus" cluster/tests/external/dashboard/run.sh "$bin/cluster"
 step "fault runs of 60 s" long_fault_runs

@@ -125,7 +125,7 @@ if selected faults; then
     step "keys and locks under faults" "$bin/jepsen" run --keys --script isolated-leader --tries 3
     step "20 power cuts" "$bin/jepsen" power-cuts --cycles 20 --seed 1
 fi
-if selected systemd install acceptance; then
+if selected systemd install acceptance frameworks; then
     step "unoptimised package" cluster/deploy/package --debug --no-build "$logs/package-debug"
 fi
 if selected systemd; then
@@ -133,6 +133,9 @@ if selected systemd; then
 fi
 if selected install; then
     step "installation on scratch machines" cluster/tests/install/run.sh "$logs/package-debug"
+fi
+if selected frameworks; then
+    step "Rails, Spring Boot, Next.js and Podman on Debian 13" cluster/tests/frameworks/run.sh "$logs/package-debug"
 fi
 if selected containers; then
     step "containers and the image" cluster/tests/external/containers/run.sh "$CARGO_TARGET_DIR/debug/cluster"

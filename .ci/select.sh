@@ -5,7 +5,7 @@ always=(lint tests)
 scripts=(lifecycle interop edge ui describe clients languages)
 slow=(system simulation faults "${scripts[@]}" systemd)
 # Each of these takes so long that a run has time for only one, and only without the suites of the `checked` profile.
-long=(install containers acceptance)
+long=(install containers acceptance frameworks)
 
 # suites_of_path PATH: the first matching pattern decides, and an unknown path selects everything.
 suites_of_path() {
@@ -20,6 +20,7 @@ suites_of_path() {
         cluster/tests/acceptance/upgrade.py | cluster/tests/acceptance/released-package.sh | cluster/tests/external/dashboard/*) ;;
         cluster/tests/install/*) echo systemd install ;;
         cluster/tests/acceptance/*) echo acceptance ;;
+        cluster/tests/frameworks/*) echo frameworks ;;
         cluster/tests/external/containers/*) echo containers ;;
         cluster/tests/external/*)
             local name=${1#cluster/tests/external/}

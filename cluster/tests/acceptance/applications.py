@@ -30,7 +30,8 @@ def django_image(host: Machine) -> None:
         tar -chf shop.tar /usr/bin/python3 /usr/lib/python3.* $libraries /usr/share/zoneinfo/UTC /etc/passwd /etc/group
         tar -rf shop.tar --exclude '*.po' --exclude 'psycopg*' /srv/web/v1
         tar -rf shop.tar --no-recursion /tmp
-        docker import --change 'WORKDIR /srv/web/v1' --change 'CMD [".venv/bin/gunicorn", "shop.wsgi"]' shop.tar localhost/shop
+        docker import --change 'WORKDIR /srv/web/v1' --change 'CMD [".venv/bin/python", "-m", "gunicorn", "shop.wsgi"]' \
+            shop.tar localhost/shop
         rm shop.tar
     """)
 

@@ -19,8 +19,10 @@ from scenarios import (
     calls,
     containers,
     deploys,
+    entry,
     footprint,
     recovery,
+    remote,
     tutorial,
     variables,
     verdicts,
@@ -29,7 +31,7 @@ from world import World
 
 Step = Callable[[World], None]
 
-SETUP = (tutorial.create_cluster, tutorial.copy_release, tutorial.install_site, tutorial.inspect)
+SETUP = (tutorial.create_cluster, tutorial.build_release, tutorial.install_site, tutorial.inspect)
 SEQUENCES = (
     (
         footprint.idle,
@@ -49,6 +51,12 @@ LAST = (
     footprint.heavy_output,
     calls.django_calls_express,
     calls.express_calls_redis,
+    remote.failures_change_nothing,
+    remote.other_secret_is_named,
+    remote.fourth_host,
+    entry.holder_fails,
+    entry.hosts_reboot_in_turn,
+    entry.doctor_counts_holders,
     recovery.no_problem_remains,
     backups.full_disk,
     backups.rebuild,

@@ -1,4 +1,4 @@
-"""The machines: three hosts for flux, and one with PostgreSQL, Redis and an image registry."""
+"""The machines: three hosts for flux, and one with PostgreSQL, Redis and an image registry, which is also the operator's."""
 
 import json
 import os
@@ -97,7 +97,7 @@ class World:
         (site.work / "uploads").mkdir()
         self.hosts = [Machine(site, number, packages, f"--bind={site.work}/uploads:/srv/uploads") for number in (1, 2, 3)]
         self.add_name("web")
-        self.storage = Machine(site, 10, packages)
+        self.storage = self.computer = Machine(site, 10, packages)
         self.password = secrets.token_hex()
         self.storage.run(f"""
             pg_conftool set listen_addresses '*'

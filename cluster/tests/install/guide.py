@@ -36,12 +36,22 @@ class Host:
         shutil.copytree(packages, self.root / "root", dirs_exist_ok=True)
         shutil.copytree(site.work / "ssh", self.root / "root/.ssh", dirs_exist_ok=True)
         self.namespace = site.network(self.name, f"10.0.0.{number}")
-        machine = site.spawn(self.name, self.root, self.namespace, "--boot", *nspawn_flags)
-        self.enter = enter(eventually(f"{self.name} starts", lambda: first_child(machine)))
+        self.site, self.nspawn_flags = site, nspawn_flags
+        self.boot()
+        site.push(self.print_journal_on_failure)
+
+    def boot(self):
+        """Starts the machine. It exits at a reboot, so that needs this call too."""
+        self.machine = self.site.spawn(self.name, self.root, self.namespace, "--boot", *self.nspawn_flags)
+        self.enter = enter(eventually(f"{self.name} starts", lambda: first_child(self.machine)))
         eventually(f"{self.name} boots", lambda: self.output("systemctl is-active ssh") == "active")
         self.shell = subprocess.Popen([*self.enter, "bash", "-e"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.run("cd /root")
-        site.push(self.print_journal_on_failure)
+
+    def reboot(self):
+        self.output("systemctl reboot")
+        self.machine.wait(180)
+        self.boot()
 
     def run(self, script):
         """Runs `script` in the shell, and returns its output. Fails at its first failed command."""
@@ -211,7 +221,7 @@ def one_host(site, packages):
         assert ".text" in sections and ".debug_line" not in sections, f"{program} is not stripped"
 
     assert {"procps", "systemd (>= 252)"} <= set(host.run("dpkg-query -W -f '${Depends}' flux").split(", "))
-    assert host.run("dpkg-query -W -f '${Recommends}' flux") == "ca-certificates, libnss-systemd"
+    assert host.run("dpkg-query -W -f '${Recommends}' flux") == "ca-certificates, libnss-systemd, keepalived"
     host.run("apt-get purge -y flux; test -s /etc/flux/ca/root.token; test -d /var/lib/flux-registry/data")
     assert host.output("systemctl list-units --plain --no-legend --state=active 'flux-*'") == ""
 

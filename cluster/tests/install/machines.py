@@ -86,8 +86,10 @@ class Site(contextlib.ExitStack):
                 groups.append((top / "unified" if (top / "unified").exists() else top) / path.lstrip("/"))
         groups = [group / f"flux-{os.getpid()}-{name}" for group in groups]
         for group in groups:
-            group.mkdir()
-            self.callback(subprocess.run, ["find", group, "-depth", "-type", "d", "-delete"], check=False)
+            # An earlier boot has left its groups.
+            subprocess.run(["find", group, "-depth", "-type", "d", "-delete"], check=False, stderr=subprocess.DEVNULL)
+            group.mkdir(exist_ok=True)
+            self.callback(subprocess.run, ["find", group, "-depth", "-type", "d", "-delete"], check=False, stderr=subprocess.DEVNULL)
         return groups
 
 

@@ -5,12 +5,14 @@
 mod backups;
 mod calls;
 mod certificates;
+mod drains;
 mod invitations;
 mod login;
 mod machine;
 mod monitoring;
 mod recovery;
 mod released;
+mod remote;
 mod repeats;
 mod replacements;
 mod restores;

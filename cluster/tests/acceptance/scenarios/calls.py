@@ -64,7 +64,7 @@ def django_calls_express(world: World) -> None:
     for version, code in (("v1", ""), ("v2", ""), ("v3", BROKEN["errors"])):
         express_release(world.hosts, "pay", version, code)
     web = commands("Install the site")[0][1].replace("--route", "--uses pay --route")
-    assert all("pay is not internal" in output for output in in_parallel(lambda host: host.run(web), world.hosts))
+    assert world.computer.run(web).count("pay is not internal") >= len(world.hosts)
     in_parallel(lambda host: host.run(PAY), world.hosts)
     with Engine(world.site, second) as engine:
         engine.start()

@@ -35,7 +35,7 @@ def heavy_output(world: World) -> None:
     host.run(f"""
         mkdir -p /run/systemd/system/flux-run@noisy.service.d
         printf '[Service]\\nStandardOutput=null\\n' >/run/systemd/system/flux-run@noisy.service.d/output.conf
-        registryctl install noisy --port none --env-file web.env -- \\
+        registryctl install noisy --port none --env-file /etc/flux/variables/web.env -- \\
             sh -c 'mkfifo start; cat start; yes {"word " * 20} | head -c 500MB; rm start; exec sleep infinity'
     """)
     sizes, since = [memory_mib(host, "noisy")], time.monotonic()

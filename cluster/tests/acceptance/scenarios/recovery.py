@@ -56,11 +56,11 @@ def gunicorn_and_celery_end(world: World) -> None:
     host, site = world.hosts[1], Visitor(world, "web")
 
     def end(signal: str) -> None:
-        servers, workers = host.processes("web", "gunicorn"), host.processes("jobs", "celery")
-        recovers(host, site, f"SIG{signal} to gunicorn", lambda: host.signal("web", "gunicorn", signal))
-        host.signal("jobs", "celery", signal)
-        comes_back(host, "jobs", f"SIG{signal} to Celery", lambda: len(host.processes("jobs", "celery") - workers) == len(workers))
-        assert not (servers | workers) & (host.processes("web", "gunicorn") | host.processes("jobs", "celery"))
+        servers, workers = host.processes("web", "python"), host.processes("jobs", "python")
+        recovers(host, site, f"SIG{signal} to gunicorn", lambda: host.signal("web", "python", signal))
+        host.signal("jobs", "python", signal)
+        comes_back(host, "jobs", f"SIG{signal} to Celery", lambda: len(host.processes("jobs", "python") - workers) == len(workers))
+        assert not (servers | workers) & (host.processes("web", "python") | host.processes("jobs", "python"))
 
     end("TERM")
     end("KILL")
@@ -117,8 +117,8 @@ def missing_copy_is_named(world: World) -> None:
         since = time.monotonic()
         broken.run("mv /srv/web /srv/moved")
         try:
-            broken.signal("web", "gunicorn", "KILL")
-            broken.signal("jobs", "celery", "KILL")
+            broken.signal("web", "python", "KILL")
+            broken.signal("jobs", "python", "KILL")
             for report in reports:
                 within(REPORT_S, f"{report} names the host", lambda report=report: named(report) == {"web", "jobs"}, since)
             print(first.run("registryctl services; registryctl doctor", codes=(1,)))

@@ -7,6 +7,7 @@ import secrets
 import shutil
 from collections.abc import Iterator
 from operator import methodcaller
+from pathlib import Path
 
 from applications import append, django_project
 from hosts import AUTHORITY, invitation_in
@@ -15,25 +16,30 @@ from visitors import Visitor, visits
 from world import GUIDE, World, in_parallel
 
 
-def commands(heading: str) -> list[tuple[str, str]]:
+def commands(heading: str, page: Path = GUIDE) -> list[tuple[str, str]]:
     """Returns the blocks of one section, as (place, script)."""
-    [section] = re.findall(rf"^## {heading}\n(.*?)(?=^## |\Z)", GUIDE.read_text(), re.DOTALL | re.MULTILINE)
-    blocks = re.findall(r"```sh\n# On (.+?), as root\n(.*?)```", section, re.DOTALL)
+    [section] = re.findall(rf"^## {heading}\n(.*?)(?=^## |\Z)", page.read_text(), re.DOTALL | re.MULTILINE)
+    blocks = re.findall(r"```sh\n# On (.+?)(?:, as root)?\n(.*?)```", section, re.DOTALL)
     assert len(blocks) == section.count("```sh") > 0
     return blocks
 
 
-def follow(world: World, heading: str) -> str:
+def follow(world: World, heading: str, page: Path = GUIDE) -> str:
     """Runs the commands of one section where it says, and returns their output."""
     (first, second, third), output = world.hosts, ""
-    # The hosts of an inner list run a command at once. So two race for the first migration, and the third comes after it.
-    places = {"every host": [[first, second], [third]], "the first host": [[first]], "each other host": [[second], [third]], "any host": [[third]]}
-    for place, block in commands(heading):
+    places = {
+        "every host": world.hosts,
+        "the first host": [first],
+        "each other host": [second, third],
+        "any host": [third],
+        "your computer": [world.computer],
+    }
+    for place, block in commands(heading, page):
         script = block.replace("PASSWORD", world.password)
         script = script.replace("--acme-email", f"--acme-directory https://{AUTHORITY}:14000/dir --acme-ca-file ca.pem --acme-email")
         if "INVITATION" in script:
             script = script.replace("INVITATION", invitation_in(output))
-        for hosts in places[place]:
+        for hosts in [places[place]] if place == "every host" else [[host] for host in places[place]]:
             output += "\n" + "\n".join(in_parallel(methodcaller("run", script), hosts))
     print(output)
     return output
@@ -67,12 +73,13 @@ def check_version(world: World, version: str, migrate_runs: int) -> None:
 
 def create_cluster(world: World) -> None:
     shutil.copy(world.internet.files / "ca.pem", world.hosts[0].root / "root")
+    world.computer.run("apt-get install -y ./flux_*.deb")
     follow(world, "Create the cluster")
 
 
-def copy_release(world: World) -> None:
-    django_project(world.hosts[0])
-    follow(world, "Copy a release")
+def build_release(world: World) -> None:
+    django_project(world.computer)
+    follow(world, "Build a release")
 
 
 def install_site(world: World) -> None:
@@ -105,9 +112,8 @@ def change_secret(world: World) -> None:
 
 
 def migrate_and_roll_back(world: World) -> None:
-    first = world.hosts[0]
-    append(first.root / "root/shop/orders/models.py", "    note = models.TextField(null=True)\n")
-    first.run("cd shop; SECRET_KEY=unused /srv/web/v1/.venv/bin/python -B manage.py makemigrations")
+    append(world.computer.root / "root/shop/orders/models.py", "    note = models.TextField(null=True)\n")
+    world.computer.run("cd shop; SECRET_KEY=unused ../build/.venv/bin/python -B manage.py makemigrations")
     with customers(world):
         follow(world, "Deploy a migration")
         # The command still says `--version v1`.

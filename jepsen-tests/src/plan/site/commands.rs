@@ -27,6 +27,10 @@ pub(crate) enum Step {
     Drain(Service, Host, Invocation),
     /// Undoes the drain on the host.
     Up(Service, Host),
+    /// Runs `hosts drain` for the host, if all instances are up.
+    DrainHost(Host, Invocation),
+    /// Runs `hosts resume` until the host is no longer drained.
+    ResumeHost(Host, Invocation),
     /// Runs the command with the name of a new file.
     Save(Invocation),
     /// Runs the command with the last snapshot, if there is one and no deploy is running.
@@ -251,6 +255,7 @@ pub(super) fn settings(seed: u64, layout: &Layout, limit: Duration) -> Vec<Step>
             "backup",
             "drain rules",
             "calls",
+            "hosts drain",
         ]);
         match kind {
             _ if !draw.uses(kind, 100) => {}
@@ -270,6 +275,7 @@ pub(super) fn settings(seed: u64, layout: &Layout, limit: Duration) -> Vec<Step>
             }
             "limit" => draw.limit(service),
             "calls" => draw.calls(),
+            "hosts drain" => draw.drain_host(layout),
             "backup" => draw.backup(),
             _ => {
                 let flag = draw.pick(&["--min-ready=0", "--min-ready=1", "--min-drain=0s", "--min-drain=2s"]);
@@ -342,6 +348,16 @@ impl Draw {
         self.steps.push(Step::Drain(service, host, command));
         self.wait(1_000..8_000);
         self.steps.push(Step::Up(service, host));
+    }
+
+    /// The clients keep using the host's balancer, so the drain ends at its deadline.
+    fn drain_host(&mut self, layout: &Layout) {
+        let host = self.rng.u8(1..=layout.hosts);
+        let command = |verb| Invocation::new(Action::Other, verb, &[&format!("host-{host}")]);
+        let drain = self.vary(command("hosts drain").with("--deadline=2s"), &[("--force", 30)]);
+        self.steps.push(Step::DrainHost(host, drain));
+        self.wait(1_000..8_000);
+        self.steps.push(Step::ResumeHost(host, command("hosts resume").with("--deadline=10s")));
     }
 
     fn route(&mut self, service: Service) {

@@ -54,8 +54,13 @@ fn twenty_seeds_use_every_command_and_flag() {
     // About this many steps of each operator fit into a run.
     let steps = (1..=20).flat_map(|seed| plan(seed, LIMIT).operators).flat_map(|it| it.into_iter().take(40));
     for step in steps {
-        let (Step::Run(it) | Step::Insist(it) | Step::Drain(_, _, it) | Step::Save(it) | Step::Restore(it)) =
-            step
+        let (Step::Run(it)
+        | Step::Insist(it)
+        | Step::Drain(_, _, it)
+        | Step::DrainHost(_, it)
+        | Step::ResumeHost(_, it)
+        | Step::Save(it)
+        | Step::Restore(it)) = step
         else {
             continue;
         };
@@ -66,7 +71,8 @@ fn twenty_seeds_use_every_command_and_flag() {
     let all = "--abort-command --add --add-prefix --allow-public --allow-status-change --check --deadline --detach --force --hold \
         --ignore-lost-balancers --internal --keep --manual --max-errors --max-hold --max-latency --max-requests \
         --min-drain --min-ready --min-requests --no-pin --only --policy --queue --replace --response-timeout --retry --revert --route \
-        --skip-tokens --standby --start-timeout --steps --stop-first --tcp-port --tcp-tag --to --wait --yes backup deploy drain maintenance \
+        --skip-tokens --standby --start-timeout --steps --stop-first --tcp-port --tcp-tag --to --wait --yes backup deploy drain \
+        hosts drain hosts resume maintenance \
         promote restart rollback service pause service resume service set service stop snapshot restore snapshot save";
     assert_eq!(Vec::from_iter(used).join(" "), all);
     assert!(kills >= 20, "{kills}");

@@ -27,7 +27,6 @@ const RETRY: Duration = Duration::from_millis(200);
 pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
     form_cluster(site).await?;
     let grants = ["--grant=register:web", "--grant=register:pay"];
-    let token = until_done(site, &[&["token", "create", "services"], &grants[..]].concat()).await?;
     let expired = until_done(
         site,
         &[&["token", "create", "expired", "--grant=balance", "--expires=1s"], &grants[..]].concat(),
@@ -35,6 +34,9 @@ pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
     .await?;
     std::fs::write(site.expired_token_file(), ctl::text(&expired["token"]))?;
     for host in 1..=site.layout.hosts {
+        // `install` gives such names, by which `hosts drain` finds the address of a host's services.
+        let name = format!("web.host-{host}.site");
+        let token = until_done(site, &[&["token", "create", &name], &grants[..]].concat()).await?;
         std::fs::write(site.token_file(Role::Services(host)), ctl::text(&token["token"]))?;
         start_balancer(site, host)?;
     }

@@ -12,7 +12,9 @@ use super::context::Site;
 use super::{app, ctl};
 use crate::checker::site::may_be_drained;
 use crate::plan::site::{Invocation, Step, rollback};
-use crate::site_log::{Action, Diagnosis, Edit, Host, Instance, Problem, Role, Service, Setting, Write};
+use crate::site_log::{
+    Action, Command, Diagnosis, Edit, Host, Instance, Problem, Role, Service, Setting, Write,
+};
 
 const WRITE_EVERY: Duration = Duration::from_secs(3);
 const DOCTOR_EVERY: Duration = Duration::from_secs(5);
@@ -52,6 +54,17 @@ pub(super) async fn work(
             Step::Drain(service, host, command) => drain(site, *service, *host, command).await?,
             Step::Up(service, host) => {
                 up(site, *service, *host, &instances(site).await.unwrap_or_default()).await?;
+            }
+            Step::DrainHost(host, command) => {
+                if instances(site).await.is_ok_and(|all| all.iter().all(|instance| instance.is_up)) {
+                    change_host(site, *host, false, command).await?;
+                }
+            }
+            Step::ResumeHost(host, command) => {
+                while is_drained(site, *host).await != Some(false) && !stop.is_cancelled() {
+                    change_host(site, *host, true, command).await?;
+                    sleep(RETRY).await;
+                }
             }
             Step::Save(command) => {
                 let file = format!("saved-{number}");
@@ -187,6 +200,33 @@ pub(super) async fn up(
         }
     }
     Ok(!commands.is_empty())
+}
+
+/// Returns `None` if the registry does not respond.
+pub(super) async fn is_drained(site: &Site<'_>, host: Host) -> Option<bool> {
+    let all = ctl::read(site, &["hosts"]).await.ok()?;
+    let own = all["hosts"].as_array()?.iter().find(|it| it["name"] == format!("host-{host}"))?;
+    Some(own["drained"] == true)
+}
+
+/// Runs `hosts drain` or `hosts resume`, and records it for each service. A refusal excuses no failed request.
+pub(super) async fn change_host(
+    site: &Site<'_>,
+    host: Host,
+    is_up: bool,
+    invocation: &Invocation,
+) -> anyhow::Result<()> {
+    let command = ctl::execute(site, invocation).await?;
+    let actions = match command.exit {
+        Some(6) => vec![Action::Other],
+        _ => {
+            Service::ALL.map(|service| Action::Set(service, Setting::Status { host, port: 0, is_up })).into()
+        }
+    };
+    site.log.with(|log| {
+        log.commands.extend(actions.into_iter().map(|action| Command { action, ..command.clone() }))
+    });
+    Ok(())
 }
 
 /// Writes a key again and again until `stop`.

@@ -101,6 +101,13 @@ pub(super) async fn settle(site: &Site<'_>) -> anyhow::Result<()> {
 /// Undoes what the operator's own commands have left behind. Returns whether there was anything to do.
 async fn repair(site: &Site<'_>, survey: &Survey, round: u32, waited: Duration) -> anyhow::Result<bool> {
     let mut has_acted = false;
+    for host in 1..=site.layout.hosts {
+        if operator::is_drained(site, host).await == Some(true) {
+            let resume = Invocation::new(Action::Other, "hosts resume", &[&format!("host-{host}")]);
+            operator::change_host(site, host, true, &resume.with("--deadline=10s")).await?;
+            has_acted = true;
+        }
+    }
     for view in &survey.services {
         let service = view.service;
         let (is_pause_own, has_bad_variables) = site

@@ -1,0 +1,145 @@
+//! `hosts drain`, `hosts resume`, the readiness URL and the files of `hosts float`.
+
+use std::{fs, net::Ipv4Addr};
+
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+use super::{
+    Load,
+    machine::{HTTP_PORT, Machine, Outcome, text},
+};
+use crate::support::{TIMEOUT, eventually, run};
+
+/// Checks as HAProxy does by default, and returns the status.
+async fn readiness(address: Ipv4Addr) -> Option<u16> {
+    let (mut stream, mut response) =
+        (TcpStream::connect(format!("{address}:{HTTP_PORT}")).await.ok()?, String::new());
+    stream.write_all(b"OPTIONS /.well-known/flux/ready HTTP/1.0\r\n\r\n").await.ok()?;
+    stream.read_to_string(&mut response).await.ok()?;
+    response.split(' ').nth(1)?.parse().ok()
+}
+
+async fn statuses(operator: &Machine, of: &Machine) -> Vec<String> {
+    let list = operator.json("instances web").await;
+    let own =
+        list["instances"].as_array().into_iter().flatten().filter(|it| it["host"] == of.address.to_string());
+    own.map(|it| text(&it["status"])).collect()
+}
+
+fn boot(host: &mut Machine) {
+    host.start_node();
+    host.start_balancer();
+    host.start_service();
+}
+
+#[test]
+fn drained_host_stays_out_of_service_through_a_reboot() {
+    run(async {
+        let (mut first, invitation) = Machine::first("drain", "").await;
+        let [mut second, mut third] = ["second", "third"].map(|name| Machine::new("drain", name));
+        first.install().await;
+        first.start_balancer();
+        first.start_service();
+        eventually("the first copy is up", TIMEOUT, async || statuses(&first, &first).await == ["up"]).await;
+        let refusal = first.ctl("hosts drain first").await;
+        assert!(
+            ["last ready copy of web", "0 of 1 voters"].iter().all(|it| refusal.err.contains(it)),
+            "{refusal:?}"
+        );
+        refusal.fails(6, "the last balancer");
+        for host in [&mut second, &mut third] {
+            host.join(&invitation).await.ok();
+            host.install().await;
+            boot(host);
+        }
+        first.await_voters(3).await;
+        for host in [&first, &second, &third] {
+            host.ctl("hosts refresh").await.ok();
+            eventually("the copy is up", TIMEOUT, async || statuses(&first, host).await == ["up"]).await;
+        }
+        let load = Load::start(second.address).await;
+        assert_eq!(readiness(first.address).await, Some(200));
+
+        second.ctl("hosts drain first").await.ok();
+        assert_eq!(readiness(first.address).await, Some(503));
+        assert_eq!(statuses(&second, &first).await, ["maintenance"]);
+        let members = second.json("cluster status").await;
+        assert!(
+            members["members"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|it| it["name"] == "first" && it["role"] == "follower")
+        );
+        assert!(second.ctl("doctor").await.out.contains("first has been drained since"));
+        second.ctl("hosts drain third").await.fails(6, "1 of 3 voters");
+        let id = format!("web-{}", first.address);
+        let listed = second.ctl("instances web").await.ok().out;
+        let id = listed.split_whitespace().find(|word| word.starts_with(&id)).expect("it is listed");
+        second.ctl(&format!("up {id}")).await.fails(6, "its host is drained");
+        second.ctl("hosts drain first").await.ok();
+
+        first.kill().await;
+        first.start_node();
+        first.start_balancer();
+        eventually("the balancer is back", TIMEOUT, async || readiness(first.address).await.is_some()).await;
+        assert_eq!(readiness(first.address).await, Some(503));
+        // The service comes back after the resume, with the maintenance that it remembers.
+        second.ctl(&format!("deregister {id}")).await;
+        second.ctl("hosts resume first --deadline 3s").await.fails(4, "web");
+        first.start_service();
+        second.ctl("hosts resume first").await.ok();
+        assert_eq!(
+            (readiness(first.address).await, statuses(&second, &first).await),
+            (Some(200), vec!["up".to_owned()])
+        );
+
+        second.ctl("hosts drain second --deadline 4s").await.fails(4, "visitors still send requests");
+        second.ctl("hosts resume second").await.ok();
+        load.end().await;
+    });
+}
+
+#[test]
+fn floating_address_follows_the_balancers_and_doctor_counts_its_holders() {
+    run(async {
+        let (mut first, _) = Machine::first("float", "").await;
+        first.start_balancer();
+        first
+            .ctl(&format!("hosts float {}", first.address))
+            .await
+            .fails(6, "is the address of the host first");
+        first.ctl("hosts float 192.0.2.1 --interface none0").await.fails(2, "no such interface");
+        let takeover = ["hosts", "float", "192.0.2.1", "--interface", "lo", "--on-takeover", "echo 'a b'"];
+        Outcome::of(first.command("").args(takeover)).await.ok();
+        let reports = async |what: &str| first.ctl("doctor").await.out.contains(what);
+        eventually("no holder", TIMEOUT, async || {
+            reports("hears from holds the floating address 192.0.2.1").await
+        })
+        .await;
+
+        let mut second = Machine::new("float", "second");
+        second.join(&first.invite("--roles balancer").await).await.ok();
+        second.start_balancer();
+        first.ctl("hosts refresh").await.ok();
+        let config = first.read("etc/flux/float/keepalived.conf");
+        assert!(config.contains(&format!("unicast_peer {{\n        {}\n", second.address)), "{config}");
+        // Both hosts have this address.
+        for host in [&first, &second] {
+            host.ctl("hosts float 127.0.0.1").await.ok();
+        }
+        eventually("two holders", TIMEOUT, async || {
+            reports("several hosts hold the floating address 127.0.0.1").await
+        })
+        .await;
+        second.ctl("hosts float --remove").await.ok();
+        assert!(!fs::exists(second.path("etc/flux/float")).unwrap());
+        eventually("one holder", TIMEOUT, async || {
+            reports("first holds the floating address 127.0.0.1, and no other").await
+        })
+        .await;
+    });
+}

@@ -1,0 +1,184 @@
+//! `--on`, `--upload` and the comparison of hosts. A script takes the place of `ssh`, and the acceptance test has the real one.
+
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt, symlink},
+    path::PathBuf,
+};
+
+use super::machine::{Machine, Outcome};
+use crate::support::{EXE, TIMEOUT, eventually, run};
+
+const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/server.py");
+
+/// Two hosts, of which the second has no balancer, and a machine that is not a host.
+struct Site {
+    hosts: [Machine; 2],
+    laptop: Machine,
+}
+
+impl Site {
+    async fn new(test: &str) -> Site {
+        let (mut first, _) = Machine::first(test, "").await;
+        first.start_balancer();
+        let (second, laptop) = (Machine::new(test, "second"), Machine::new(test, "laptop"));
+        second.join(&first.invite("--roles services").await).await.ok();
+        let (ca, token) = (first.path("etc/flux/ca.pem"), first.path("etc/flux/registry/root.token"));
+        let mut login =
+            laptop.user_command(&format!("login --endpoints https://{}:8081 --ca-file", first.address));
+        Outcome::of(login.arg(ca).arg("--token-file").arg(token)).await.ok();
+        let site = Site { hosts: [first, second], laptop };
+        site.hosts.iter().for_each(|host| symlink(&host.root, site.file(&host.address.to_string())).unwrap());
+        // The link with the destination's name leads to a host. The file `limit` cuts its input.
+        let script = format!(
+            r#"#!/bin/sh
+[ "$1" != -G ] || exit 0
+echo "$@" >>ssh.log
+while [ "$1" != -- ]; do shift; done
+root=$(readlink "$2") || {{ echo 'No route to host' >&2; exit 255; }}
+shift 3
+echo 'Welcome!'
+[ ! -e limit ] || {{ dd bs=1 count="$(cat limit)" status=none | {EXE} registryctl --root "$root" "$@"; exit; }}
+exec {EXE} registryctl --root "$root" "$@"
+"#
+        );
+        fs::write(site.file("ssh"), script).unwrap();
+        fs::set_permissions(site.file("ssh"), fs::Permissions::from_mode(0o755)).unwrap();
+        site
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.laptop.home.join(name)
+    }
+
+    async fn ctl(&self, line: &str, words: &[&str]) -> Outcome {
+        let (mut command, home) = (self.laptop.user_command(line), &self.laptop.home);
+        Outcome::of(
+            command.args(words).current_dir(home).env("PATH", format!("{}:/usr/bin:/bin", home.display())),
+        )
+        .await
+    }
+}
+
+#[test]
+fn one_command_sets_up_all_hosts_and_doctor_names_one_that_differs() {
+    run(async {
+        let mut site = Site::new("on").await;
+        fs::write(site.file("web.env"), "SECRET=hunter2\nOLD=1\n").unwrap();
+        let (install, odd) =
+            ("install web --on all --env-file web.env --env PIN=tiger -- python3", "it's \"$HOME\" `x` \\ *");
+        let link = site.file(&site.hosts[1].address.to_string());
+        fs::remove_file(&link).unwrap();
+        site.ctl(install, &[SERVER]).await.fails(4, "cannot reach second over SSH; no host was changed");
+        symlink(&site.hosts[0].root, &link).unwrap();
+        site.ctl(install, &[SERVER]).await.fails(6, "this machine is first");
+        assert!(!site.hosts[0].path("etc/flux/services/web.env").exists());
+        fs::remove_file(&link).and_then(|()| symlink(&site.hosts[1].root, &link)).unwrap();
+        site.ctl("install web --on all --host 10.0.0.1 -- true", &[])
+            .await
+            .fails(2, "cannot be combined with --host");
+        site.ctl("install web --on all --directory . -- true", &[]).await.fails(2, "cannot be relative");
+
+        site.ctl("install odd --on second -- echo", &[odd, ""]).await.ok();
+        Outcome::of(site.hosts[0].command("install odd -- echo").args([odd, ""])).await.ok();
+        let [local, remote] = site.hosts.each_ref().map(|host| host.read("etc/flux/services/odd.env"));
+        assert_eq!(local.lines().nth(1), remote.lines().nth(1));
+        assert!(site.ctl("uninstall odd --on all", &[]).await.ok().out.contains("second | odd"));
+
+        site.ctl(install, &[SERVER]).await.ok();
+        fs::write(site.file("web.env"), "SECRET=swordfish\n").unwrap();
+        assert!(site.ctl("restart web", &[]).await.err.contains("web.env has changed"));
+        assert!(site.ctl(install, &[SERVER]).await.ok().err.contains("second: deleting variables: OLD"));
+        for host in &mut site.hosts {
+            assert_eq!(host.ctl("exec web -- printenv SECRET PIN").await.ok().out, "swordfish\ntiger\n");
+            host.start_service();
+        }
+        let log = fs::read_to_string(site.file("ssh.log")).unwrap();
+        assert!(!["hunter2", "tiger", "StrictHostKeyChecking"].iter().any(|it| log.contains(it)), "{log}");
+        let services = async || site.ctl("services", &[]).await.out;
+        eventually("both copies are ready", TIMEOUT, async || services().await.contains("2/2")).await;
+        let doctor = site.ctl("doctor", &[]).await.out;
+        assert!(!doctor.contains("other variables") && !doctor.contains("compared"), "{doctor}");
+
+        let copy = site.hosts[1].path("etc/flux/variables/web.env");
+        fs::write(&copy, fs::read_to_string(&copy).unwrap().replace("swordfish", "haddock")).unwrap();
+        site.ctl("restart web --hold 0s", &[]).await.ok();
+        eventually("services names the difference", TIMEOUT, async || {
+            services().await.contains("other variables on")
+        })
+        .await;
+        let doctor = site.ctl("doctor", &[]).await.out;
+        assert!(
+            doctor.contains(&site.hosts[1].address.to_string())
+                && doctor.contains("web has other variables on"),
+            "{doctor}"
+        );
+        assert!(!doctor.contains("haddock") && !doctor.contains("other flags"), "{doctor}");
+
+        let original = site.hosts[0].home.join("own.env");
+        fs::write(&original, "A=1\n").unwrap();
+        Outcome::of(site.hosts[0].command("install own --env-file").arg(&original).args(["--", "true"]))
+            .await
+            .ok();
+        assert!(!site.hosts[0].ctl("doctor").await.out.contains("own.env has changed"));
+        fs::write(&original, "A=2\n").unwrap();
+        assert!(site.hosts[0].ctl("doctor").await.out.contains("own.env has changed"));
+    });
+}
+
+#[test]
+fn upload_is_atomic_and_keeps_five_releases_and_those_in_use() {
+    run(async {
+        let mut site = Site::new("upload").await;
+        let [releases, others] = site.hosts.each_ref().map(|host| host.home.join("srv"));
+        fs::create_dir_all(site.file("build/.git")).unwrap();
+        fs::copy(SERVER, site.file("build/server.py")).unwrap();
+        fs::write(site.file("build/web.env"), "SECRET=hunter2\n").unwrap();
+        symlink("server.py", site.file("build/link")).unwrap();
+        let install = |place: &PathBuf, host: &str| {
+            let flags = "--upload build --version v1 --env-file build/web.env";
+            format!(
+                "install web --on {host} {flags} --directory {}/{{version}} -- python3 server.py",
+                place.display()
+            )
+        };
+        site.ctl(&install(&releases, "first"), &[]).await.ok();
+        site.hosts[0].start_service();
+        let names = |place: &PathBuf| {
+            let mut names = Vec::from_iter(
+                fs::read_dir(place).unwrap().map(|it| it.unwrap().file_name().into_string().unwrap()),
+            );
+            names.sort();
+            names.join(" ")
+        };
+        assert_eq!(names(&releases.join("v1")), "link server.py");
+        assert!(releases.join("v1/link").is_symlink());
+        eventually("the copy is ready", TIMEOUT, async || {
+            site.ctl("services", &[]).await.out.contains("1/1")
+        })
+        .await;
+
+        let deploy = async |version: &str| {
+            site.ctl(&format!("deploy web {version} --upload build --steps 100 --hold 0s"), &[]).await
+        };
+        fs::write(site.file("limit"), "3000").unwrap();
+        deploy("v2").await.fails(1, "nothing was changed");
+        fs::remove_file(site.file("limit")).unwrap();
+        assert_eq!(names(&releases), "v1");
+        deploy("v2").await.ok();
+        assert!(deploy("v2").await.ok().err.contains("first already has v2"));
+        fs::create_dir(releases.join("mine")).unwrap();
+        deploy("mine").await.fails(6, "--upload did not create it");
+        fs::write(site.file("build/server.py"), "exit(1)").unwrap();
+        deploy("v2").await.fails(6, "may be in use");
+        for version in ["v3", "v4", "v5", "v6", "v7", "v8", "v8"] {
+            fs::write(site.file("build/stamp"), format!("{:?}", std::time::Instant::now())).unwrap();
+            assert_eq!(deploy(version).await.code, 7);
+        }
+        assert_eq!(names(&releases), "mine v1 v2 v4 v5 v6 v7 v8");
+
+        site.ctl(&install(&others, "second"), &[])
+            .await
+            .fails(6, "the service's version is v2, which none of these hosts has");
+    });
+}
