@@ -2,22 +2,28 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use flux_client::tables::{Problem, ProblemKind};
 use flux_records::FloatingAddress;
 
+use crate::readiness::Readiness;
 use crate::table::Table;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Keeps the report current. Never returns.
-pub async fn report(table: Arc<ArcSwap<Table>>, participant: flux_client::Participant) {
+pub async fn report(
+    table: Arc<ArcSwap<Table>>,
+    readiness: Arc<Readiness>,
+    participant: flux_client::Participant,
+) {
     let mut reported: Option<FloatingAddress> = None;
     loop {
         let address = table.load().routes.entry().floating_address;
-        let state = address.map(|address| FloatingAddress { address, is_held: is_held(address) });
+        let is_watched = readiness.is_checked_locally(Instant::now());
+        let state = address.map(|address| FloatingAddress { address, is_held: is_held(address), is_watched });
         if state != reported {
             participant.report(|report| {
                 if let Some((key, _)) = reported.map(FloatingAddress::notice) {

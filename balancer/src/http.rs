@@ -51,6 +51,7 @@ mod pick;
 mod prefix;
 mod relay;
 mod repetition;
+mod repetition_state;
 mod response_head;
 pub(crate) mod select;
 pub(crate) mod stream_drain;

@@ -4,6 +4,7 @@
 //! service, whatever their intervals are.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -15,6 +16,8 @@ pub const PATH: &str = "/.well-known/flux/ready";
 const REFUSALS_NEEDED: u32 = 3;
 /// A client that checks less often than this is not waited for.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// keepalived checks every second.
+const LOCAL_CHECK_AGE_MAX: Duration = Duration::from_secs(4);
 const CHECKERS_MAX: usize = 64;
 /// A drained balancer has no visitors once none has come for this long.
 const QUIET_TIME: Duration = Duration::from_secs(2);
@@ -32,6 +35,7 @@ struct Seen {
     checkers: BTreeMap<String, Checker>,
     /// The time of the last visit while the balancer is out of service, or else that of the drain.
     last_visit: Option<Instant>,
+    last_local_check: Option<Instant>,
 }
 
 struct Checker {
@@ -63,7 +67,11 @@ impl Readiness {
 
     /// Records a check by `client`, and returns its result.
     pub fn check(&self, client: &str, has_catalog: bool, now: Instant) -> bool {
-        let (is_ready, checkers) = (has_catalog && !self.is_out(), &mut self.seen().checkers);
+        let (is_ready, mut seen) = (has_catalog && !self.is_out(), self.seen());
+        if client.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback()) {
+            seen.last_local_check = Some(now);
+        }
+        let checkers = &mut seen.checkers;
         checkers.retain(|_, it| now.saturating_duration_since(it.last) <= INTERVAL_MAX);
         if let Some(known) = checkers.get_mut(client) {
             known.interval = known.interval.max(Some(now.saturating_duration_since(known.last)));
@@ -77,7 +85,12 @@ impl Readiness {
         is_ready
     }
 
-    /// Records a request at a public listener.
+    /// Returns whether a program on this host, such as keepalived, has just checked the balancer.
+    pub fn is_checked_locally(&self, now: Instant) -> bool {
+        self.seen().last_local_check.is_some_and(|at| now < at + LOCAL_CHECK_AGE_MAX)
+    }
+
+    /// Records a request or a TCP connection at a public listener.
     pub fn note_visit(&self, now: Instant) {
         self.seen().last_visit = Some(now);
     }
@@ -96,7 +109,7 @@ impl Readiness {
         let has_visitors = self.seen().last_visit.is_some_and(|at| now < at + QUIET_TIME);
         match self.unaware_checker(now) {
             Some(client) => {
-                Some(format!("{client} has not had {REFUSALS_NEEDED} failed readiness checks yet"))
+                Some(format!("the load balancer or keepalived at {client} has not seen the drain yet"))
             }
             None => has_visitors.then(|| "visitors still send requests to it".to_owned()),
         }

@@ -48,6 +48,9 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
     else {
         return worker.count_rejection(Reason::NoRoute);
     };
+    if worker.readiness.is_out() && !target.is_private() {
+        worker.readiness.note_visit(std::time::Instant::now());
+    }
     if !local_reply::admits_address(&mut context, &info) {
         return context.response_started(StatusCode::FORBIDDEN);
     }

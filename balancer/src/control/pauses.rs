@@ -23,6 +23,9 @@ use crate::readiness::Readiness;
 /// How often the requests of a service are counted until none is left.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(25);
 
+/// How often a drained balancer looks for visitors.
+const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The longest that a pause outlasts a rollback of the registry, while its service has no healthy instance.
 const LOST_PAUSE_MAX: Duration = Duration::from_secs(60);
 
@@ -58,6 +61,7 @@ impl PauseTracker {
     /// Applies the rows from the cache on disk.
     pub fn restore(&mut self, rows: Rows, state: &mut State) {
         self.apply_drain(rows.get(&self.drain_key));
+        self.busy.insert(self.drain_key.clone());
         for (service, row) in rows.iter().filter(|(key, _)| HostDrain::host_of(key).is_none()) {
             state.set_pause(service, Some((mode(service, row), PauseOwner::of(row.as_bytes()))));
         }
@@ -156,7 +160,8 @@ impl PauseTracker {
                     count => Some(format!("{count} requests in flight")),
                 }
             };
-            let is_busy = reason.is_some();
+            // Visitors may come back, and a repeated `hosts drain` must know that.
+            let is_busy = reason.is_some() || (*service == self.drain_key && self.readiness.is_out());
             let problem = reason.map(|reason| Problem { kind: ProblemKind::Pending, reason });
             tables.set_problem(Table::Pauses, service, problem);
             is_busy
@@ -165,7 +170,8 @@ impl PauseTracker {
 
     /// When [`PauseTracker::count`] is due again.
     pub fn next_recount(&self) -> Option<Instant> {
-        (!self.busy.is_empty()).then(|| Instant::now() + RECOUNT_INTERVAL)
+        let interval = |key: &String| if *key == self.drain_key { DRAIN_INTERVAL } else { RECOUNT_INTERVAL };
+        self.busy.iter().map(interval).min().map(|interval| Instant::now() + interval)
     }
 }
 

@@ -15,7 +15,7 @@ use super::compression::{Coding, etag};
 use super::deploy::{self, DeployState};
 use super::headers::{self, UpstreamRequestParts};
 use super::identity::Identity;
-use super::repetition::Repetition;
+use super::repetition_state::Repetition;
 use super::worker::Worker;
 use super::{internal, max_forwards, prefix};
 use crate::attempts::{Observed, Role};

@@ -18,7 +18,7 @@ use tracing::warn;
 use super::compression::encoder::Encoders;
 use super::date::DateCache;
 use super::endpoint_monitor::EndpointMonitor;
-use super::repetition::Suspensions;
+use super::repetition_state::Suspensions;
 use crate::config::{DebugHeaders, Limits};
 use crate::free_list::FreeList;
 use crate::net::buffer::BufferPool;

@@ -59,6 +59,11 @@ pub struct TcpTarget {
 }
 
 impl TcpTarget {
+    /// Returns whether this is the port of an internal service.
+    pub fn is_private(&self) -> bool {
+        self.route.starts_with(PORT_ROUTE)
+    }
+
     /// Returns the target of the TCP port of an internal service. Only its route has the tag, which can change.
     pub fn of_port(service: &str) -> TcpTarget {
         TcpTarget {

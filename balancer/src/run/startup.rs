@@ -128,7 +128,11 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     tasks.spawn(systemd::report_reloads(admin.clone()));
     let exporters = Exporters::start(config, &common.metrics, &tasks)?;
     tasks.spawn(policy_digests::report(common.table.clone(), control.participant()));
-    tasks.spawn(floating_address::report(common.table.clone(), control.participant()));
+    tasks.spawn(floating_address::report(
+        common.table.clone(),
+        common.readiness.clone(),
+        control.participant(),
+    ));
     if let Some(mut acme) = acme.map(Box::new) {
         acme.load(if is_upgrade { config.upgrade_timeout } else { FIRST_CERTIFICATES_TIMEOUT }).await;
         tasks.spawn(Box::pin(acme.run()));

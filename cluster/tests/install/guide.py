@@ -49,6 +49,8 @@ class Host:
         self.run("cd /root")
 
     def reboot(self):
+        # systemd stops the remaining processes, and this one's parent would then never reap it.
+        self.shell.communicate()
         self.output("systemctl reboot")
         self.machine.wait(180)
         self.boot()

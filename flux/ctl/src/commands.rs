@@ -7,6 +7,7 @@ pub(crate) mod certs;
 pub(crate) mod cluster;
 pub(crate) mod deploys;
 pub(crate) mod doctor;
+pub(crate) mod drains;
 pub(crate) mod expired;
 pub(crate) mod floating;
 pub(crate) mod hosts;

@@ -10,7 +10,6 @@ use clap::Subcommand;
 use serde_json::json;
 
 pub(crate) use self::members::refresh;
-pub(crate) use self::store::write_file;
 use self::store::{Store, name, no_context};
 use self::target::context_in_use;
 pub(crate) use self::target::{Choice, Place, Target};
@@ -48,11 +47,6 @@ pub(crate) enum Command {
     },
     /// List the contexts.
     Contexts,
-}
-
-/// Returns the directory of this user's settings.
-pub(crate) fn base_directory() -> Option<std::path::PathBuf> {
-    Store::find().ok().map(|store| store.0)
 }
 
 impl Command {

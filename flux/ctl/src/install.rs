@@ -33,6 +33,7 @@ mod invite;
 mod join;
 mod journal;
 mod layout;
+mod lines;
 mod metrics;
 mod new_settings;
 mod over_ssh;

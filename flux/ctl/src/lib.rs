@@ -19,6 +19,7 @@ mod dotenv;
 mod error;
 mod health_flags;
 mod help;
+mod host_list;
 #[cfg_attr(not(target_os = "linux"), path = "install/portable.rs")]
 mod install;
 mod instance_flags;
@@ -32,6 +33,7 @@ mod repeat;
 mod seal_keys;
 #[cfg(target_os = "linux")]
 mod supervisor;
+mod user_files;
 mod values;
 
 use std::ffi::OsString;

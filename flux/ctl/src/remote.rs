@@ -26,9 +26,9 @@ use serde_json::{Value, json};
 
 use self::protocol::{Inspection, Request, Sent, VARIABLES_SOURCE};
 use self::ssh::Scope;
-use crate::commands::hosts::{self, has_role};
 use crate::console::printable;
 use crate::dotenv::{self, Variable};
+use crate::host_list::{self, has_role};
 use crate::output::line;
 use crate::{CliError, Session};
 
@@ -105,15 +105,17 @@ impl<'a> Kind<'a> {
 
 pub(crate) async fn run(session: &mut Session<'_>, flags: &OnHosts) -> Result<(), CliError> {
     let (kind, mut sent) = (Kind::of(&flags.words)?, flags.variables()?);
-    let all =
-        hosts::fetch_brief(session).await.map_err(|error| CliError::call("cannot list the hosts", error))?;
+    let all = host_list::fetch_brief(session)
+        .await
+        .map_err(|error| CliError::call("cannot list the hosts", error))?;
     let chosen = choose(&all, &flags.hosts.on, |host| kind.applies_to(host))?;
     if chosen.is_empty() {
         let hint = "`registryctl hosts` shows the hosts' roles and services".to_owned();
         return Err(CliError::NotFound { what: "--on all matches no host".to_owned(), hint });
     }
     let mut connections = Box::pin(ssh::connect_all(session, &chosen, Scope::Everything)).await?;
-    if let Kind::Install(_) = kind {
+    if let Kind::Install(service) = kind {
+        originals::remember(session, service, &flags.env_file, false).await;
         let mut inspections: Vec<Inspection> = Vec::new();
         for connection in &mut connections {
             inspections
@@ -138,7 +140,7 @@ pub(crate) async fn run(session: &mut Session<'_>, flags: &OnHosts) -> Result<()
         connection.close(session).await;
     }
     if let Kind::Install(service) = kind {
-        originals::remember(session, service, &flags.env_file).await;
+        originals::remember(session, service, &flags.env_file, true).await;
     }
     Ok(())
 }
@@ -172,7 +174,7 @@ fn choose(
     for name in names.iter().map(|name| name.trim()) {
         let named = match name {
             "all" => all.iter().filter(|host| applies_to(host)).collect(),
-            _ => vec![hosts::find(all, name)?],
+            _ => vec![host_list::find(all, name)?],
         };
         for host in named {
             if !chosen.contains(host) {

@@ -70,6 +70,11 @@ impl HostDrain {
         self.state == DrainState::Drained
     }
 
+    /// Returns whether a maintenance of the host's instances of `service` may be the drain's.
+    pub fn holds(&self, service: &str) -> bool {
+        !matches!(&self.state, DrainState::Awaiting(services) if !services.contains(service))
+    }
+
     /// Returns whether an instance of `service` at `address` belongs to the host.
     pub fn covers(&self, service: &str, address: &str) -> bool {
         self.addresses.contains(address) && service != TURN_SERVICE

@@ -11,6 +11,8 @@ pub struct FloatingAddress {
     pub address: IpAddr,
     /// Whether an interface of the host has it.
     pub is_held: bool,
+    /// Whether keepalived checks the balancer, so that the host can take the address.
+    pub is_watched: bool,
 }
 
 impl FloatingAddress {
@@ -21,12 +23,16 @@ impl FloatingAddress {
 
     /// Returns the key and the text of the notice.
     pub fn notice(self) -> (String, String) {
-        (format!("{}{}", FloatingAddress::PREFIX, self.address), self.is_held.to_string())
+        (
+            format!("{}{}", FloatingAddress::PREFIX, self.address),
+            format!("{} {}", self.is_held, self.is_watched),
+        )
     }
 
     /// Reads a notice.
     pub fn from_notice(key: &str, text: &str) -> Option<FloatingAddress> {
         let address = key.strip_prefix(FloatingAddress::PREFIX)?.parse().ok()?;
-        Some(FloatingAddress { address, is_held: text.parse().ok()? })
+        let mut flags = text.split(' ').map(|flag| flag.parse().ok());
+        Some(FloatingAddress { address, is_held: flags.next()??, is_watched: flags.next()?? })
     }
 }

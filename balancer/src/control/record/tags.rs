@@ -86,6 +86,6 @@ impl Record {
     /// Whether this instance belongs to `subset`.
     pub fn is_in(&self, subset: &Subset) -> bool {
         let declares = |id: u64| self.tags.read().is_some_and(|tags| tags.routes.contains_key(&id));
-        subset.selector.matches(&self.service, &self.version) && subset.declaration.is_none_or(declares)
+        self.is_selected_by(&subset.selector) && subset.declaration.is_none_or(declares)
     }
 }

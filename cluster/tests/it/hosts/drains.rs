@@ -23,7 +23,7 @@ async fn readiness(address: Ipv4Addr) -> Option<u16> {
 }
 
 async fn statuses(operator: &Machine, of: &Machine) -> Vec<String> {
-    let list = operator.json("instances web").await;
+    let list = operator.json("instances").await;
     let own =
         list["instances"].as_array().into_iter().flatten().filter(|it| it["host"] == of.address.to_string());
     own.map(|it| text(&it["status"])).collect()
@@ -129,7 +129,7 @@ fn floating_address_follows_the_balancers_and_doctor_counts_its_holders() {
         assert!(config.contains(&format!("unicast_peer {{\n        {}\n", second.address)), "{config}");
         // Both hosts have this address.
         for host in [&first, &second] {
-            host.ctl("hosts float 127.0.0.1").await.ok();
+            host.ctl("hosts float 127.0.0.1 --interface lo").await.ok();
         }
         eventually("two holders", TIMEOUT, async || {
             reports("several hosts hold the floating address 127.0.0.1").await

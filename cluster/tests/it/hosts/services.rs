@@ -93,7 +93,11 @@ fn unsafe_and_conflicting_flags_are_refused() {
             machine.ctl(&format!("install web {flags}")).await.fails(2, message);
         }
         machine.ctl("install web --image shop --memory 1GiB --user 7 --writable /srv/a -- -m 1g").await.ok();
-        assert!(machine.read(UNIT_FILE).contains("COMMAND=\"--user=7 --volume=/srv/a:/srv/a -m 1g\""));
+        assert!(
+            machine
+                .read(UNIT_FILE)
+                .contains("COMMAND=\"--user=7 --memory-swap=1073741824 --volume=/srv/a:/srv/a -m 1g\"")
+        );
     });
 }
 
@@ -111,7 +115,8 @@ fn following_does_not_end_unnoticed() {
 #[test]
 fn writable_volume_implies_stop_first() {
     run(async {
-        let machine = machine("volumes").await;
+        let mut machine = machine("volumes").await;
+        machine.start_node();
         let install = async |flags: &str| machine.ctl(&format!("install web --image shop {flags}")).await;
         for (flags, stops_first) in [
             ("-- -v data:/data", true),

@@ -10,9 +10,9 @@ use proto::registry::v1::participant::State;
 /// The names of the balancers that have one floating address.
 #[derive(Default)]
 pub(crate) struct Holders {
-    /// Those that are connected to the registry.
+    /// Those that are connected to the registry, and whose keepalived runs.
     pub candidates: BTreeSet<String>,
-    /// Those of them whose host has the address.
+    /// Those that are connected, and whose host has the address.
     pub holding: BTreeSet<String>,
 }
 
@@ -24,7 +24,7 @@ pub(crate) async fn read(client: &Client) -> Result<BTreeMap<IpAddr, Holders>, E
         {
             let holders = all.entry(state.address).or_default();
             if balancer.state() == State::Connected {
-                holders.candidates.insert(balancer.name.clone());
+                holders.candidates.extend(state.is_watched.then(|| balancer.name.clone()));
                 holders.holding.extend(state.is_held.then(|| balancer.name.clone()));
             }
         }

@@ -1,6 +1,6 @@
 //! The `hosts` commands that need only the registry. `hosts` itself lists the hosts and the unused invitations.
 
-pub(crate) mod drain;
+mod drain;
 mod resume;
 mod safety;
 
@@ -9,7 +9,8 @@ use flux_client::{Code, Error, Member, Role};
 use proto::registry::v1 as wire;
 use serde_json::{Value, json};
 
-use crate::commands::cluster;
+use crate::commands::{cluster, drains};
+pub(crate) use crate::host_list::{fetch_brief, find, has_role};
 use crate::output::{line, table, time};
 use crate::{CliError, Session};
 
@@ -33,7 +34,7 @@ pub(crate) async fn run(session: &mut Session<'_>, command: Option<&Command>) ->
 
 async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
     let wire::ListHostsResponse { hosts, invitations, .. } = fetch(session).await?;
-    let drained = Box::pin(drain::drained(&session.client)).await;
+    let drained = Box::pin(drains::drained(&session.client)).await;
     let members = cluster::members(session).await?.value;
     if session.output.json {
         let host = |host: &wire::Host| {
@@ -99,27 +100,6 @@ async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
 pub(crate) async fn fetch(session: &Session<'_>) -> Result<wire::ListHostsResponse, CliError> {
     let answer = session.call(wire::ListHostsRequest::default()).await;
     Ok(answer.map_err(|error| call_failed("cannot list the hosts", error))?.value)
-}
-
-/// Returns each host's name, address, roles and services, for which the grant `read` is enough.
-pub(crate) async fn fetch_brief(session: &Session<'_>) -> Result<Vec<wire::Host>, Error> {
-    let mut request = wire::ListHostsRequest::default();
-    request.brief = true;
-    Ok(Box::pin(session.call(request)).await?.value.hosts)
-}
-
-/// Returns the host with this name or address.
-pub(crate) fn find<'a>(hosts: &'a [wire::Host], name: &str) -> Result<&'a wire::Host, CliError> {
-    let host = hosts.iter().find(|host| host.name.eq_ignore_ascii_case(name));
-    host.or_else(|| hosts.iter().find(|host| host.address == name)).ok_or_else(|| CliError::NotFound {
-        what: format!("there is no host {:?}", name.chars().take(48).collect::<String>()),
-        hint: "`registryctl hosts` lists the hosts, and `registryctl hosts revoke ID` revokes an invitation"
-            .to_owned(),
-    })
-}
-
-pub(crate) fn has_role(host: &wire::Host, role: &str) -> bool {
-    host.roles.iter().any(|own| own == role)
 }
 
 /// Returns the host's node. The name tells it from a node with the same id in a cluster that a backup was restored to.

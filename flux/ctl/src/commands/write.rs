@@ -183,8 +183,7 @@ pub(crate) async fn set_status(
         _ => failed(format!("cannot set {id:?} to {}", status.as_str()), error),
     })?;
     if status == Status::Up {
-        let (drained, instance) =
-            (Box::pin(super::hosts::drain::drained(&session.client)).await, &answer.value);
+        let (drained, instance) = (Box::pin(super::drains::drained(&session.client)).await, &answer.value);
         if let Some((host, _)) =
             drained.iter().find(|(_, drain)| drain.covers(&instance.service, &instance.host))
         {

@@ -8,9 +8,10 @@ use std::time::Duration;
 use flux_client::Member;
 use tokio::time::timeout;
 
-use super::store::{Store, write_file};
+use super::store::Store;
 use super::target::is_same;
 use crate::Session;
+use crate::user_files::write_file;
 
 /// The most that the update adds to a command.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -9,9 +9,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use flux_client::internal::{Sources, TokenSource};
-use flux_input::output::Replacement;
 
 use crate::CliError;
+use crate::user_files::{self, write_file};
 use crate::values::is_name;
 
 /// The user's directory of contexts.
@@ -19,9 +19,7 @@ pub(super) struct Store(pub(super) PathBuf);
 
 impl Store {
     pub(super) fn find() -> Result<Store, CliError> {
-        let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-        let base = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
-        base.map(|base| Store(base.join("flux"))).ok_or_else(|| CliError::Usage {
+        user_files::directory().map(Store).ok_or_else(|| CliError::Usage {
             what: "there is no directory for contexts".to_owned(),
             hint: "set HOME or XDG_CONFIG_HOME to an absolute path".to_owned(),
         })
@@ -110,10 +108,6 @@ impl Store {
     pub(super) fn failed(&self, error: &io::Error) -> CliError {
         CliError::Other(format!("cannot use the contexts in {}: {error}", self.0.display()))
     }
-}
-
-pub(crate) fn write_file(path: &Path, contents: &[u8]) -> io::Result<()> {
-    Replacement::prepare(path, 0o600)?.with_access(0o600, None)?.commit(contents)
 }
 
 pub(super) fn no_context(name: &str) -> CliError {

@@ -23,7 +23,7 @@ use super::differences::parse;
 use super::layout::{self, Layout, failed};
 use super::record::{self, NODE, PEER_PORT, Record};
 use super::service::upkeep;
-use super::{checks, failpoint, refresh, secret, start, units};
+use super::{checks, failpoint, lines, refresh, secret, start, units};
 use crate::output::line;
 use crate::supervisor::ADDRESS_VARIABLE;
 use crate::{CliError, Session};
@@ -86,7 +86,7 @@ async fn change(
     if layout.is_system && record.has_balancer() {
         Box::pin(restart_balancer(session, layout, &record)).await?;
     }
-    for name in upkeep::installed(layout)? {
+    for name in super::service_files::installed(layout)? {
         Box::pin(upkeep::renumber(session, layout, &name, &old)).await?;
     }
     changes.remove(MARKER)?;
@@ -136,6 +136,7 @@ async fn move_host(
     }
     changes.are_kept = true;
     failpoint::reach("address-published");
+    Box::pin(super::float::suspend(session, layout)).await?;
     move_files(session, layout, changes, &new)?;
     failpoint::reach("address-written");
     new.write(changes)?;
@@ -237,9 +238,9 @@ fn move_files(
         }
     }
     let client = moved(&layout.read(layout::CLIENT_ENV)?.unwrap_or_default(), false);
-    let set = refresh::with_line(&client, &format!("{ADDRESS_VARIABLE}="), &new.to_string(), true);
+    let set = lines::with_line(&client, &format!("{ADDRESS_VARIABLE}="), &new.to_string(), true);
     changes.edit(layout::CLIENT_ENV, &set.unwrap_or(client))?;
-    for name in upkeep::installed(layout)? {
+    for name in super::service_files::installed(layout)? {
         let paths = [layout::SERVICES, layout::VARIABLES].map(|directory| format!("{directory}/{name}.env"));
         let flags =
             |line: &str| if line.starts_with("OPTIONS=") { moved(line, false) } else { line.to_owned() };

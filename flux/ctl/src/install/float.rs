@@ -19,7 +19,7 @@ use super::changes::Changes;
 use super::differences::parse;
 use super::layout::{BALANCER_CONFIG, Layout, failed};
 use super::record::{self, BALANCER, Record};
-use super::{checks, new_settings, refresh, start, units};
+use super::{checks, lines, new_settings, start, units};
 use crate::commands::doctor::HostFinding;
 use crate::commands::{floating, hosts};
 use crate::output::{line, unix_ms};
@@ -35,6 +35,8 @@ VRRP (IP protocol 112) pass between them. The address moves when its holder's ba
 
 pub(super) const UNIT: &str = "flux-float.service";
 const PROGRAM: &str = "/usr/sbin/keepalived";
+/// Exists while keepalived is stopped because of the host's token. The unit writes it too.
+const REJECTED_MARKER: &str = "etc/flux/float/rejected";
 const ADDRESS_KEY: &str = "floatingAddress: ";
 
 /// The number of VRRP in the IP header.
@@ -165,7 +167,7 @@ async fn set_balancer_keys(
     let mut text: String =
         old.split_inclusive('\n').filter(|line| !line.starts_with(ADDRESS_KEY.trim_end())).collect();
     if let Some(address) = address {
-        text = match refresh::with_line(&text, "readinessUrl: ", "true", false) {
+        text = match lines::with_line(&text, "readinessUrl: ", "true", false) {
             Some(edited) => edited,
             None if parse(&text)["readinessUrl"] == true => text,
             None => new_settings::with_line(&text, "readinessUrl: true"),
@@ -284,12 +286,33 @@ pub(super) async fn update(
     Ok(())
 }
 
-/// Stops keepalived on a host that the cluster has removed. The others are about to stop telling it that they hold the address.
-pub(super) async fn give_up(session: &Session<'_>, layout: &Layout) {
-    if layout.is_system && layout.has(DIRECTORY) && units::is_active(UNIT).await {
-        session.log("stopping keepalived, because the cluster does not accept this host's token");
-        let _ = units::systemctl(&["stop", UNIT]).await; // the next run tries again
+/// Stops keepalived on a host that the cluster has removed, because the others are about to stop telling it that they hold the
+/// address. Starts it again if the host's token is accepted after all.
+pub(super) async fn follow_membership(session: &Session<'_>, layout: &Layout, is_member: bool) {
+    if !layout.is_system || !layout.has(DIRECTORY) {
+        return;
     }
+    // The next run repeats a step that fails.
+    if !is_member && units::is_active(UNIT).await {
+        session.log("stopping keepalived, because the cluster does not accept this host's token");
+        let _ = std::fs::write(layout.path(REJECTED_MARKER), "");
+        let _ = units::systemctl(&["stop", UNIT]).await;
+    } else if is_member && std::fs::remove_file(layout.path(REJECTED_MARKER)).is_ok() {
+        let _ = units::systemctl(&["start", "--no-block", UNIT]).await;
+    }
+}
+
+/// Turns keepalived off on a host that is moving to an address which its peers do not know yet.
+pub(super) async fn suspend(session: &Session<'_>, layout: &Layout) -> Result<(), CliError> {
+    if let Some(settings) = Settings::read(layout)?.filter(|_| layout.is_system) {
+        units::control(session, "disable", UNIT).await?;
+        units::control(session, "stop", UNIT).await?;
+        session.log(&format!(
+            "stopped keepalived; afterwards, repeat `registryctl hosts float {}` here",
+            settings.address
+        ));
+    }
+    Ok(())
 }
 
 /// Returns what `doctor` reports about keepalived on this host.

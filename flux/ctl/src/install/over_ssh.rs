@@ -42,12 +42,10 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Over
             Request::Store { place, version, archive }
                 if !flags.uploads_only || matches!(place, Place::Service(_)) =>
             {
-                let releases = releases(layout, &place)?;
-                let in_use = Box::pin(releases.in_use(session)).await;
-                let upload = releases.begin(&version, &archive, in_use.as_ref())?;
+                let upload = Box::pin(releases(layout, &place)?.begin(session, &version, &archive)).await?;
                 reply(session, &upload.is_some())?;
                 if let Some(upload) = upload {
-                    let directory = upload.finish(session, io::stdin().lock(), in_use.as_ref())?;
+                    let directory = Box::pin(upload.finish(session, io::stdin())).await?;
                     reply(session, &directory)?;
                 }
             }

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::changes::Changes;
 use super::files::{JOIN_KEY, REGISTRY_KEY, scalar};
 use super::layout::{self, ENDPOINTS_VARIABLE, Layout, failed};
+use super::lines::with_line;
 use super::record::{NODE, Record};
 use super::{checks, float};
 use crate::commands::hosts;
@@ -22,8 +23,8 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout) -> Result<()
     // The linearizable read finds a node that is up to date.
     let members = async { session.client.services().await.and(session.client.members().await) };
     let members = Box::pin(members).await;
-    if members.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unauthenticated) {
-        float::give_up(session, layout).await;
+    if members.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Unauthenticated) {
+        float::follow_membership(session, layout, members.is_ok()).await;
     }
     let members = members.map_err(|error| failed("cannot list the nodes", &error))?.value;
     let hosts = if layout.has(float::DIRECTORY) { hosts::fetch_brief(session).await.ok() } else { None };
@@ -73,24 +74,4 @@ pub(super) fn update(
         set(layout::NODE_CONFIG, JOIN_KEY, &scalar(peer), !has_members)?;
     }
     Ok(())
-}
-
-/// Replaces the line that starts with `key`, or appends one if `adds` is set and the key is absent. Returns `None` for a
-/// value that does not end on its line, which a user must have written.
-pub(super) fn with_line(text: &str, key: &str, value: &str, adds: bool) -> Option<String> {
-    let lines: Vec<&str> = text.split_inclusive('\n').collect();
-    let Some(at) = lines.iter().position(|line| line.starts_with(key.trim_end())) else {
-        return adds.then(|| format!("{}\n{key}{value}\n", text.trim_end()));
-    };
-    let old = lines[at][key.trim_end().len()..].trim();
-    let next =
-        lines[at + 1..].iter().find(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
-    if old.is_empty()
-        || old.contains(['#', '&'])
-        || next.is_some_and(|line| line.starts_with([' ', '\t', '-', ']']))
-    {
-        return None;
-    }
-    let end = if lines[at].ends_with("\r\n") { "\r\n" } else { "\n" };
-    Some(format!("{}{key}{value}{end}{}", lines[..at].concat(), lines[at + 1..].concat()))
 }

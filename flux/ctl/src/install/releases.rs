@@ -16,8 +16,9 @@ use serde::{Deserialize, Serialize};
 use super::changes::write_file;
 use super::layout::{self, Layout};
 use super::record::is_name;
-use super::service::upkeep::installed;
+use super::service_files::installed;
 use super::unit_syntax::{assignments, words};
+use crate::remote::archive;
 use crate::remote::protocol::Archive;
 use crate::{CliError, Session};
 
@@ -25,6 +26,11 @@ const VERSION: &str = "{version}";
 
 /// How many releases are kept in one place, besides those in use.
 const KEPT: usize = 5;
+
+const IN_USE: &str = "has other files, and may be in use";
+
+/// How long the sender may be silent during an upload.
+const SILENCE_MAX_S: u32 = 120;
 
 const RECORDS: &str = "var/lib/flux-releases";
 /// The start of the name under which a release is unpacked or deleted. No version starts with a dot.
@@ -43,6 +49,23 @@ struct Copied {
     pattern: PathBuf,
     version: String,
     sha256: String,
+}
+
+struct InUse {
+    /// The versions that a service of one place runs, or would return to.
+    versions: BTreeSet<String>,
+    /// The commands and flags of all services, which may name a release without `{version}`.
+    commands: String,
+}
+
+/// Returns whether a release can be replaced or deleted.
+fn is_unused(in_use: Option<&InUse>, version: &str, directory: &Path) -> bool {
+    let is_named = |commands: &str| {
+        let continues =
+            |rest: &str| rest.starts_with(|c: char| c.is_ascii_alphanumeric() || "._-".contains(c));
+        commands.split(&*directory.to_string_lossy()).skip(1).any(|rest| !continues(rest))
+    };
+    in_use.is_some_and(|it| !it.versions.contains(version) && !is_named(&it.commands))
 }
 
 /// An upload that holds the lock.
@@ -90,13 +113,14 @@ impl<'a> Releases<'a> {
         Ok(self.pattern.to_string_lossy().replace(VERSION, version).into())
     }
 
-    /// Returns the versions that a service of this place runs, or would return to. `None` if the registry does not say.
-    pub async fn in_use(&self, session: &Session<'_>) -> Option<BTreeSet<String>> {
-        let mut versions = BTreeSet::new();
+    /// Finds what the host's services use. `None` if the registry does not say.
+    async fn in_use(&self, session: &Session<'_>) -> Option<InUse> {
+        let (mut versions, mut commands) = (BTreeSet::new(), String::new());
         for name in installed(self.layout).ok()? {
-            if Releases::of_service(self.layout, &name)
-                .ok()?
-                .is_none_or(|other| other.pattern != self.pattern)
+            let text = self.layout.read(&format!("{}/{name}.env", layout::SERVICES)).ok()??;
+            commands += &text;
+            if !text.contains(&*self.pattern.to_string_lossy())
+                && Releases::of_service(self.layout, &name).ok()?.is_none_or(|it| it.pattern != self.pattern)
             {
                 continue;
             }
@@ -117,21 +141,24 @@ impl<'a> Releases<'a> {
                 Box::pin(session.client.list(Some(&name))).await.ok()?.value.into_iter().map(|it| it.version),
             );
         }
-        Some(versions)
+        Some(InUse { versions, commands })
     }
 
     /// Returns `None` if this host has the release already.
-    pub fn begin(
+    pub async fn begin(
         self,
+        session: &Session<'_>,
         version: &str,
         archive: &Archive,
-        in_use: Option<&BTreeSet<String>>,
     ) -> Result<Option<Upload<'a>>, CliError> {
+        if archive.bytes > archive::BYTES_MAX {
+            return Err(CliError::Other("the release exceeds the limit of 16 GiB".to_owned()));
+        }
         let (directory, records) = (self.directory(version)?, self.layout.path(RECORDS));
         let lock = fs::create_dir_all(&records).and_then(|()| File::open(&records));
         let lock =
             lock.map_err(|error| CliError::Other(format!("cannot open {}: {error}", records.display())))?;
-        // The holder's own connection limits the wait.
+        // The holder is killed if its input stalls.
         lock.lock()
             .map_err(|error| CliError::Other(format!("cannot lock {}: {error}", records.display())))?;
         let text = self.layout.read(&format!("{RECORDS}/copied.json"))?;
@@ -142,9 +169,8 @@ impl<'a> Releases<'a> {
         let obstacle = match earlier {
             _ if directory.symlink_metadata().is_err() => None,
             Some(earlier) if earlier.sha256 == archive.sha256 => return Ok(None),
-            Some(_) => {
-                in_use.is_none_or(|all| all.contains(version)).then_some("has other files, and may be in use")
-            }
+            Some(_) if is_unused(self.in_use(session).await.as_ref(), version, &directory) => None,
+            Some(_) => Some(IN_USE),
             None => Some("exists, and --upload did not create it"),
         };
         if let Some(obstacle) = obstacle {
@@ -167,14 +193,19 @@ impl<'a> Releases<'a> {
 
 impl Upload<'_> {
     /// Unpacks the archive from `input`, puts it in place, and deletes old releases. Returns the directory.
-    pub fn finish(
-        mut self,
-        session: &Session<'_>,
-        input: impl Read,
-        in_use: Option<&BTreeSet<String>>,
-    ) -> Result<String, CliError> {
+    pub async fn finish(mut self, session: &Session<'_>, input: impl Read) -> Result<String, CliError> {
         let (directory, scratch) = (self.releases.directory(&self.new.version)?, self.releases.scratch());
-        let placed = self.place(input, &scratch, &directory);
+        let unpacked = self.unpack(Impatient(input), &scratch);
+        // A deploy may have begun during the transfer.
+        let in_use = self.releases.in_use(session).await;
+        let placed = unpacked.and_then(|()| {
+            match directory.symlink_metadata().is_err()
+                || is_unused(in_use.as_ref(), &self.new.version, &directory)
+            {
+                true => self.place(&scratch, &directory),
+                false => Err(io::Error::other(format!("it {IN_USE}"))),
+            }
+        });
         let _ = remove(&scratch); // the next upload tries again
         placed.map_err(|error| {
             // The tar crate keeps the cause, such as a full disk, in the source.
@@ -183,9 +214,11 @@ impl Upload<'_> {
             CliError::Other(format!("cannot store {}: {cause}; nothing was changed", directory.display()))
         })?;
         let own = self.record.iter().rev().filter(|it| it.pattern == self.new.pattern).skip(KEPT);
-        let unused = own.filter(|it| in_use.is_some_and(|all| !all.contains(&it.version)));
-        for version in Vec::from_iter(unused.map(|it| it.version.clone())) {
+        for version in Vec::from_iter(own.map(|it| it.version.clone())) {
             let old = self.releases.directory(&version)?;
+            if !is_unused(in_use.as_ref(), &version, &old) {
+                continue;
+            }
             match self.delete(&version, &old, &scratch) {
                 Ok(()) => session.log(&format!("deleted the old release {}", old.display())),
                 Err(error) => {
@@ -196,7 +229,7 @@ impl Upload<'_> {
         Ok(directory.display().to_string())
     }
 
-    fn place(&mut self, input: impl Read, scratch: &Path, directory: &Path) -> io::Result<()> {
+    fn unpack(&self, input: impl Read, scratch: &Path) -> io::Result<()> {
         nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o022));
         remove(scratch)?;
         fs::create_dir_all(scratch)?;
@@ -209,7 +242,10 @@ impl Upload<'_> {
             return Err(io::Error::other("the upload was interrupted"));
         }
         fs::set_permissions(scratch, Permissions::from_mode(0o755))?;
-        rustix::fs::syncfs(File::open(scratch)?)?;
+        Ok(rustix::fs::syncfs(File::open(scratch)?)?)
+    }
+
+    fn place(&mut self, scratch: &Path, directory: &Path) -> io::Result<()> {
         // Until the files are in place, the entry matches no archive.
         self.record.push(Copied { sha256: String::new(), ..self.new.clone() });
         self.save()?;
@@ -234,6 +270,18 @@ impl Upload<'_> {
     fn save(&self) -> io::Result<()> {
         let path = self.releases.layout.path(RECORDS).join("copied.json");
         write_file(&path, &serde_json::to_vec_pretty(&self.record)?, 0o644, None)
+    }
+}
+
+/// Ends this process with SIGALRM if a read stalls. The next upload removes what it leaves.
+struct Impatient<R>(R);
+
+impl<R: Read> Read for Impatient<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        nix::unistd::alarm::set(SILENCE_MAX_S);
+        let result = self.0.read(buffer);
+        nix::unistd::alarm::cancel();
+        result
     }
 }
 

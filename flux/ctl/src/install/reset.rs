@@ -89,7 +89,7 @@ async fn reset(
         Ok(standing) => standing,
         Err(error) => cannot_leave(session, &record, error, is_forced).map(|()| Standing::Unknown)?,
     };
-    let services = upkeep::installed(layout)?;
+    let services = super::service_files::installed(layout)?;
     describe(session, &record, &standing, &services);
     confirm::ask(session, &format!("Reset {}?", record.name), flags.yes).await?;
 

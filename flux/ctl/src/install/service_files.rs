@@ -3,8 +3,10 @@
 //! A word is quoted twice: for the shell or for systemd's splitting of `$OPTIONS`, and then for the environment file. Double
 //! quotes and backslashes mean the same to all three.
 
+use super::layout::{self, Layout};
 use super::secret;
 use super::unit_syntax::assignments;
+use crate::CliError;
 use crate::digests::{self, Setup};
 
 const BEGIN: &str = "# `registryctl install` replaces the lines up to the next comment.\n";
@@ -113,4 +115,19 @@ fn quote(word: &str, expands_port: bool) -> String {
         quoted.push(c);
     }
     quoted + "\""
+}
+
+/// Returns the names of the services that `install` has set up.
+pub(super) fn installed(layout: &Layout) -> Result<Vec<String>, CliError> {
+    let mut names = Vec::new();
+    for file in layout.file_names(layout::SERVICES)? {
+        if let Some(name) = file.strip_suffix(".env")
+            && layout
+                .read(&format!("{}/{file}", layout::SERVICES))?
+                .is_some_and(|text| user_part(&text).is_some())
+        {
+            names.push(name.to_owned());
+        }
+    }
+    Ok(names)
 }

@@ -1,7 +1,7 @@
 use std::process::Command;
 
 use super::invitation::Invitation;
-use super::refresh::with_line;
+use super::lines::with_line;
 use super::service_files::{env_file, user_part};
 use super::shared::Shared;
 

@@ -6,25 +6,36 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use crate::{Session, contexts, digests, dotenv};
+use crate::{Session, digests, dotenv, user_files};
 
 /// The digest of each file's variables, by absolute path.
 type Record = BTreeMap<PathBuf, u32>;
 
-/// A failure costs only the warning.
-pub(super) async fn remember(session: &Session<'_>, service: &str, files: &[PathBuf]) {
-    let record: Record =
-        files.iter().filter_map(|file| Some((std::path::absolute(file).ok()?, digest(file)?))).collect();
+/// Records the files before the first host gets them, and with `are_sent` their contents after the last has them. A failure
+/// costs only the warning.
+pub(super) async fn remember(session: &Session<'_>, service: &str, files: &[PathBuf], are_sent: bool) {
+    let earlier = read(session, service).await.unwrap_or_default();
+    let entry = |file: &PathBuf| {
+        let (path, now) = (std::path::absolute(file).ok()?, digest(file)?);
+        let sent = if are_sent { now } else { earlier.get(&path).copied().unwrap_or_default() };
+        Some((path, sent))
+    };
+    let record: Record = files.iter().filter_map(entry).collect();
     if let (false, Some(directory), Some(name)) =
         (files.is_empty(), directory(), name(session, service).await)
     {
         let _ = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
-        let _ = contexts::write_file(&directory.join(name), &serde_json::to_vec(&record).unwrap_or_default());
+        let _ =
+            user_files::write_file(&directory.join(name), &serde_json::to_vec(&record).unwrap_or_default());
     }
 }
 
-pub(super) async fn files(session: &Session<'_>, service: &str) -> Vec<PathBuf> {
-    read(session, service).await.unwrap_or_default().into_keys().collect()
+/// Returns the files of all services.
+pub(super) fn files() -> Vec<PathBuf> {
+    let entries = directory().and_then(|it| fs::read_dir(it).ok()).into_iter().flatten().flatten();
+    let records =
+        entries.filter_map(|entry| serde_json::from_slice::<Record>(&fs::read(entry.path()).ok()?).ok());
+    records.flat_map(Record::into_keys).collect()
 }
 
 pub(crate) async fn warn_of_edits(session: &Session<'_>, service: &str) {
@@ -44,7 +55,7 @@ async fn read(session: &Session<'_>, service: &str) -> Option<Record> {
 }
 
 fn directory() -> Option<PathBuf> {
-    Some(contexts::base_directory()?.join("installed"))
+    Some(user_files::directory()?.join("installed"))
 }
 
 async fn name(session: &Session<'_>, service: &str) -> Option<String> {

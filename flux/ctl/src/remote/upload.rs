@@ -9,7 +9,7 @@ use super::archive::{self, Packed};
 use super::protocol::{Archive, Inspection, Place, Request};
 use super::ssh::{self, Connection, Scope};
 use super::{OnHosts, choose, originals};
-use crate::commands::hosts;
+use crate::host_list;
 use crate::{CliError, Session};
 
 /// Sends `directory` as `version` to the hosts that have a placement, or to those of them that `on` names.
@@ -24,7 +24,7 @@ pub(crate) async fn for_deploy(
     let placements =
         placements.map_err(|error| CliError::call(format!("cannot list the hosts of {service}"), error))?;
     // A token that may only deploy cannot learn the hosts' names.
-    let known = hosts::fetch_brief(session).await.unwrap_or_default();
+    let known = host_list::fetch_brief(session).await.unwrap_or_default();
     let mut all: Vec<_> =
         known.into_iter().filter(|host| host.installed.iter().any(|it| it == service)).collect();
     if all.is_empty() {
@@ -39,7 +39,7 @@ pub(crate) async fn for_deploy(
         return Err(CliError::NotFound { what: format!("no host runs {service}"), hint });
     }
     let chosen = if on.is_empty() { all } else { choose(&all, on, |_| true)? };
-    let mut packed = pack(session, directory, originals::files(session, service).await).await?;
+    let mut packed = pack(session, directory, &[]).await?;
     for mut connection in Box::pin(ssh::connect_all(session, &chosen, Scope::Uploads)).await? {
         store(session, &mut connection, Place::Service(service.to_owned()), version, &mut packed).await?;
         connection.close(session).await;
@@ -73,7 +73,7 @@ pub(super) async fn for_install(
             return Ok(());
         }
         Some(source) => fetch(session, &mut connections[source], place.clone(), version).await?,
-        None if version == given_version => pack(session, directory, flags.env_file.clone()).await?,
+        None if version == given_version => pack(session, directory, &flags.env_file).await?,
         None => {
             return Err(CliError::Refused {
                 what: format!("the service's version is {version}, which none of these hosts has"),
@@ -87,8 +87,8 @@ pub(super) async fn for_install(
     Ok(())
 }
 
-async fn pack(session: &Session<'_>, directory: &Path, excluded: Vec<PathBuf>) -> Result<Packed, CliError> {
-    let path = directory.to_owned();
+async fn pack(session: &Session<'_>, directory: &Path, env_files: &[PathBuf]) -> Result<Packed, CliError> {
+    let (path, excluded) = (directory.to_owned(), [env_files, &originals::files()].concat());
     let packed = tokio::task::spawn_blocking(move || archive::pack(&path, &excluded)).await;
     let packed = packed.unwrap_or_else(|error| Err(error.into())).map_err(|error| CliError::Usage {
         what: format!("cannot pack {}: {error}", directory.display()),
@@ -132,9 +132,9 @@ async fn store(
         return Ok(());
     }
     session.console.progress(&format!(
-        "sending {version} to {} ({} MiB)",
+        "sending {version} to {} ({:.1} MiB)",
         connection.host,
-        packed.archive.bytes.div_ceil(1 << 20)
+        packed.archive.bytes as f64 / f64::from(1 << 20)
     ));
     let file = packed.file.rewind().and_then(|()| packed.file.try_clone()).map_err(temporary)?;
     let directory: String = connection.send(session, tokio::fs::File::from_std(file)).await?;

@@ -72,8 +72,9 @@ pub(crate) struct Run {
     /// meanwhile.
     #[arg(long)]
     pub(crate) stop_first: bool,
-    /// Let several copies use a container's writable volumes at once. Without it, such volumes imply --stop-first.
-    #[arg(long, requires = "image")]
+    /// Let several copies use a container's writable volumes at once. Without it, such volumes imply --stop-first,
+    /// and so does `install --tcp-port` without an image.
+    #[arg(long)]
     pub(crate) overlap: bool,
     /// Give each container new volumes for the image's VOLUME paths, and delete them with it. By default they are kept.
     #[arg(long, requires = "image", conflicts_with = "overlap")]

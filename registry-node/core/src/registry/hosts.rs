@@ -84,7 +84,7 @@ impl Registry {
     pub async fn brief_hosts(&self) -> Result<Answer<pb::ListHostsResponse>, Error> {
         let core = self.authorize("list_hosts", Need::Authenticated)?;
         if !self.identity().allows_all(Role::Read) && self.calling_host(core).await.is_err() {
-            self.require("list_hosts", Need::Admin)?;
+            self.require("list_hosts", Need::OneOf(&[Role::Read], None))?;
         }
         core.read_fresh(|catalog| {
             let (mut list, mut installed) = (pb::ListHostsResponse::default(), tokens::installed(catalog));

@@ -42,7 +42,9 @@ fn host(Placement { service, host, installed, copies, ready, problem, .. }: &Pla
         _ => format!("{service} has {ready} of {copies} copies ready on {host}: {problem}"),
     };
     let unit = if *installed {
-        format!(", or `systemctl status flux-run@{service}` on that host")
+        format!(
+            ", or `systemctl status flux-run@{service}` on that host; if it lacks the release, repeat `install` with --on all and --upload"
+        )
     } else {
         String::new()
     };

@@ -8,6 +8,7 @@ use flux_client::Client;
 use tokio::time::sleep;
 
 use super::checks::{Finding, Severity};
+use crate::commands::drains;
 use crate::commands::floating::{self, Holders};
 
 /// How long an address that is moving has no holder, or two.
@@ -20,12 +21,14 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
         sleep(MOVE_TIME).await;
         all = floating::read(client).await.unwrap_or(all);
     }
+    let drained = Box::pin(drains::drained(client)).await;
+    all.values_mut().for_each(|it| it.candidates.retain(|name| !drained.contains_key(name)));
     all.iter().map(|(address, holders)| judge(*address, holders)).collect()
 }
 
 fn judge(address: IpAddr, Holders { candidates, holding }: &Holders) -> Finding {
     let names = |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(", ");
-    let (severity, message, remedy) = match (holding.len(), candidates.len()) {
+    let (severity, message, remedy) = match (holding.len(), (candidates - holding).len()) {
         (0, _) => (
             Severity::Problem,
             format!("no host that the registry hears from holds the floating address {address}"),
@@ -34,10 +37,10 @@ fn judge(address: IpAddr, Holders { candidates, holding }: &Holders) -> Finding 
                  hosts float {address}` there"
             ),
         ),
-        (1, 1) => (
+        (1, 0) => (
             Severity::Warning,
             format!("{} holds the floating address {address}, and no other host can take it", names(holding)),
-            format!("run `registryctl hosts float {address}` on another host with a balancer, or start one that is down"),
+            format!("run `registryctl hosts float {address}` on another host with a balancer, or bring back one that is down or drained"),
         ),
         (1, _) => (
             Severity::Ok,

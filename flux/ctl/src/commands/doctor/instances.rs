@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use flux_client::{Client, Status};
 
 use super::checks::{Finding, Severity, count};
+use crate::commands::drains;
 use crate::commands::expired::Served;
-use crate::commands::hosts::drain;
 use crate::instance_flags::TURN_SERVICE;
 use crate::output::time;
 
@@ -28,7 +28,7 @@ pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding>
                 .to_owned(),
         });
     }
-    let drained = Box::pin(drain::drained(client)).await;
+    let drained = Box::pin(drains::drained(client)).await;
     findings.extend(drained.iter().map(|(host, drain)| Finding {
         check: "instances",
         severity: Severity::Warning,

@@ -1,18 +1,19 @@
 //! The `hosts drain` command. It writes the host's row, and waits until the leader and the balancers have acted on it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
 use flux_client::tables::{RowWrite, Table};
 use flux_client::{Client, Code, Error, Instance, Role, Status};
-use flux_records::drain::{HostDrain, KEY_PREFIX};
+use flux_records::drain::HostDrain;
 use flux_records::{KEY_SEPARATOR, PlacementRow};
 use proto::registry::v1 as wire;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{call_failed, fetch, find, member, safety};
+use crate::commands::drains::Rows;
 use crate::commands::{barriers, floating};
 use crate::instance_flags::Reason;
 use crate::output::{line, unix_ms};
@@ -44,39 +45,6 @@ pub(crate) struct Drain {
     deadline: Duration,
     #[command(flatten)]
     reason: Reason,
-}
-
-/// The rows of all hosts with their `mod_rev`, by name, and the revision of their table.
-pub(super) struct Rows {
-    pub by_host: BTreeMap<String, (HostDrain, u64)>,
-    pub revision: u64,
-}
-
-impl Rows {
-    pub async fn read(client: &Client) -> Result<Rows, Error> {
-        let table = Box::pin(client.read_table(Table::Pauses, KEY_PREFIX)).await?;
-        let by_host = table.rows.into_iter().filter_map(|(key, row)| {
-            Some((
-                HostDrain::host_of(&key)?.to_owned(),
-                row.map(|it| (HostDrain::decode(&it.value), it.mod_rev))?,
-            ))
-        });
-        Ok(Rows { by_host: by_host.collect(), revision: table.position.revision })
-    }
-
-    fn mod_rev(&self, host: &str) -> u64 {
-        self.by_host.get(host).map_or(0, |it| it.1)
-    }
-
-    fn drained(&self) -> BTreeMap<String, HostDrain> {
-        let drained = self.by_host.iter().filter(|(_, (drain, _))| drain.is_drained());
-        drained.map(|(name, (drain, _))| (name.clone(), drain.clone())).collect()
-    }
-}
-
-/// Returns the drained hosts by name, or none if they cannot be read.
-pub(crate) async fn drained(client: &Client) -> BTreeMap<String, HostDrain> {
-    Rows::read(client).await.map(|rows| rows.drained()).unwrap_or_default()
 }
 
 pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), CliError> {
@@ -132,22 +100,19 @@ async fn record(
             ..HostDrain::default()
         },
     };
-    drain.spared = match rows.by_host.get(&host.name) {
-        // Its own instances may be in maintenance already.
-        Some((earlier, _)) => earlier.spared.clone(),
-        None => {
-            let all = Box::pin(session.client.list(None)).await.map_err(failed)?.value.into_iter();
-            all.filter(|it| it.status == Status::Maintenance && drain.covers(&it.service, &it.host))
-                .map(|it| it.id)
-                .collect()
-        }
-    };
+    // An earlier drain may have put some instances in maintenance.
+    let row = rows.by_host.get(&host.name).map(|it| &it.0);
+    let is_operators =
+        |it: &Instance| row.is_none_or(|row| !row.holds(&it.service) || row.spared.contains(&it.id));
+    let all = Box::pin(session.client.list(None)).await.map_err(failed)?.value.into_iter();
+    let resting = all.filter(|it| it.status == Status::Maintenance && drain.covers(&it.service, &it.host));
+    drain.spared = resting.filter(is_operators).map(|it| it.id).collect();
     // A repetition checks again, because its caller is about to stop the host.
     let losses = Box::pin(safety::losses(session, hosts, host, &drain, &drained)).await?;
     if !losses.is_empty() && !flags.force {
         return Err(CliError::Refused {
-            what: format!("the site cannot do without {}: {}", host.name, losses.join("; ")),
-            hint: "first resume, repair or add another host, or accept that with --force".to_owned(),
+            what: format!("cannot drain {}: {}", host.name, losses.join("; ")),
+            hint: "first resume, repair or add another host, or accept the outage with --force, as a single database needs".to_owned(),
         });
     }
     losses.iter().for_each(|loss| session.log(&format!("warning: {loss}")));

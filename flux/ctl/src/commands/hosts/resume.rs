@@ -10,8 +10,9 @@ use proto::registry::v1 as wire;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::drain::{Look, Rows, Wait};
+use super::drain::{Look, Wait};
 use super::{call_failed, fetch, find, has_role, member};
+use crate::commands::drains::Rows;
 use crate::instance_flags::Reason;
 use crate::output::line;
 use crate::values::duration;

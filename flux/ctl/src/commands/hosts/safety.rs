@@ -27,8 +27,12 @@ pub(super) async fn losses(
     let placements: Vec<Placement> = services.into_values().flat_map(|it| it.placements).collect();
     let instances = Box::pin(client.list(None)).await.map_err(failed)?.value;
     let last = last_copies(&instances, &placements, own, others);
-    let mut losses =
-        Vec::from_iter(last.iter().map(|service| format!("it has the last ready copy of {service}")));
+    let mut losses = Vec::from_iter(last.iter().map(|service| {
+        format!(
+            "{} has the last ready copy of {service}, which is unreachable while the host is drained",
+            host.name
+        )
+    }));
 
     let members = Box::pin(client.members()).await.map_err(failed)?.value;
     let voters: Vec<_> = members.iter().filter(|it| it.role != Role::Learner).collect();
@@ -55,10 +59,13 @@ pub(super) async fn losses(
     };
     if let Some(report) = connected(&host.name).filter(|_| has_role(host, "balancer")) {
         if report.reported && !report.features.iter().any(|it| it == FEATURE) {
-            losses.push("its balancer is of an earlier release, and would stay in service".to_owned());
+            losses.push(format!(
+                "the balancer of {} is of an earlier release, and would stay in service",
+                host.name
+            ));
         }
         if !remaining.iter().any(|other| has_role(other, "balancer") && connected(&other.name).is_some()) {
-            losses.push("it has the last balancer".to_owned());
+            losses.push(format!("{} has the last balancer", host.name));
         }
     }
     for (address, holders) in floating::read(client).await.map_err(failed)? {

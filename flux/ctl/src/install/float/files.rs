@@ -90,7 +90,9 @@ impl Settings {
             );
         }
         if self.on_takeover.is_some() {
-            let _ = writeln!(optional, "    notify_master {}", layout.shown(TAKEOVER_SCRIPT));
+            // After a split network, the host that keeps the address must take it back from the other one.
+            let script = layout.shown(TAKEOVER_SCRIPT);
+            let _ = write!(optional, "    notify_master {script}\n    notify_master_rx_lower_pri {script}\n");
         }
         Ok(format!(
             "{HEADER}
@@ -120,6 +122,7 @@ vrrp_instance flux {{
     virtual_router_id {id}
     priority {priority}
     advert_int 1
+    higher_prio_send_advert true
 {optional}    virtual_ipaddress {{
         {address} dev {device}
     }}
@@ -194,9 +197,10 @@ fn takeover_script(address: IpAddr, command: &str) -> String {
         r#"#!/bin/sh
 {HEADER}
 export FLOATING_ADDRESS={address} HOME=/root
+exec 9<"$0" && flock --timeout 5 9 || exit 0
 for attempt in 1 2 3 4 5; do
     [ -n "$(ip -o address show to {address})" ] || exit 0
-    systemd-cat -t flux-takeover timeout 60 sh -c '{command}' && exit 0
+    systemd-cat -t flux-takeover timeout 60 sh -c '{command}' 9<&- && exit 0
     echo "attempt $attempt of --on-takeover has failed" | systemd-cat -t flux-takeover -p err
     sleep $attempt
 done

@@ -1,10 +1,10 @@
 //! What `doctor` reports about the services of this host.
 
 use super::Service;
-use super::upkeep::installed;
 use super::volumes::CONFLICT_REMEDY;
 use crate::commands::doctor::HostFinding;
 use crate::install::layout::Layout;
+use crate::install::service_files::installed;
 use crate::supervisor::{missing, shared_volumes};
 
 /// Returns nothing for a user who cannot read the services' files.

@@ -10,11 +10,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::sandbox::{Sandbox, SandboxFlags};
 use super::unit::Files;
 use super::{Service, hints, interruptible, volumes};
+use crate::commands::drains;
 use crate::commands::{barriers, pause, service::warn_if_public, tcp_ports};
 use crate::digests::{self, Setup};
 use crate::install::changes::Changes;
 use crate::install::layout::{Layout, failed};
-use crate::install::record::is_name;
+use crate::install::record::{Record, is_name};
 use crate::install::releases::Releases;
 use crate::install::run_flags::RunFlags;
 use crate::install::service_files::{env_file, follows, with_digests};
@@ -310,6 +311,7 @@ impl Service<'_> {
             routes.add(session).await?;
             self.compare_version(session, flags).await;
             self.mention_pause(session).await;
+            Box::pin(self.mention_drain(session)).await;
             Box::pin(self.mention_volumes(session)).await;
         }
         if !self.revoke_unused(session, changes, &secret::hash(&token)).await? {
@@ -378,6 +380,13 @@ impl Service<'_> {
             session.log(&format!(
                 "warning: {name} is {state} at the balancers; `registryctl service resume {name}` ends that"
             ));
+        }
+    }
+
+    async fn mention_drain(&self, session: &Session<'_>) {
+        let Ok(Record { name, .. }) = Record::complete(self.layout) else { return };
+        if drains::drained(&session.client).await.contains_key(&name) {
+            session.log(&format!("warning: this host is drained, so {} gets no requests until `registryctl hosts resume {name}`", self.name));
         }
     }
 

@@ -7,25 +7,10 @@ use super::{Service, recorded_address};
 use crate::install::changes::Changes;
 use crate::install::layout::{self, Layout, failed};
 use crate::install::record::Record;
-use crate::install::service_files::user_part;
-use crate::install::{refresh, units};
+use crate::install::service_files::installed;
+use crate::install::{lines, units};
 use crate::supervisor::{ADDRESS_VARIABLE, is_own, local_host};
 use crate::{CliError, Session};
-
-/// Returns the names of the services that `install` has set up.
-pub(in crate::install) fn installed(layout: &Layout) -> Result<Vec<String>, CliError> {
-    let mut names = Vec::new();
-    for file in layout.file_names(layout::SERVICES)? {
-        if let Some(name) = file.strip_suffix(".env")
-            && layout
-                .read(&format!("{}/{file}", layout::SERVICES))?
-                .is_some_and(|text| user_part(&text).is_some())
-        {
-            names.push(name.to_owned());
-        }
-    }
-    Ok(names)
-}
 
 /// Gives a host of an earlier release what keeps its services' addresses and volumes through a restart.
 pub(in crate::install) async fn convert(
@@ -67,7 +52,7 @@ async fn record_address(
     }
     let address = local_host(&layout.endpoints()?).await.unwrap_or_else(|| record.address.to_string());
     let text = layout.read(layout::CLIENT_ENV)?.unwrap_or_default();
-    match refresh::with_line(&text, &format!("{ADDRESS_VARIABLE}="), &address, true) {
+    match lines::with_line(&text, &format!("{ADDRESS_VARIABLE}="), &address, true) {
         Some(text) => changes.edit(layout::CLIENT_ENV, &text).map(drop),
         None => Ok(()),
     }

@@ -24,6 +24,11 @@ pub(super) fn decide_overlap(
             "warning: the service will no longer have the data in {volume}, which the command omits"
         ));
     }
+    // A program that is called over plain TCP is usually a database, whose files are not declared.
+    if run.tcp_port.is_some() && !flags.has("image") && run.copies == 1 && run.overlaps() {
+        flags.set("stop-first");
+        session.log("added --stop-first, so that two copies of a database never use its files at once; --overlap turns that off");
+    }
     let Some(volume) = shared_volumes(&run).into_iter().next() else { return Ok(()) };
     if run.copies > 1 {
         let what = format!("the {} copies would all write to {volume}", run.copies);

@@ -17,7 +17,7 @@ use tracing::info;
 use super::rows::{self, HOST, HostRow};
 use crate::registry::{Caller, Core, Error, Registry, Role};
 
-/// The most services that a row awaits, which keeps it within the size limit.
+/// The most services that a row lists, which keeps it within the size limit. While more are missing, it stays `Resuming`.
 const AWAITED_MAX: usize = 24;
 
 /// What one drained or resumed host needs next.
@@ -71,16 +71,12 @@ fn step(catalog: &Catalog, key: &str, mut drain: HostDrain, mod_rev: u64) -> Ste
         let awaited = awaited(catalog, &drain);
         if awaited.is_empty() {
             commands.push(write(RowWrite::delete(key)));
-        } else if drain.state != DrainState::Awaiting(awaited.clone()) {
+        } else if awaited.len() <= AWAITED_MAX && drain.state != DrainState::Awaiting(awaited.clone()) {
             drain.state = DrainState::Awaiting(awaited);
             commands.push(write(RowWrite::put(key, drain.encode())));
         }
     }
     Step { host, is_drained: drain.is_drained(), node_id: row.host.node_id, commands }
-}
-
-fn is_due(drain: &HostDrain, service: &str) -> bool {
-    !matches!(&drain.state, DrainState::Awaiting(services) if !services.contains(service))
 }
 
 fn status_changes(catalog: &Catalog, drain: &HostDrain) -> Vec<Command> {
@@ -92,7 +88,7 @@ fn status_changes(catalog: &Catalog, drain: &HostDrain) -> Vec<Command> {
         let (spec, service) = (&record.spec, record.service().as_str());
         spec.status == from
             && drain.covers(service, &spec.host)
-            && is_due(drain, service)
+            && drain.holds(service)
             && (drain.is_drained() || !drain.spared.contains(spec.id.as_str()))
     });
     records
@@ -104,7 +100,7 @@ fn status_changes(catalog: &Catalog, drain: &HostDrain) -> Vec<Command> {
 fn awaited(catalog: &Catalog, drain: &HostDrain) -> BTreeSet<String> {
     let placements = catalog.table(Table::Placements).with_prefix("").filter_map(|(key, row)| {
         let (service, address) = key.split_once(KEY_SEPARATOR)?;
-        if !drain.covers(service, address) || !is_due(drain, service) {
+        if !drain.covers(service, address) || !drain.holds(service) {
             return None;
         }
         let profile = PlacementRow::decode(&row.value).profile;
@@ -112,5 +108,5 @@ fn awaited(catalog: &Catalog, drain: &HostDrain) -> BTreeSet<String> {
         let registered = catalog.members(&name).filter(|it| it.spec.host == address).count();
         (!profile.worker && registered < profile.copies as usize).then(|| service.to_owned())
     });
-    placements.take(AWAITED_MAX).collect()
+    placements.collect()
 }
