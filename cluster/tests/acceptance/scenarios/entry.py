@@ -57,8 +57,8 @@ def holder_fails(world: World) -> None:
     [last] = [host for host in world.hosts if host not in (dead, crashed)]
 
     crashed.run("systemctl unmask --runtime flux-balancer; systemctl reset-failed; systemctl start flux-registry flux-balancer")
-    # The network namespace has outlasted the machine.
-    run("ip", "-n", dead.namespace, "address", "delete", f"{FLOATING}/32", "dev", "eth0")
+    # The network namespace has outlasted the machine, and has the address unless keepalived saw the link go down.
+    run("ip", "-n", dead.namespace, "address", "flush", "dev", "eth0", "to", f"{FLOATING}/32")
     world.site.set_link(dead.address, "up")
     dead.boot()
     eventually("all hosts are back", lambda: world.computer.output("registryctl doctor >/dev/null && echo ok"), 180)

@@ -13,6 +13,8 @@ use super::{
 };
 use crate::support::{TIMEOUT, eventually, run};
 
+const BALANCER_FILE: &str = "etc/flux/balancer.yaml";
+
 /// Checks as HAProxy does by default, and returns the status.
 async fn readiness(address: Ipv4Addr) -> Option<u16> {
     let (mut stream, mut response) =
@@ -127,9 +129,11 @@ fn floating_address_follows_the_balancers_and_doctor_counts_its_holders() {
         first.ctl("hosts refresh").await.ok();
         let config = first.read("etc/flux/float/keepalived.conf");
         assert!(config.contains(&format!("unicast_peer {{\n        {}\n", second.address)), "{config}");
-        // Both hosts have this address.
+        second.ctl("hosts float 192.0.2.1 --interface lo").await.ok();
+        // No keepalived runs here, so the balancers report on an address that both hosts have.
         for host in [&first, &second] {
-            host.ctl("hosts float 127.0.0.1 --interface lo").await.ok();
+            let config = host.read(BALANCER_FILE).replace("192.0.2.1", "127.0.0.1");
+            fs::write(host.path(BALANCER_FILE), config).expect("the directory is writable");
         }
         eventually("two holders", TIMEOUT, async || {
             reports("several hosts hold the floating address 127.0.0.1").await

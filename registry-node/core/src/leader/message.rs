@@ -88,6 +88,7 @@ pub enum LogCall {
 
 /// A call about the deploys of a service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "most calls are those of followers")]
 pub enum RolloutCall {
     /// Returns [`RolloutResponse::Applied`] or [`RolloutResponse::Refused`].
     Request { service: ServiceName, request: Request, cause: Cause },

@@ -74,11 +74,12 @@ impl Running {
         metric(admin, "balancer_ejections_total").await.map(Some)
     }
 
-    /// Whether this is a balancer that says how an instance compares with the others.
+    /// Whether this is a balancer that says that it has ejected an instance, or how one compares with the others.
     pub async fn explains(&self) -> Result<bool> {
         let Some(admin) = self.admin else { return Ok(false) };
         let endpoints = http::get(&format!("http://{admin}/v1/endpoints"), READY_WITHIN).await?;
-        Ok(String::from_utf8_lossy(&endpoints.body).contains(" elsewhere"))
+        let text = String::from_utf8_lossy(&endpoints.body);
+        Ok(text.contains(" elsewhere") || text.contains(": \"ejected\""))
     }
 
     async fn wait_ready(mut self, service: &Service, log: &Path) -> Result<Running> {
