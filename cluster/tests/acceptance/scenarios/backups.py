@@ -98,7 +98,8 @@ def join_with_container(world: World, host: Machine, join: str) -> None:
         engine.start()
         host.run(f"useradd -u 2002 packer; {join}")
         assert json.loads(Visitor(world, "crate").request("/variables"))["GREETING"] == "kept"
-        assert host.run("registryctl exec crate -- node -p 'process.getuid()'") == "2002"
+        warning, user = host.run("registryctl exec crate -- node -p 'process.getuid()'").splitlines()
+        assert "web is not internal" in warning and user == "2002", (warning, user)
         world.remove("crate", [host])
 
 

@@ -28,7 +28,9 @@ impl Site {
             laptop.user_command(&format!("login --endpoints https://{}:8081 --ca-file", first.address));
         Outcome::of(login.arg(ca).arg("--token-file").arg(token)).await.ok();
         let site = Site { hosts: [first, second], laptop };
-        site.hosts.iter().for_each(|host| symlink(&host.root, site.file(&host.address.to_string())).unwrap());
+        site.hosts.iter().for_each(|host| {
+            symlink(&host.root, site.file(&host.address.to_string())).expect("it is writable")
+        });
         // The link with the destination's name leads to a host. The file `limit` cuts its input.
         let script = format!(
             r#"#!/bin/sh
@@ -42,8 +44,8 @@ echo 'Welcome!'
 exec {EXE} registryctl --root "$root" "$@"
 "#
         );
-        fs::write(site.file("ssh"), script).unwrap();
-        fs::set_permissions(site.file("ssh"), fs::Permissions::from_mode(0o755)).unwrap();
+        fs::write(site.file("ssh"), script).expect("it is writable");
+        fs::set_permissions(site.file("ssh"), fs::Permissions::from_mode(0o755)).expect("it is writable");
         site
     }
 
