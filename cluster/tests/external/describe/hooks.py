@@ -52,6 +52,7 @@ RULES_BEYOND_SCHEMA = (
     "contains white space",
     "surrounding spaces",
     "which is reserved",
+    "^tcp_port: .* which flux uses itself",
     # The syntax of routes, which are text with a grammar of their own, and of addresses.
     r"^routes\[\d+\]: ",
     "^rows: has an invalid route ",
