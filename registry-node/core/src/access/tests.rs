@@ -97,7 +97,7 @@ fn anonymous_rules_are_parsed_or_explained() {
         network 10.0.0.0/8 has no grant; add one, such as read or register:web
         network 10.1.2.3/8 has host bits set; write 10.0.0.0/8 for the range, or 10.1.2.3 for the host
         network "lan" is not an IP address or a CIDR range; write it like 10.0.0.0/8 or fd00::/8
-        the list of grants for ::/0 has "write", which has an unknown role: use read, register, balance, operate, deploy, logs or admin, optionally followed by :SERVICE or :PREFIX*; route, optionally followed by :HOST or :*.DOMAIN; kv-read or kv-write, optionally followed by :PREFIX; or certificates
+        the list of grants for ::/0 has "write", which has an unknown role: use read, register, balance, operate, deploy, logs or admin, optionally followed by :SERVICE or :PREFIX*; route, optionally followed by :HOST or :*.DOMAIN; kv-read or kv-write, optionally followed by :PREFIX; tcp-port:PORT; or certificates
     "#]]
     .assert_eq(&shown.concat());
 }
