@@ -205,7 +205,8 @@ pub struct File {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Tracing {
-    /// `http` or `https` URL of an OTLP collector. Spans are posted to `/v1/traces`. Default: required without `tracesUrl`.
+    /// `http` or `https` URL of an OTLP collector. Spans are posted to `/v1/traces`. It is required without `tracesUrl`.
+    /// Default: none.
     pub endpoint: Option<String>,
     /// The complete URL to which spans are posted, in place of `endpoint`. Default: none.
     pub traces_url: Option<String>,
