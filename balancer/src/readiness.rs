@@ -50,7 +50,14 @@ impl Readiness {
     /// Returns whether the host is drained, or a shutdown has started.
     #[inline]
     pub fn is_out(&self) -> bool {
-        self.is_drained.load(Ordering::Relaxed) || self.is_stopping.load(Ordering::Relaxed)
+        self.is_drained() || self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the host is drained, so that clients should reconnect. A shutdown tells them only once its listeners are
+    /// closed, because a closing listener drops new connections.
+    #[inline]
+    pub fn is_drained(&self) -> bool {
+        self.is_drained.load(Ordering::Relaxed)
     }
 
     /// Applies the host's drain, or its end.

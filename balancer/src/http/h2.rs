@@ -178,7 +178,7 @@ where
                 let earliest = sent_at + GOAWAY_TIMEOUT;
                 return timer.poll(cx, if error.is_some() { earliest } else { until.max(earliest) }).map(Ok);
             }
-            let is_leaving = worker.is_draining() || worker.readiness.is_out() && streams.any();
+            let is_leaving = worker.is_draining() || worker.readiness.is_drained() && streams.any();
             if error.is_none() && !is_leaving && timer.poll(cx, until).is_pending() {
                 return Poll::Pending;
             }

@@ -99,7 +99,7 @@ impl H1Downstream<'_> {
         self.request.keep_alive
             && request_complete
             && !self.client.worker.is_draining()
-            && !self.client.worker.readiness.is_out()
+            && !self.client.worker.readiness.is_drained()
     }
 
     /// Returns whether the connection can be closed without lingering. A client that expects it to stay open may be sending
