@@ -104,7 +104,7 @@ pub struct CallSettings {
     pub response_timeout_ms: u32,
     /// When a call is retried.
     pub retry: RetryOn,
-    /// Whether redirects and cookie paths always get the path prefix of the call. `None` means that nobody has chosen, and
+    /// Whether redirects and cookie paths always get the path prefix of the call. `None` means that the setting is unset, and
     /// acts as `false`.
     pub add_prefix: Option<bool>,
     /// The port on the internal addresses of every balancer, or 0.
