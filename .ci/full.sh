@@ -59,7 +59,7 @@ END
 }
 
 key_benchmarks() {
-    PATH=$(.ci/need --conda consul=1.7.3):$PATH
+    PATH=$(cluster/bench/peers registry):$PATH
     "$bin/cluster" bench registry --only keys,store --rounds 15 --window-ms 500 --require-etcd --require-consul --check
 }
 
@@ -108,10 +108,10 @@ build_release() {
 
 # Runs every section to its end. The figures mean something only on an idle machine.
 benchmark_smoke_tests() {
-    PATH=$(.ci/need --conda consul=1.7.3):$PATH
+    PATH=$(cluster/bench/peers registry):$PATH
     "$bin/cluster" bench registry --quick --require-etcd --require-consul
-    local peer path=$PATH
-    for peer in nginx=1.31.1 traefik=3.7.1 caddy=2.11.2; do path=$(.ci/need --conda "$peer"):$path; done
+    local path
+    path=$(cluster/bench/peers balancer):$PATH
     PATH=$path "$bin/cluster" bench balancer --rounds 1 --window-ms 100 --resting 1000 --require-peers
     "$bin/cluster" bench routes --changes 10 --rounds 1
     "$bin/cluster" bench sick --only errors,hang --seconds 2 --warm-up-seconds 1 --recovery-seconds 1

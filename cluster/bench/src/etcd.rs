@@ -1,5 +1,5 @@
-//! The etcd baseline: three local nodes from Debian's package with default settings, and the few messages of its gRPC
-//! API (etcd 3.4, api/etcdserverpb/rpc.proto and v3lock.proto) that the comparisons need.
+//! The etcd baseline: three local nodes with default settings, and the few messages of its gRPC API
+//! (api/etcdserverpb/rpc.proto and v3lock.proto) that the comparisons need.
 
 use std::{
     path::Path,
@@ -23,6 +23,15 @@ use super::{
 const READY_WITHIN: Duration = Duration::from_secs(30);
 /// Interval between checks for a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The oldest release that is worth comparing with. Debian's package is much older, and slower.
+pub(crate) const OLDEST: (u32, u32) = (3, 7);
+
+/// Returns whether `version` is at least [`OLDEST`].
+pub(crate) fn is_current(version: &str) -> bool {
+    let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0));
+    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= OLDEST
+}
 
 /// Returns etcd's version, or `None` if it is not installed.
 pub(crate) fn version() -> Option<String> {
@@ -267,4 +276,13 @@ struct LockResponse {
 struct UnlockRequest {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn old_releases_are_not_current() {
+        let versions = ["3.4.23", "3.7.0", "3.10.1", "4.0.0-alpha.1", "unknown"];
+        assert_eq!(versions.map(super::is_current), [false, true, true, true, false]);
+    }
 }

@@ -81,7 +81,7 @@ pub(crate) struct Args {
     /// Run a smoke test of about a minute, with tiny windows and counts. The results are not meaningful.
     #[arg(long, conflicts_with = "check")]
     quick: bool,
-    /// Fail if etcd is not installed, instead of skipping the comparison.
+    /// Fail if a current etcd is not installed, instead of skipping the comparison.
     #[arg(long)]
     require_etcd: bool,
     /// Fail if Consul is not installed, instead of skipping the comparison.
@@ -189,15 +189,18 @@ struct Run<'a> {
     begun: Instant,
 }
 
+const INSTALL_PEERS: &str = "run `PATH=$(cluster/bench/peers registry):$PATH`";
+
 /// A run times out after this multiple of its estimated duration, plus one minute.
 const TIMEOUT_FACTOR: u32 = 2;
 
 /// Runs the benchmark. `note` receives progress messages.
 pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let args = &if args.quick { args.quick() } else { args.clone() };
-    let etcd = etcd::version();
+    let etcd = etcd::version().filter(|version| etcd::is_current(version));
     if etcd.is_none() {
-        let how = "etcd is not installed: `apt-get install etcd-server` (its service is not needed)";
+        let (major, minor) = etcd::OLDEST;
+        let how = format!("etcd {major}.{minor} or later is not in PATH: {INSTALL_PEERS}");
         if args.require_etcd {
             bail!("{how}");
         }
@@ -214,9 +217,10 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
         [] => Section::value_variants(),
         only => only,
     };
-    let mut peers = vec![Baseline { name: "etcd", version: etcd.clone(), package: "etcd-server" }];
+    let installed = |_| Baseline { name: "etcd", version: etcd.clone(), package: "etcd-server" };
+    let mut peers = Vec::from_iter(etcd.as_ref().map(installed));
     let consul = crate::consul::version();
-    let how = "Consul is not installed: put `consul` in PATH, for example from conda-forge";
+    let how = format!("Consul is not in PATH: {INSTALL_PEERS}");
     match &consul {
         Some(_) => peers.push(Baseline { name: "Consul", version: consul.clone(), package: "consul" }),
         None if args.require_consul => bail!("{how}"),

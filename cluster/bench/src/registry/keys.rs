@@ -26,6 +26,13 @@ use crate::{
 pub(super) const NAME: &str = "keys";
 
 const CALLERS: usize = 64;
+/// The other numbers of callers, for unary calls beside etcd alone, each with the target ratio.
+const UNARY: [(Operation, usize, f64); 4] = [
+    (Operation::Put, 1, 1.3),
+    (Operation::Put, 16, 2.0),
+    (Operation::Put, 256, 2.0),
+    (Operation::Get, 1, 1.8),
+];
 /// The number of keys that are read and written at random.
 const KEYS: u64 = 1_000;
 const IDLE_WATCHES: usize = 10_000;
@@ -38,7 +45,7 @@ const WATCHES_WITHIN: Duration = Duration::from_secs(30);
 type Samples = (&'static str, Vec<f64>);
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
-    (run.window().mul_f64(1.15) * 13 + Duration::from_secs(5)) * run.rounds() + Duration::from_secs(15)
+    (run.window().mul_f64(1.15) * 21 + Duration::from_secs(5)) * run.rounds() + Duration::from_secs(15)
 }
 
 pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
@@ -64,10 +71,21 @@ async fn compare(run: &mut Run<'_>, nodes: &Nodes, sdk: &System) -> Result<()> {
         fill(system.callers(Operation::Put, CALLERS).await?, 0..KEYS).await?;
     }
     let window = run.window();
-    for (operation, what) in [(Operation::Put, "writes"), (Operation::Get, "linearizable reads")] {
+    let is_unary = |system: &&System| matches!(system, System::Unary(_) | System::Etcd(_));
+    let unary: Vec<System> = systems.iter().filter(is_unary).cloned().collect();
+    for (operation, callers, goal) in UNARY {
         let rates =
-            in_turns(run.rounds(), &systems, async |system| rate(system, operation, window).await).await?;
-        let (what, peers) = (format!("{what}, {CALLERS} callers"), &rates[2..]);
+            in_turns(run.rounds(), &unary, async |system| rate(system, operation, callers, window).await)
+                .await?;
+        let (what, bound) =
+            (format!("{}, {callers} callers, unary", operation.name()), Bound::AtLeast { must: 1.0, goal });
+        run.line(versus(&what, &rates[0], &rates[1..], "/s", f64::max, Some(bound)));
+    }
+    for operation in [Operation::Put, Operation::Get] {
+        let rates =
+            in_turns(run.rounds(), &systems, async |system| rate(system, operation, CALLERS, window).await)
+                .await?;
+        let (what, peers) = (format!("{}, {CALLERS} callers", operation.name()), &rates[2..]);
         let bound = Bound::AtLeast { must: 1.25, goal: 1.25 };
         run.line(versus(&format!("{what}, SDK"), &rates[1], peers, "/s", f64::max, Some(bound)));
         run.line(versus(&format!("{what}, unary"), &rates[0], peers, "/s", f64::max, None));
@@ -101,8 +119,8 @@ async fn in_turns(
     Ok(samples)
 }
 
-async fn rate(system: &System, operation: Operation, window: Duration) -> Result<f64> {
-    let callers = system.callers(operation, CALLERS).await?;
+async fn rate(system: &System, operation: Operation, callers: usize, window: Duration) -> Result<f64> {
+    let callers = system.callers(operation, callers).await?;
     Ok(closed_loop(callers, KEYS, window).await.require_success(system.name())?.rate())
 }
 
@@ -133,7 +151,7 @@ async fn idle_watches(run: &mut Run<'_>, nodes: &Nodes, sdk: &System) -> Result<
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for _ in 0..run.rounds() {
         wait_for_watchers(nodes, 0).await?;
-        without.push(rate(sdk, Operation::Put, run.window()).await?);
+        without.push(rate(sdk, Operation::Put, CALLERS, run.window()).await?);
         let (keys, mut watches) = (nodes.sdk().await?.keys(), Vec::new());
         for first in (0..count).step_by(WATCHES_STEP) {
             let selectors = (first..first + WATCHES_STEP).map(|nth| match nth % 2 {
@@ -144,7 +162,7 @@ async fn idle_watches(run: &mut Run<'_>, nodes: &Nodes, sdk: &System) -> Result<
             try_join_all(watches[first..].iter_mut().map(|watch| watch.next())).await?;
         }
         wait_for_watchers(nodes, count).await?;
-        with.push(rate(sdk, Operation::Put, run.window()).await?);
+        with.push(rate(sdk, Operation::Put, CALLERS, run.window()).await?);
     }
     let (what, bound) =
         (format!("writes beside {count} idle watches"), Bound::AtLeast { must: 0.9, goal: 0.9 });

@@ -31,6 +31,15 @@ pub(crate) enum Operation {
     Get,
 }
 
+impl Operation {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Put => "writes",
+            Self::Get => "linearizable reads",
+        }
+    }
+}
+
 impl System {
     pub fn name(&self) -> &'static str {
         match self {
