@@ -84,6 +84,9 @@ const IDLE_SIGNALS_MAX: usize = 1024;
 /// The minimum time between two checks of the TLS files and of the TCP ports. The task wakes at least once a second.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The idle connections of probes are closed after this many probe intervals without use, or up to twice as late.
+const IDLE_PROBE_INTERVALS: u32 = 2;
+
 /// The control task. See [`Control::run`].
 pub struct Control {
     state: State,
@@ -127,6 +130,8 @@ pub struct Control {
     /// The earliest time for the next table.
     next_table: Instant,
     next_check: Instant,
+    /// When the unused connections of probes are closed next.
+    next_sweep: Instant,
     table: Arc<ArcSwap<Table>>,
     routes: watch::Receiver<Arc<Routes>>,
     /// The routes of the published table.
@@ -243,6 +248,7 @@ impl Control {
             next_save: now,
             next_table: now,
             next_check: now,
+            next_sweep: now,
             published_routes: watch::Sender::new(parts.table.load().routes.clone()),
             table: parts.table,
             routes: parts.routes,
@@ -343,7 +349,12 @@ impl Control {
                 }
             }
             Input::Routes(routes) => self.set_routes(routes, now),
-            Input::Probed(ticket, result) => self.state.probed(&ticket, result, now, &mut self.rng),
+            Input::Probed(ticket, result) => {
+                self.state.probed(&ticket, result, now, &mut self.rng);
+                while let Some(Ok((ticket, result))) = self.probes.try_join_next() {
+                    self.state.probed(&ticket, result, now, &mut self.rng);
+                }
+            }
             Input::Resolved(change) => {
                 self.unsaved = true;
                 self.state.addresses_changed(&change.name, change.is_move, now);
@@ -489,6 +500,11 @@ impl Control {
             self.next_check = now + CHECK_INTERVAL;
             self.state.reload_tls(now);
             self.update_tcp_ports();
+        }
+        if self.next_sweep <= now {
+            let limit = self.state.probe_interval() * IDLE_PROBE_INTERVALS;
+            self.next_sweep = now + limit;
+            self.prober.idle.close_unused(limit);
         }
         self.check_route_timers(now);
         self.announce_catalog(now);

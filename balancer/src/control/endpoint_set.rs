@@ -102,6 +102,11 @@ impl EndpointSet {
         self.by_id.values_mut().for_each(|member| member.count_requests(now));
     }
 
+    /// Returns the number of endpoints that wait for their next probe.
+    pub fn awaiting_probes(&self) -> usize {
+        self.probes.len() + self.slow_probes.len()
+    }
+
     /// Iterates over the ids whose probe is due by `now`, most overdue first. `slow` selects the endpoints whose last probe
     /// was slow, or the others.
     pub fn due_probes(&self, now: Instant, slow: bool) -> impl Iterator<Item = &String> {

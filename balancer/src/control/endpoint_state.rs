@@ -15,6 +15,9 @@ use crate::report::{Failure, Report};
 /// recovery, or the end of a slow start of its process, by no more than 3%.
 const BACKOFF_DIVISOR: u32 = 30;
 
+/// Of this many probes of an endpoint, at least one opens a new connection.
+const RECONNECT_EVERY: u64 = 12;
+
 /// Settings for active and passive health checks.
 #[derive(Clone, Debug)]
 pub struct Policy {
@@ -75,6 +78,17 @@ pub enum ProbeResult {
     Refused,
 }
 
+/// The connection of a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbeConnection {
+    /// A new one, which the probe closes.
+    Single,
+    /// A new one, which replaces the idle ones and stays open.
+    Renewed,
+    /// An idle one, if there is one.
+    Reused,
+}
+
 /// Health according to probes and connection attempts. Ejection and the instance's status are tracked separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -131,6 +145,11 @@ pub struct EndpointState {
     /// The earliest time for the next probe, so that failing requests cannot cause a storm of probes.
     pub probe_not_before: Instant,
     pub probe_running: Option<u64>,
+    /// The value of `probe_due` after a passed probe, unless a request has failed since. Any other probe has a reason to
+    /// doubt the endpoint.
+    pub routine_due: Option<Instant>,
+    /// The number of calls of [`EndpointState::next_connection`].
+    pub kept_probes: u64,
     /// The form in which it passes its probe. Only the probes change it.
     pub form_search: Arc<Mutex<FormSearch>>,
     /// Whether the last probe failed only after a long wait, as that of a silent host does.
@@ -187,6 +206,8 @@ impl EndpointState {
             probe_due: now,
             probe_not_before: now,
             probe_running: None,
+            routine_due: None,
+            kept_probes: 0,
             form_search: Arc::default(),
             is_probe_slow: false,
             is_routed: true,
@@ -369,6 +390,17 @@ impl EndpointState {
         self.record.probe.or((self.endpoint.protocol == Protocol::Grpc).then_some(Probe::Grpc))
     }
 
+    /// Chooses the connection of the probe that is due, if connections stay open.
+    pub fn next_connection(&mut self) -> ProbeConnection {
+        self.kept_probes += 1;
+        // The key spreads the reconnections of endpoints that were added together.
+        let is_old = (self.kept_probes + self.endpoint.key).is_multiple_of(RECONNECT_EVERY);
+        match self.routine_due.take() == Some(self.probe_due) && !is_old {
+            true => ProbeConnection::Reused,
+            false => ProbeConnection::Renewed,
+        }
+    }
+
     /// Returns the probe path, including the base path.
     pub fn probe_path(&self, default: &str) -> String {
         let path = if self.record.health_path.is_empty() { default } else { &self.record.health_path };
@@ -488,6 +520,7 @@ impl EndpointState {
 
     /// Applies the report of a failed request.
     pub fn apply_report(&mut self, report: Report, policy: &Policy, now: Instant) {
+        self.routine_due = None;
         match report.failure {
             Failure::Refused => {
                 self.refresh_host();

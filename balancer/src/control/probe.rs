@@ -3,14 +3,14 @@
 //! A probe only ever contacts the instance's own host, and does not follow redirects.
 
 use std::io::ErrorKind;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use flux_probe::{Defaults, Dial, Failure, Handshake, Port};
+use flux_probe::{Defaults, Dial, Failure, Handshake, IdleConnections, KeepAlive, Port};
 use tokio::net::TcpStream;
 
 use super::record::Probe;
-use super::state::{ProbeOrder, ProbeResult};
+use super::state::{ProbeConnection, ProbeOrder, ProbeResult};
 use crate::dial::{self, Stream};
 use crate::pool::Endpoint;
 
@@ -29,6 +29,8 @@ pub struct Prober {
     pub method: Probe,
     /// Status codes that mean healthy.
     pub statuses: Vec<u16>,
+    /// The connections that stay open between probes.
+    pub idle: Arc<IdleConnections>,
 }
 
 impl Prober {
@@ -49,7 +51,12 @@ impl Prober {
             Err(why) => return ProbeResult::Unhealthy(why),
         };
         let mut search = *order.search.lock().unwrap_or_else(PoisonError::into_inner);
-        let result = search.run(&probe, &order.forms, &Dialer(endpoint)).await;
+        let keep_alive = (order.connection != ProbeConnection::Single).then(|| KeepAlive {
+            idle: &self.idle,
+            host: &endpoint.authority,
+            reconnects: order.connection == ProbeConnection::Renewed,
+        });
+        let result = search.run(&probe, &order.forms, &Dialer { endpoint, keep_alive }).await;
         *order.search.lock().unwrap_or_else(PoisonError::into_inner) = search;
         match result {
             Ok(_) => ProbeResult::Healthy,
@@ -70,16 +77,23 @@ impl Prober {
     }
 }
 
-struct Dialer<'a>(&'a Endpoint);
+struct Dialer<'a> {
+    endpoint: &'a Endpoint,
+    keep_alive: Option<KeepAlive<'a>>,
+}
 
 impl Dial for Dialer<'_> {
     type Tls = Stream;
 
     async fn connect(&self, port: u16, handshake: Handshake) -> Result<TcpStream, Failure> {
-        dial::connect_with(self.0, port, handshake).await.map_err(Failure::Connect)
+        dial::connect_with(self.endpoint, port, handshake).await.map_err(Failure::Connect)
     }
 
     async fn secure(&self, tcp: TcpStream, is_http2: bool) -> Result<Stream, String> {
-        dial::secure(self.0, tcp, is_http2).await
+        dial::secure(self.endpoint, tcp, is_http2).await
+    }
+
+    fn keep_alive(&self) -> Option<KeepAlive<'_>> {
+        self.keep_alive
     }
 }

@@ -32,7 +32,7 @@ use crate::pool::{AllowedNetworks, Endpoint, HealthStatus, PendingQueue, Upstrea
 use crate::report::Report;
 use crate::table::Table;
 
-pub use super::endpoint_state::{Policy, ProbeResult};
+pub use super::endpoint_state::{Policy, ProbeConnection, ProbeResult};
 
 mod comparison;
 mod expired;
@@ -53,6 +53,10 @@ const SLOW_PROBE: Duration = Duration::from_millis(500);
 
 /// Maximum concurrent probes of endpoints whose last probe was slow, so that silent hosts leave room for the others.
 const SLOW_PROBES_MAX: usize = 256;
+
+/// Above this many probes a second, their connections stay open. Only a new connection shows that an instance still
+/// accepts connections, so each probe opens one as long as that is cheap.
+const KEEP_ALIVE_RATE: f64 = 1_000.0;
 
 /// How often request counts are added to the outlier windows. Equal to the width of a window bucket.
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,6 +80,8 @@ pub struct ProbeOrder {
     pub forms: Arc<[Form]>,
     /// Which of them the endpoint accepts.
     pub search: Arc<Mutex<FormSearch>>,
+    /// Which connection the probe uses.
+    pub connection: ProbeConnection,
 }
 
 /// Identifies the probe that a result belongs to.
@@ -222,6 +228,7 @@ impl State {
             }
             self.occupancy.note_refusal(member);
             member.probe_due = now + jittered(member.probe_interval(policy, now), rng);
+            member.routine_due = (member.is_up() && member.passes_checks()).then_some(member.probe_due);
             let changed = before != member.verdict;
             if changed {
                 // Start the slow-start ramp now. Otherwise the endpoint would get its full share until the next tick.
@@ -301,6 +308,8 @@ impl State {
         if self.forms.len() > 2 * self.endpoints.by_id().len() {
             self.forms.clear();
         }
+        let keeps_alive =
+            self.endpoints.awaiting_probes() as f64 > KEEP_ALIVE_RATE * self.policy.interval.as_secs_f64();
         let slow = self.endpoints.due_probes(now, true).take(SLOW_PROBES_MAX - self.slow_tickets.len());
         let due: Vec<String> = self.endpoints.due_probes(now, false).chain(slow).take(max).cloned().collect();
         let orders = due.into_iter().filter_map(|id| {
@@ -308,6 +317,7 @@ impl State {
             self.next_ticket += 1;
             let routes = self.pools.routes();
             self.endpoints.change(&id, |member| {
+                let connection = if keeps_alive { member.next_connection() } else { ProbeConnection::Single };
                 member.probe_running = Some(number);
                 self.slow_tickets.extend(member.is_probe_slow.then_some(number));
                 member.probe_due = now;
@@ -325,6 +335,7 @@ impl State {
                     definition,
                     forms,
                     search: member.form_search.clone(),
+                    connection,
                     path: member.probe_path(&self.policy.health_path),
                     is_consul_check: member.record.is_consul_check,
                     is_plain: tcp.is_some()
@@ -406,6 +417,11 @@ impl State {
     /// Returns the health changes since the last call.
     pub fn take_health_changes(&mut self) -> Vec<HealthChange> {
         std::mem::take(&mut self.health_changes)
+    }
+
+    /// Returns the time between two probes of a healthy endpoint.
+    pub fn probe_interval(&self) -> Duration {
+        self.policy.interval
     }
 
     /// Returns the number of ejections so far.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use arc_swap::ArcSwap;
+use flux_probe::IdleConnections;
 use futures_util::FutureExt;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -252,6 +253,7 @@ fn build_control(
             timeout: config.probe_timeout,
             method: config.probe_method,
             statuses: config.probe_statuses.clone(),
+            idle: Arc::new(IdleConnections::new(idle_probes_max(&config.limits))),
         },
         store: store.context("cannot use the state directory")?,
         table: common.table.clone(),
@@ -362,4 +364,9 @@ fn fit_open_file_limit(limits: Limits) -> Limits {
         warn!(files, connections, "the open file limit lowers the maximum number of client connections");
     }
     Limits { connections_max: limits.connections_max.min(connections), ..limits }
+}
+
+/// Returns how many connections health checks may keep open: half of the descriptors that the client connections leave.
+fn idle_probes_max(limits: &Limits) -> usize {
+    flux_runtime::raise_open_files().saturating_sub(2 * limits.connections_max).max(FILES_RESERVED) / 2
 }

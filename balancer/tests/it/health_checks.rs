@@ -137,3 +137,90 @@ async fn server_does_not_see_tcp_checks() {
     // The kernel completes a handshake if the balancer does not run for 200 ms.
     assert!(ACCEPTED.load(Ordering::SeqCst) <= servers.len() / 2, "{ACCEPTED:?}");
 }
+
+/// What an instance does with a health check, and what it has seen.
+#[derive(Default)]
+struct Checked {
+    /// The status line of its responses. It does not respond if this is empty.
+    status: Mutex<&'static str>,
+    /// The number of the connection of each check.
+    connections: Mutex<Vec<usize>>,
+}
+
+impl Checked {
+    async fn await_more_checks(&self, count: usize) {
+        let before = self.connections.lock().unwrap().len();
+        eventually("more checks have arrived", async || {
+            self.connections.lock().unwrap().len() >= before + count
+        })
+        .await;
+    }
+}
+
+/// Starts an instance that closes a connection after `per_connection` checks, and a balancer that keeps connections open:
+/// it checks an instance at most every 100 ms, but the interval amounts to 2,000 checks a second.
+async fn kept_alive(
+    per_connection: usize,
+    farewell: &'static str,
+) -> (System, ScriptedBackend, Arc<Checked>) {
+    let system = System::start(
+        "healthCheckInterval: 500us\nhealthCheckTimeout: 2s\nhealthCheckFall: 1\nhealthCheckRise: 1",
+    )
+    .await;
+    let checked = Arc::new(Checked { status: Mutex::new("200 OK"), ..Checked::default() });
+    let shared = checked.clone();
+    let backend = ScriptedBackend::start(move |mut connection| {
+        let checked = shared.clone();
+        async move {
+            for _ in 0..per_connection {
+                let Some(_) = connection.head().await else { return };
+                checked.connections.lock().unwrap().push(connection.number);
+                let status = *checked.status.lock().unwrap();
+                if !status.is_empty() {
+                    connection.respond(status, "a body").await;
+                }
+            }
+            // The idle timeout strikes just as the next check arrives.
+            connection.head().await;
+            connection.send(farewell).await;
+        }
+    })
+    .await;
+    system.registry.register_as("web", &backend.url, &json!({"healthPath": "/up"}));
+    site::wait_until_up(&system.lb, "web").await;
+    (system, backend, checked)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frequent_checks_share_connections_and_notice_failures() {
+    let (system, backend, checked) = kept_alive(usize::MAX, "").await;
+    checked.await_more_checks(14).await;
+    let connections = checked.connections.lock().unwrap().clone();
+    let runs: Vec<usize> = connections.chunk_by(|a, b| a == b).map(<[usize]>::len).collect();
+    assert!(runs.iter().any(|&run| run > 2) && runs.iter().all(|&run| run <= 12), "{connections:?}");
+
+    let is = async |state: &str| {
+        eventually(&format!("web is {state}"), async || system.lb.endpoint("web", "state").await == state)
+            .await
+    };
+    for status in ["500 No", ""] {
+        *checked.status.lock().unwrap() = status;
+        is("failing").await;
+        let failed = checked.connections.lock().unwrap().len();
+        *checked.status.lock().unwrap() = "200 OK";
+        is("up").await;
+        let connections = checked.connections.lock().unwrap();
+        assert_ne!(connections.last(), connections.get(failed - 2), "it recovers on a new connection");
+    }
+    drop(backend);
+    is("down").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_an_idle_connection_fails_no_check() {
+    for farewell in ["", "HTTP/1.1 408 Request Timeout\r\ncontent-length: 0\r\n\r\n"] {
+        let (system, _backend, checked) = kept_alive(1, farewell).await;
+        checked.await_more_checks(5).await;
+        assert!(!system.lb.log().contains("out of rotation"), "{}", system.lb.log());
+    }
+}

@@ -44,7 +44,12 @@ fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
 }
 
 fn prober(method: Probe) -> Prober {
-    Prober { timeout: TEST_TIMEOUT, method, statuses: vec![200, 204] }
+    Prober {
+        timeout: TEST_TIMEOUT,
+        method,
+        statuses: vec![200, 204],
+        idle: Arc::new(IdleConnections::new(8)),
+    }
 }
 
 /// Starts a server that replies to every connection with `bytes`.

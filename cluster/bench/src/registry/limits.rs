@@ -105,7 +105,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
 async fn measure_size(run: &mut Run<'_>, size: Size) -> Result<()> {
     let nodes = run.nodes(&format!("limits-{}", size.balancers)).await?;
     let urls: Vec<String> = nodes.running()?.into_iter().map(|node| node.grpc).collect();
-    let backends = Backends::start()?;
+    let backends = Backends::start(size.instances)?;
     let pipelines = Pipeline::open(&nodes.clients(run.connections()).await?).await?;
     let writer = |pipeline| Writer { pipeline, addresses: backends.addresses.clone() };
     let writers = pipelines.into_iter().map(writer).cycle().take(CALLERS).collect();

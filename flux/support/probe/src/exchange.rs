@@ -1,4 +1,4 @@
-//! Sends one request on a connection of its own, with HTTP/1.1 or HTTP/2.
+//! Sends one request, with HTTP/1.1 or HTTP/2.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// The largest head of a response that a probe reads.
@@ -45,6 +46,14 @@ pub async fn send<F: Future>(
             http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(io).await?;
         drive(Box::pin(connection), sender.send_request(request), read).await
     }
+}
+
+/// Sends an HTTP/1.1 request. Returns the head of the response, and whether `tcp` can take another request.
+pub async fn send_on(tcp: &mut TcpStream, request: Request<Full<Bytes>>) -> hyper::Result<(Parts, bool)> {
+    let (mut sender, mut connection) =
+        http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(tcp)).await?;
+    let head = drive(&mut connection, sender.send_request(request), discard_body).await?;
+    Ok((head, sender.is_ready() && connection.into_parts().read_buf.is_empty()))
 }
 
 /// Polls `connection` until the response has been read. That takes less CPU time than a task for each connection.

@@ -2,8 +2,8 @@
 //!
 //! A [`Definition`] is what an instance's record says about its check. A [`Probe`] is one check with nothing left open.
 //! It opens a new connection each time, so it also tests that the instance accepts connections. The caller's [`Dial`]
-//! decides which addresses and certificates are acceptable. A [`Form`] makes a probe look like the traffic of a route, and a
-//! [`FormSearch`] finds the form that an instance accepts.
+//! decides which addresses and certificates are acceptable, and may allow [`KeepAlive`]. A [`Form`] makes a probe look like
+//! the traffic of a route, and a [`FormSearch`] finds the form that an instance accepts.
 
 mod definition;
 mod exchange;
@@ -11,6 +11,7 @@ mod failure;
 mod form;
 mod grpc;
 mod handshake;
+mod idle;
 mod probe;
 mod redirect;
 mod request;
@@ -25,6 +26,7 @@ pub use self::exchange::HEAD_BYTES_MAX;
 pub use self::failure::Failure;
 pub use self::form::Form;
 pub use self::handshake::Handshake;
+pub use self::idle::{IdleConnections, KeepAlive};
 pub use self::probe::{Action, Dial, Passed, Port, Probe};
 pub use self::request::{Http, basic_authorization};
 pub use self::search::FormSearch;

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::exchange::{self, Stream};
-use crate::{Failure, Form, Handshake, Http, Unverified, grpc, key, redirect};
+use crate::{Failure, Form, Handshake, Http, KeepAlive, Unverified, grpc, key, redirect};
 
 /// How long a probe that sends no request waits for the instance to refuse the client certificate.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(200);
@@ -38,6 +38,11 @@ pub trait Dial: Sync {
         tcp: TcpStream,
         is_http2: bool,
     ) -> impl Future<Output = Result<Self::Tls, String>> + Send;
+
+    /// Whether a request over plain HTTP/1.1 may use an idle connection, and leave its connection open.
+    fn keep_alive(&self) -> Option<KeepAlive<'_>> {
+        None
+    }
 }
 
 /// A port and its protocol.
@@ -117,9 +122,7 @@ impl Probe {
         headers: HeaderMap,
     ) -> Result<(Parts, Option<String>), Failure> {
         let probe = Probe { port: self.main_port.unwrap_or(self.port), ..self.clone() };
-        let mut request = Request::new(Full::default());
-        *request.headers_mut() = headers;
-        let head = probe.send(request, path, form, dialer).await?;
+        let head = probe.send(&Method::GET, &headers, path, form, dialer).await?;
         let forwarded = form.headers.iter().filter(|it| it.0 == "x-forwarded-host").map(|it| it.1.as_str());
         let names: Vec<_> = forwarded.chain(form.host.as_deref()).chain([self.authority.as_str()]).collect();
         let resolve = |is_tls| redirect::resolve(redirect::location(&head)?, path, is_tls, &names);
@@ -129,14 +132,57 @@ impl Probe {
 
     async fn send(
         &self,
-        request: Request<Full<Bytes>>,
+        method: &Method,
+        headers: &HeaderMap,
         path: &str,
         form: &Form,
         dialer: &impl Dial,
     ) -> Result<Parts, Failure> {
+        let request = |client| {
+            let mut request = Request::new(Full::default());
+            request.method_mut().clone_from(method);
+            request.headers_mut().clone_from(headers);
+            self.address(request, path, form, client)
+        };
+        let is_plain = !self.port.is_tls && !self.port.is_http2 && form.connects_like(&Form::default());
+        if let Some(keep_alive) = dialer.keep_alive().filter(|_| is_plain) {
+            return self.send_and_keep(request, keep_alive, dialer).await;
+        }
         let (stream, client) = open(dialer, self.port, form).await?;
-        let request = self.address(request, path, form, client)?;
+        let mut request = request(client)?;
+        if !self.port.is_http2 {
+            request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
         Ok(exchange::send(stream, request, self.port.is_http2, exchange::discard_body).await?)
+    }
+
+    /// A server may close an idle connection at any time, with or without a 408. The request is then repeated on a new one.
+    async fn send_and_keep(
+        &self,
+        request: impl Fn(IpAddr) -> Result<Request<Full<Bytes>>, Failure>,
+        keep_alive: KeepAlive<'_>,
+        dialer: &impl Dial,
+    ) -> Result<Parts, Failure> {
+        let mut idle = keep_alive.take(self.port.number);
+        loop {
+            let was_idle = idle.is_some();
+            let mut tcp = match idle.take() {
+                Some(tcp) => tcp,
+                None => dialer.connect(self.port.number, Handshake::Full).await?,
+            };
+            let client = tcp.local_addr().map_err(Failure::Connect)?.ip();
+            match exchange::send_on(&mut tcp, request(client)?).await {
+                Ok((head, _)) if was_idle && head.status == StatusCode::REQUEST_TIMEOUT => {}
+                Ok((head, is_reusable)) => {
+                    if is_reusable {
+                        keep_alive.keep(self.port.number, tcp);
+                    }
+                    return Ok(head);
+                }
+                Err(_) if was_idle => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
     }
 
     async fn attempt(&self, form: &Form, dialer: &impl Dial) -> Result<Passed, Failure> {
@@ -172,10 +218,7 @@ impl Probe {
         let host = http.headers.get(header::HOST).and_then(|host| host.to_str().ok());
         let names = [self.authority.as_str(), host.or(form.host.as_deref()).unwrap_or(&self.authority)];
         for _ in 0..=REDIRECTS_MAX {
-            let mut request = Request::new(Full::default());
-            *request.method_mut() = method.clone();
-            request.headers_mut().clone_from(&http.headers);
-            let head = self.send(request, &path, form, dialer).await?;
+            let head = self.send(&method, &http.headers, &path, form, dialer).await?;
             let status = head.status;
             let Some(location) = redirect::location(&head).filter(|_| http.follows_redirects) else {
                 return http
@@ -216,7 +259,6 @@ impl Probe {
         } else {
             let host = HeaderValue::try_from(authority).map_err(|error| invalid(&error))?;
             headers.entry(header::HOST).or_insert(host);
-            headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
             path.to_owned()
         };
         *request.uri_mut() = target.parse::<Uri>().map_err(|error| invalid(&error))?;

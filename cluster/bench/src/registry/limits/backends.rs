@@ -1,7 +1,7 @@
-//! Loopback servers that pass and count the health checks of all instances.
+//! A loopback server that passes and counts the health checks of all instances.
 
 use std::{
-    net::SocketAddr,
+    net::{Ipv4Addr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -9,25 +9,25 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use tokio::{
-    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpSocket, TcpStream},
     task::JoinSet,
     time::{sleep, timeout},
 };
 
-/// Each check is a new connection. One port would run out of client ports at about 28,000 recent connections.
-const LISTENERS: usize = 16;
+/// The first of the instances' loopback addresses.
+const FIRST_ADDRESS: u32 = Ipv4Addr::new(127, 16, 0, 1).to_bits();
 /// The listen backlog. It exceeds the number of checks that a balancer runs at once.
 const BACKLOG: u32 = 1_024;
-/// The limits on the size of a request and on the time to serve it.
+/// The limits on the size of a request and on the wait for it.
 const REQUEST_BYTES_MAX: usize = 1_024;
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause after a failure to accept, such as a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 
-/// The servers. They stop when this is dropped.
+/// The server. It stops when this is dropped.
 pub(super) struct Backends {
     pub addresses: Arc<[SocketAddr]>,
     checks: Arc<AtomicU64>,
@@ -35,15 +35,19 @@ pub(super) struct Backends {
 }
 
 impl Backends {
-    pub fn start() -> Result<Backends> {
-        let (mut addresses, checks, mut tasks) = (Vec::new(), Arc::<AtomicU64>::default(), JoinSet::new());
-        for _ in 0..LISTENERS {
-            let socket = TcpSocket::new_v4()?;
-            socket.bind(SocketAddr::from(([127, 0, 0, 1], 0)))?;
-            addresses.push(socket.local_addr()?);
-            tasks.spawn(accept(socket.listen(BACKLOG)?, checks.clone()));
-        }
-        Ok(Backends { addresses: addresses.into(), checks, _tasks: tasks })
+    /// Gives each of `instances` its own address, as far as the open file limit allows a connection to each.
+    pub fn start(instances: u64) -> Result<Backends> {
+        let (checks, mut tasks) = (Arc::<AtomicU64>::default(), JoinSet::new());
+        let socket = TcpSocket::new_v4()?;
+        socket
+            .bind_device(Some(b"lo"))
+            .context("cannot bind to the loopback interface, which needs Linux 5.7")?;
+        socket.bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
+        let port = socket.local_addr()?.port();
+        tasks.spawn(accept(socket.listen(BACKLOG)?, checks.clone()));
+        let count = instances.min(flux_runtime::raise_open_files() as u64 * 2 / 5) as u32;
+        let addresses = (0..count).map(|n| (Ipv4Addr::from_bits(FIRST_ADDRESS + n), port).into()).collect();
+        Ok(Backends { addresses, checks, _tasks: tasks })
     }
 
     /// Returns the number of health checks served.
@@ -53,25 +57,31 @@ impl Backends {
 }
 
 async fn accept(listener: TcpListener, checks: Arc<AtomicU64>) {
+    let mut connections = JoinSet::new();
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => drop(tokio::spawn(timeout(REQUEST_TIMEOUT, respond(stream, checks.clone())))),
+            Ok((stream, _)) => drop(connections.spawn(respond(stream, checks.clone()))),
             Err(_) => sleep(ACCEPT_PAUSE).await,
         }
+        while connections.try_join_next().is_some() {}
     }
 }
 
 async fn respond(mut stream: TcpStream, checks: Arc<AtomicU64>) -> std::io::Result<()> {
-    let mut request =
-        BufReader::with_capacity(REQUEST_BYTES_MAX, (&mut stream).take(REQUEST_BYTES_MAX as u64));
-    let mut line = Vec::new();
-    while line != b"\r\n" {
-        line.clear();
-        if request.read_until(b'\n', &mut line).await? == 0 {
+    const CLOSE: &[u8] = b"connection: close";
+    let mut request = Vec::with_capacity(REQUEST_BYTES_MAX);
+    loop {
+        request.clear();
+        while !request.ends_with(b"\r\n\r\n") {
+            let read = timeout(REQUEST_TIMEOUT, stream.read_buf(&mut request)).await??;
+            if read == 0 || request.len() >= REQUEST_BYTES_MAX {
+                return Ok(());
+            }
+        }
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await?;
+        checks.fetch_add(1, Ordering::Relaxed);
+        if request.split(|byte| *byte == b'\n').any(|line| line.starts_with(CLOSE)) {
             return Ok(());
         }
     }
-    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n").await?;
-    checks.fetch_add(1, Ordering::Relaxed);
-    Ok(())
 }

@@ -31,7 +31,8 @@ pub(super) async fn measure(
     let services: BTreeSet<String> = (0..size.instances).map(service).collect();
     let routes: Vec<String> =
         services.iter().map(|name| format!("- {{match: {{path: /{name}}}, service: {name}}}\n")).collect();
-    std::fs::write(&config, format!("{interval}routes:\n{}", routes.concat()))?;
+    // Health checks keep connections open only with the descriptors that clients cannot need.
+    std::fs::write(&config, format!("{interval}maxConnections: 1000\nroutes:\n{}", routes.concat()))?;
     let dir = dir.join("cluster");
     let options = Options {
         nodes: 1,
@@ -88,7 +89,13 @@ async fn observe(
     let each = with_unit(used.as_secs_f64() * 1e6 / size.instances as f64, "µs");
     let rate = with_unit(size.instances as f64 / took.as_secs_f64(), "checks/s");
     let percent = 100.0 * used.div_duration_f64(took);
-    size.record(run, "real balancer: CPU", vec![percent], "%", format!("of one core; {rate}, {each} each"));
+    size.record(
+        run,
+        "real balancer: CPU",
+        vec![percent],
+        "%",
+        format!("of one core; {rate}, {each} each, at {} addresses", backends.addresses.len()),
+    );
     size.record(run, "real balancer: memory", vec![machine::rss_mib(pid)], "MiB", String::new());
     Ok(())
 }

@@ -1,0 +1,77 @@
+//! Keeps plain HTTP/1.1 connections open between checks. A new connection costs more CPU time than the check on it.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use tokio::net::TcpStream;
+
+/// The idle connections of all probes. Instances with the same host and port share theirs.
+#[derive(Debug)]
+pub struct IdleConnections {
+    max: usize,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Each connection with the time at which it became idle, oldest first.
+    by_address: HashMap<(Arc<str>, u16), Vec<(TcpStream, Instant)>>,
+    count: usize,
+}
+
+/// How one probe uses the idle connections.
+#[derive(Clone, Copy, Debug)]
+pub struct KeepAlive<'a> {
+    /// Where the probe leaves its connection.
+    pub idle: &'a IdleConnections,
+    /// Identifies the instance's host.
+    pub host: &'a Arc<str>,
+    /// Whether the probe closes the idle connections to its port, and opens a new one.
+    pub reconnects: bool,
+}
+
+impl IdleConnections {
+    /// Creates a set that holds at most `max` connections.
+    pub fn new(max: usize) -> IdleConnections {
+        IdleConnections { max, state: Mutex::default() }
+    }
+
+    /// Closes the connections that have been idle for `limit` or longer.
+    pub fn close_unused(&self, limit: Duration) {
+        let (mut state, now) = (self.state(), Instant::now());
+        let mut count = 0;
+        state.by_address.retain(|_, connections| {
+            connections.retain(|(_, since)| now.duration_since(*since) < limit);
+            count += connections.len();
+            !connections.is_empty()
+        });
+        state.count = count;
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl KeepAlive<'_> {
+    pub(crate) fn take(&self, port: u16) -> Option<TcpStream> {
+        let State { by_address, count } = &mut *self.idle.state();
+        let connections = by_address.get_mut(&(self.host.clone(), port))?;
+        if self.reconnects {
+            *count -= connections.drain(..).count();
+        }
+        connections.pop().map(|(tcp, _)| tcp).inspect(|_| *count -= 1)
+    }
+
+    /// Closes the connection instead if the set is full.
+    pub(crate) fn keep(&self, port: u16, tcp: TcpStream) {
+        let State { by_address, count } = &mut *self.idle.state();
+        if *count < self.idle.max {
+            let connections =
+                by_address.entry((self.host.clone(), port)).or_insert_with(|| Vec::with_capacity(1));
+            connections.push((tcp, Instant::now()));
+            *count += 1;
+        }
+    }
+}
