@@ -21,7 +21,7 @@ use std::{
 
 use failpoints::Bug;
 
-use super::{StoreKind, pair::Pair, sled_log, sled_reads};
+use super::{StoreKind, pair::Pair, sled_log, sled_reads, sled_threads::Series};
 
 /// How long to wait for a store to close. Closing flushes buffered data, which can be slow on a busy disk.
 pub(super) const RELEASE_WITHIN: Duration = Duration::from_secs(60);
@@ -124,6 +124,7 @@ pub struct Sled {
     meta: sled::Tree,
     snapshot: sled::Tree,
     syncer: FileSyncer,
+    series: Series,
     /// The size of the values written or removed since the last sync.
     unsynced_bytes: usize,
 }
@@ -152,7 +153,15 @@ impl Sled {
             Ok(opened) => opened.map_err(into_io)?,
             Err(panic) => return Err(io::Error::new(io::ErrorKind::InvalidData, panic_text(&*panic))),
         };
-        let mut sled = Self { db, log, meta, snapshot, syncer: FileSyncer::new(dir)?, unsynced_bytes: 0 };
+        let mut sled = Self {
+            db,
+            log,
+            meta,
+            snapshot,
+            syncer: FileSyncer::new(dir)?,
+            series: Series::default(),
+            unsynced_bytes: 0,
+        };
         sled.sync()?;
         Ok(sled)
     }
@@ -163,7 +172,7 @@ impl Sled {
         self.unsynced_bytes += bytes + CHANGE_OVERHEAD_BYTES;
         if self.unsynced_bytes >= UNSYNCED_BYTES_MAX {
             self.sync()
-        } else if self.syncer.mtime_changed() {
+        } else if self.syncer.blobs_changed() {
             self.syncer.sync_names_if_changed(Instant::now()).map(drop)
         } else {
             Ok(())
@@ -215,8 +224,12 @@ impl Disk for Sled {
     fn sync(&mut self) -> io::Result<()> {
         self.unsynced_bytes = 0;
         self.syncer.sync_names_if_changed(Instant::now())?;
-        inject_io_error(self.db.flush().map_err(into_io))?;
-        self.syncer.sync_database_file()
+        let written = inject_io_error(self.db.flush().map_err(into_io))?;
+        self.syncer.sync_database_file()?;
+        if written > 0 {
+            self.series.flushed(&self.db);
+        }
+        Ok(())
     }
 }
 
@@ -228,6 +241,8 @@ const TICK: Duration = Duration::from_millis(20);
 struct FileSyncer {
     /// The database's directory and its `blobs` directory.
     dirs: [PathBuf; 2],
+    /// The same directories. Their mtimes are read for each write, which is quicker without a path.
+    open_dirs: [File; 2],
     db: File,
     /// The names of the durable files in each directory. Except for `db`, sled writes a file once and never changes it.
     synced: [HashSet<OsString>; 2],
@@ -245,7 +260,8 @@ impl FileSyncer {
             sync_path(parent)?;
         }
         let dirs = [dir.to_path_buf(), dir.join("blobs")];
-        Ok(Self { dirs, db, synced: Default::default(), changed: None, settled: false })
+        let open_dirs = [File::open(&dirs[0])?, File::open(&dirs[1])?];
+        Ok(Self { dirs, open_dirs, db, synced: Default::default(), changed: None, settled: false })
     }
 
     fn sync_database_file(&self) -> io::Result<()> {
@@ -255,18 +271,14 @@ impl FileSyncer {
         inject_io_error(self.db.sync_data())
     }
 
-    fn mtimes(&self) -> [Option<SystemTime>; 2] {
-        self.dirs.each_ref().map(|dir| fs::metadata(dir).and_then(|about| about.modified()).ok())
-    }
-
-    /// Whether a directory has certainly changed. A change within one [`TICK`] of the previous one may be missed.
-    fn mtime_changed(&self) -> bool {
-        self.changed.is_none_or(|(known, _)| known != self.mtimes())
+    /// Whether the `blobs` directory has certainly changed. A change within one [`TICK`] of the previous one may be missed.
+    fn blobs_changed(&self) -> bool {
+        self.changed.is_none_or(|([_, known], _)| known != mtime(&self.open_dirs[1]))
     }
 
     /// Syncs new files and their directories if there may be any. Returns whether it looked for them.
     fn sync_names_if_changed(&mut self, now: Instant) -> io::Result<bool> {
-        let times = self.mtimes();
+        let times = self.open_dirs.each_ref().map(mtime);
         let since = match self.changed {
             Some((known, since)) if known == times => since,
             _ => {
@@ -284,6 +296,10 @@ impl FileSyncer {
         self.settled = now.duration_since(since) >= TICK;
         Ok(true)
     }
+}
+
+fn mtime(dir: &File) -> Option<SystemTime> {
+    dir.metadata().and_then(|about| about.modified()).ok()
 }
 
 /// Syncs the entries of `dir` that are not in `synced`, and `dir` itself if there are any. Then updates `synced`.
@@ -349,6 +365,7 @@ mod tests {
     fn change_within_one_mtime_tick_is_synced() {
         let dir = tempfile::tempdir().expect("tempdir");
         fs::write(dir.path().join("db"), "").expect("write file");
+        fs::create_dir(dir.path().join("blobs")).expect("create directory");
         let mut syncer = FileSyncer::new(dir.path()).expect("open the db file");
         let start = Instant::now();
         let mut synced_after =

@@ -24,6 +24,7 @@ mod recovery;
 mod schema;
 mod sled_log;
 mod sled_reads;
+mod sled_threads;
 mod space;
 #[cfg(test)]
 mod tests;
