@@ -72,7 +72,7 @@ impl AppendStream {
 
 /// How long a commit index update waits for entries that can carry it.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
-/// Commit index updates are delayed only if entries arrive less than this far apart.
+/// Commit index updates are delayed only if the last entries came this soon after the previous ones or their commit.
 const CLOSE: Duration = Duration::from_millis(2);
 
 /// Drops appends that only advance the commit index if entries that carry it follow immediately. Under load, every
@@ -83,14 +83,18 @@ pub fn coalesce_commits<S>(
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
 {
-    let coalescer = CommitCoalescer { appends: appends.fuse(), entries_at: None, close: false };
+    let coalescer =
+        CommitCoalescer { appends: appends.fuse(), entries_at: None, commit_at: None, close: false };
     Box::pin(stream::unfold(coalescer, async |mut coalescer| Some((coalescer.next().await?, coalescer))))
 }
 
 struct CommitCoalescer<S> {
     appends: stream::Fuse<S>,
-    /// When entries were last sent. `close` is set if that was within `CLOSE` of the previous entries.
+    /// When entries were last sent.
     entries_at: Option<Instant>,
+    /// When the first commit index update since then arrived.
+    commit_at: Option<Instant>,
+    /// See [`CLOSE`].
     close: bool,
 }
 
@@ -98,6 +102,9 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> CommitCoalescer<S> {
     async fn next(&mut self) -> Option<AppendEntriesRequest<Types>> {
         let mut append = self.appends.next().await?;
         let until = Instant::now() + COMMIT_DELAY;
+        if append.entries.is_empty() && self.entries_at.is_some() {
+            self.commit_at.get_or_insert_with(Instant::now);
+        }
         while self.close && append.entries.is_empty() {
             match timeout_at(until, self.appends.next()).await {
                 Ok(Some(next)) => append = next,
@@ -105,7 +112,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> CommitCoalescer<S> {
             }
         }
         if !append.entries.is_empty() {
-            let before = self.entries_at.replace(Instant::now());
+            let before = self.commit_at.take().max(self.entries_at.replace(Instant::now()));
             self.close = before.is_some_and(|before| before.elapsed() < CLOSE);
         }
         Some(append)
@@ -168,6 +175,15 @@ mod tests {
             seen,
             [(0, true, 0), (0, false, 1), (1, true, 1), (1, true, 2), (2, false, 3), (6, true, 3)],
             "a commit index update waits for entries, but only briefly"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn commit_update_is_merged_for_one_writer_on_a_slow_disk() {
+        let writes = (1..=3).flat_map(|n| [(0, append(Some(n), n - 1)), (5, append(None, n))]);
+        assert_eq!(
+            sent(writes.collect()).await,
+            [(0, true, 0), (5, false, 1), (5, true, 1), (10, true, 2), (15, false, 3)]
         );
     }
 
