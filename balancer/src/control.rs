@@ -84,8 +84,9 @@ const IDLE_SIGNALS_MAX: usize = 1024;
 /// The minimum time between two checks of the TLS files and of the TCP ports. The task wakes at least once a second.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The idle connections of probes are closed after this many probe intervals without use, or up to twice as late.
-const IDLE_PROBE_INTERVALS: u32 = 2;
+/// The idle connections of probes are closed after one to two times this long without use. Probes that run late must still
+/// find theirs, or they would never catch up.
+const PROBE_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The control task. See [`Control::run`].
 pub struct Control {
@@ -133,6 +134,8 @@ pub struct Control {
     /// When the unused connections of probes are closed next.
     next_sweep: Instant,
     table: Arc<ArcSwap<Table>>,
+    /// The earlier tables that a worker still has. This task frees them, so that no request waits for that.
+    retired: Vec<Arc<Table>>,
     routes: watch::Receiver<Arc<Routes>>,
     /// The routes of the published table.
     published_routes: watch::Sender<Arc<Routes>>,
@@ -251,6 +254,7 @@ impl Control {
             next_sweep: now,
             published_routes: watch::Sender::new(parts.table.load().routes.clone()),
             table: parts.table,
+            retired: Vec::new(),
             routes: parts.routes,
             metrics: parts.metrics,
             rng: fastrand::Rng::new(),
@@ -458,6 +462,8 @@ impl Control {
             return;
         }
         let Some(obstacles) = self.state.take_obstacles(now) else { return };
+        // An idle connection could delay the shutdown of a drained instance.
+        self.state.take_closed().iter().for_each(|address| self.prober.idle.close(address));
         self.pauses.count(&self.state, &mut self.tables);
         // A service in the cache may have become internal since.
         if self.pauses.has_arrived && (self.internal.has_settings() || self.discovery.received.initialized())
@@ -498,13 +504,13 @@ impl Control {
         let now = Instant::now();
         if self.next_check <= now {
             self.next_check = now + CHECK_INTERVAL;
+            self.free_retired();
             self.state.reload_tls(now);
             self.update_tcp_ports();
         }
         if self.next_sweep <= now {
-            let limit = self.state.probe_interval() * IDLE_PROBE_INTERVALS;
-            self.next_sweep = now + limit;
-            self.prober.idle.close_unused(limit);
+            self.next_sweep = now + PROBE_IDLE_TIMEOUT;
+            self.prober.idle.close_unused(PROBE_IDLE_TIMEOUT);
         }
         self.check_route_timers(now);
         self.announce_catalog(now);
@@ -550,6 +556,10 @@ impl Control {
         }
     }
 
+    fn free_retired(&mut self) {
+        self.retired.retain(|table| Arc::strong_count(table) > 1);
+    }
+
     fn publish(&mut self) {
         let begun = Instant::now();
         let Some(table) = self.state.take_table() else { return };
@@ -558,7 +568,8 @@ impl Control {
         self.metrics.paused_services.set(table.pauses.len() as i64);
         self.metrics.expired_endpoints.set(self.state.expired().count() as i64);
         let routes = table.routes.clone();
-        self.table.store(Arc::new(table));
+        self.retired.push(self.table.swap(Arc::new(table)));
+        self.free_retired();
         if !Arc::ptr_eq(&routes, &self.published_routes.borrow()) {
             self.published_routes.send_replace(routes);
             self.update_tcp_ports();

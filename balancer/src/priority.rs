@@ -12,15 +12,29 @@ const TIME_SLICE_NANOS: u64 = 4_000_000;
 /// Gives the calling thread about a tenth of the CPU time of a normal thread that competes with it. This cannot be undone.
 ///
 /// `SCHED_IDLE` would leave it almost none, and an overloaded balancer would stop reporting metrics.
-#[allow(unsafe_code)]
 pub fn lower() {
+    lengthen_time_slice(10);
+}
+
+/// Lets a worker that wakes interrupt the calling thread, which keeps its share of the CPU time.
+pub fn yield_to_workers() {
+    lengthen_time_slice(0);
+}
+
+#[allow(unsafe_code)]
+fn lengthen_time_slice(nice_increment: i32) {
     // SAFETY: zero is valid for every field, and the kernel reads only `size` bytes. A call that fails changes nothing.
     unsafe {
+        // On Linux, each thread has its own nice value.
+        let nice = libc::nice(nice_increment);
+        let policy = libc::sched_getscheduler(0) & !libc::SCHED_RESET_ON_FORK;
+        // The workers of a successor must not inherit the time slice, but the flag would also undo a raised priority.
+        let resets = nice >= 0 && policy == libc::SCHED_OTHER;
         let attributes = libc::sched_attr {
             size: size_of::<libc::sched_attr>() as u32,
-            sched_policy: libc::sched_getscheduler(0) as u32,
-            // On Linux, each thread has its own nice value.
-            sched_nice: libc::nice(10),
+            sched_policy: policy as u32,
+            sched_flags: if resets { libc::SCHED_FLAG_RESET_ON_FORK as u64 } else { 0 },
+            sched_nice: nice,
             sched_runtime: TIME_SLICE_NANOS,
             ..std::mem::zeroed()
         };

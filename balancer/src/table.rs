@@ -1,11 +1,11 @@
 //! The routing table: the routes and their endpoint pools, which the control task publishes with one atomic swap.
 //!
 //! Routes and pools change together, so a request never sees a route without its pool. Consecutive tables share a pool
-//! until one of its endpoints changes, so the cost of an update does not grow with the number of services.
+//! until one of its endpoints changes, so the cost of an update does not grow with the number of services or routes.
 
 use std::sync::{Arc, LazyLock};
 
-use rpds::RedBlackTreeMapSync;
+use rpds::{RedBlackTreeMapSync, VectorSync};
 
 use crate::pause::Pauses;
 use crate::picker::Strategy;
@@ -42,7 +42,7 @@ pub struct Table {
     /// The compiled routes.
     pub routes: Arc<Routes>,
     /// One pool for each of [`Routes::selectors`], in the same order.
-    pub pools: Vec<Arc<Pool>>,
+    pub pools: VectorSync<Arc<Pool>>,
     /// The pools of selectors that only the previous routes had. Requests that matched those routes may still need
     /// them.
     pub former: Vec<(Selector, Arc<Pool>)>,
@@ -71,7 +71,7 @@ impl Table {
             revision: 0,
             settings_revision: 0,
             routes,
-            pools: Vec::new(),
+            pools: VectorSync::new_sync(),
             former: Vec::new(),
             services: Services::new_sync(),
             changed: Vec::new(),

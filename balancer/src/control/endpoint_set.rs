@@ -99,7 +99,8 @@ impl EndpointSet {
     /// Adds the requests since the last call to every endpoint's outlier window.
     pub fn count_requests(&mut self, now: Instant) {
         // Counting does not affect deadlines, so it can bypass `change`.
-        self.by_id.values_mut().for_each(|member| member.count_requests(now));
+        let has_new = |member: &&mut EndpointState| member.endpoint.served() != member.served_seen;
+        self.by_id.values_mut().filter(has_new).for_each(|member| member.count_requests(now));
     }
 
     /// Returns the number of endpoints that wait for their next probe.

@@ -447,6 +447,11 @@ impl EndpointState {
         self.is_probed() && self.verdict == Verdict::Up && self.outlier.ejected_until().is_none()
     }
 
+    /// Whether it is up and its last probe has passed, so that another one that passes changes nothing.
+    pub fn is_settled(&self) -> bool {
+        self.is_up() && self.is_verified && self.probe_failure.is_none()
+    }
+
     /// Whether its last probe, if any, has passed, and no connection has been refused since.
     pub fn passes_checks(&self) -> bool {
         matches!(self.verdict, Verdict::Up | Verdict::Unproven) && self.probe_failure.is_none()

@@ -52,6 +52,8 @@ type Index = BTreeMap<(Arc<str>, u64), Arc<Endpoint>>;
 
 /// The obstacles of all instances.
 pub struct Obstacles {
+    /// The `host:port` of the endpoints that were closed, until the control task takes them.
+    pub closed: Vec<Arc<str>>,
     /// The obstacles as of the last [`Obstacles::update`].
     current: HashMap<String, Obstacle>,
     /// The ids whose obstacle may have changed since then.
@@ -74,6 +76,7 @@ impl Obstacles {
     /// Creates an empty set. Each id that arrives through `idle` must be passed to [`Obstacles::touch`].
     pub fn new(idle: mpsc::Sender<Arc<str>>) -> Obstacles {
         Obstacles {
+            closed: Vec::new(),
             current: HashMap::new(),
             touched: BTreeSet::new(),
             retired: Vec::new(),
@@ -144,6 +147,7 @@ impl Obstacles {
         let members = touched.iter().filter_map(|id| endpoints.by_id().get(id));
         let leaving = members.filter(|member| !member.takes_requests()).map(|member| member.endpoint.clone());
         for endpoint in std::mem::take(&mut self.retired).into_iter().chain(leaving) {
+            self.closed.push(endpoint.authority.clone());
             if endpoint.close(&self.idle) > 0 {
                 self.busy_by_id.insert((endpoint.id.clone(), endpoint.key), endpoint.clone());
                 self.busy_by_address.insert((endpoint.authority.clone(), endpoint.key), endpoint);

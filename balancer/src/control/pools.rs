@@ -32,6 +32,8 @@ pub struct Pools {
     touched: BTreeSet<Arc<str>>,
     /// The services of which routes from the registry have selected other subsets since that table.
     reselected: BTreeSet<Arc<str>>,
+    /// The indexes into the table's `pools`, by the service that their selectors name.
+    indexes: BTreeMap<Option<Arc<str>>, Vec<usize>>,
     /// When the pools of the previous routes expire.
     former_until: Option<Instant>,
     /// Caches, by selector, whether one more endpoint may be ejected. `None` stands for a pool with a single
@@ -53,6 +55,7 @@ impl Pools {
             is_current: false,
             touched: BTreeSet::new(),
             reselected: BTreeSet::new(),
+            indexes: BTreeMap::new(),
             former_until: None,
             ejectable: BTreeMap::new(),
             traffic: Traffic::new(),
@@ -73,9 +76,10 @@ impl Pools {
             .extend(self.table.subsets.keys().filter_map(|subset| subset.selector.service.clone()));
         let Table { routes: before, pools, former, .. } = &mut self.table;
         let kept: BTreeSet<&Selector> = routes.selectors().iter().collect();
-        let selectors = before.selectors().iter().cloned().zip(pools.drain(..));
+        let selectors = before.selectors().iter().cloned().zip(pools.iter().cloned());
         *former = selectors.filter(|(selector, _)| !kept.contains(selector)).collect();
-        *before = routes;
+        (*before, *pools) = (routes, Default::default());
+        self.indexes.clear();
         self.former_until = Some(now + FORMER_POOL_LIFETIME);
         self.is_current = false;
         self.ejectable.clear();
@@ -270,7 +274,14 @@ impl Pools {
             }
             _ => build(selector, before),
         };
-        *pools = routes.selectors().iter().enumerate().map(|(n, s)| pool(s, pools.get(n))).collect();
+        let affected = touched.iter().cloned().map(Some).chain((!touched.is_empty()).then_some(None));
+        for &index in affected.filter_map(|service| self.indexes.get(&service)).flatten() {
+            pools.set_mut(index, pool(&routes.selectors()[index], pools.get(index)));
+        }
+        for selector in &routes.selectors()[pools.len()..] {
+            self.indexes.entry(selector.service.clone()).or_default().push(pools.len());
+            pools.push_back_mut(pool(selector, None));
+        }
         former.iter_mut().for_each(|(selector, before)| *before = pool(selector, Some(&*before)));
         for service in touched.union(&std::mem::take(&mut self.reselected)) {
             subsets::rebuild(&mut self.table, service, endpoints, &policy.rules);

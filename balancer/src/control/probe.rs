@@ -53,7 +53,7 @@ impl Prober {
         let mut search = *order.search.lock().unwrap_or_else(PoisonError::into_inner);
         let keep_alive = (order.connection != ProbeConnection::Single).then(|| KeepAlive {
             idle: &self.idle,
-            host: &endpoint.authority,
+            address: &endpoint.authority,
             reconnects: order.connection == ProbeConnection::Renewed,
         });
         let result = search.run(&probe, &order.forms, &Dialer { endpoint, keep_alive }).await;

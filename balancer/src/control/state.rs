@@ -58,6 +58,9 @@ const SLOW_PROBES_MAX: usize = 256;
 /// accepts connections, so each probe opens one as long as that is cheap.
 const KEEP_ALIVE_RATE: f64 = 1_000.0;
 
+/// Above that rate, a probe starts up to this much early, together with one that is due. That saves wake-ups.
+const PROBE_BATCH_WINDOW: Duration = Duration::from_millis(10);
+
 /// How often request counts are added to the outlier windows. Equal to the width of a window bucket.
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -220,6 +223,7 @@ impl State {
             member.probe_running = None;
             // While a probe runs, `probe_due` is its start.
             member.is_probe_slow = result != ProbeResult::Healthy && now >= member.probe_due + SLOW_PROBE;
+            let is_news = result != ProbeResult::Healthy || !member.is_settled();
             let before = member.verdict;
             let reason = (before == Verdict::Failing).then(|| member.why.clone());
             member.apply_probe(result, policy, now);
@@ -228,13 +232,13 @@ impl State {
             }
             self.occupancy.note_refusal(member);
             member.probe_due = now + jittered(member.probe_interval(policy, now), rng);
-            member.routine_due = (member.is_up() && member.passes_checks()).then_some(member.probe_due);
+            member.routine_due = member.is_settled().then_some(member.probe_due);
             let changed = before != member.verdict;
             if changed {
                 // Start the slow-start ramp now. Otherwise the endpoint would get its full share until the next tick.
                 member.ramp = member.ramp_at(policy.slow_start, now);
             }
-            Some(changed)
+            is_news.then_some(changed)
         });
         let Some(changed) = changed.flatten() else { return };
         self.obstacles.touch(&ticket.id);
@@ -310,8 +314,11 @@ impl State {
         }
         let keeps_alive =
             self.endpoints.awaiting_probes() as f64 > KEEP_ALIVE_RATE * self.policy.interval.as_secs_f64();
+        let is_any_due = self.endpoints.due_probes(now, false).next().is_some();
+        let until = if keeps_alive && is_any_due { now + PROBE_BATCH_WINDOW } else { now };
         let slow = self.endpoints.due_probes(now, true).take(SLOW_PROBES_MAX - self.slow_tickets.len());
-        let due: Vec<String> = self.endpoints.due_probes(now, false).chain(slow).take(max).cloned().collect();
+        let due: Vec<String> =
+            self.endpoints.due_probes(until, false).chain(slow).take(max).cloned().collect();
         let orders = due.into_iter().filter_map(|id| {
             let number = self.next_ticket;
             self.next_ticket += 1;
@@ -369,6 +376,11 @@ impl State {
         (!self.has_changes()).then(|| self.obstacles.update(&self.endpoints, self.pools.routes(), now))
     }
 
+    /// Returns the `host:port` of the endpoints that [`State::take_obstacles`] has closed since the last call.
+    pub fn take_closed(&mut self) -> Vec<Arc<str>> {
+        std::mem::take(&mut self.obstacles.closed)
+    }
+
     /// When [`State::take_obstacles`] next has something to do, if nothing changes.
     pub fn next_recount(&self) -> Option<Instant> {
         self.obstacles.next_deadline()
@@ -417,11 +429,6 @@ impl State {
     /// Returns the health changes since the last call.
     pub fn take_health_changes(&mut self) -> Vec<HealthChange> {
         std::mem::take(&mut self.health_changes)
-    }
-
-    /// Returns the time between two probes of a healthy endpoint.
-    pub fn probe_interval(&self) -> Duration {
-        self.policy.interval
     }
 
     /// Returns the number of ejections so far.

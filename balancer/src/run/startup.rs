@@ -38,6 +38,7 @@ use crate::net::tls::automatic::Automatic;
 use crate::policy::PasswordChecker;
 use crate::policy_digests;
 use crate::pool::{InternalAddresses, PendingQueue, UpstreamTls};
+use crate::priority;
 use crate::readiness::Readiness;
 use crate::reload::{ApplyListeners, Reloader};
 use crate::report::{self, Reporter};
@@ -149,6 +150,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let shared = worker_state(config, limits, reporter, &admin, &exporters, &common);
     let (threads, liveness) = server::spawn(&listeners, config.workers, &shared, &stop)?;
     let workers = Workers::new(threads);
+    priority::yield_to_workers();
     let participant = control.participant();
     report_listeners(&participant, &listeners.urls());
     let saves = control.save_requests();

@@ -10,7 +10,7 @@ fn table(leads_to: &str, services: &[&str]) -> Table {
         ((*name).into(), Arc::new(Pool::new(1, vec![entry])))
     };
     let services: Services = services.iter().map(pool).collect();
-    let pools = vec![services.get(leads_to).cloned().unwrap_or_default()];
+    let pools = [services.get(leads_to).cloned().unwrap_or_default()].into_iter().collect();
     let selector = Selector::of(leads_to);
     Table { pools, services, ..Table::without_pools(Arc::new(Routes::over(vec![selector]))) }
 }

@@ -145,6 +145,8 @@ struct Checked {
     status: Mutex<&'static str>,
     /// The number of the connection of each check.
     connections: Mutex<Vec<usize>>,
+    /// The number of connections that the balancer has closed.
+    closed: AtomicUsize,
 }
 
 impl Checked {
@@ -173,7 +175,10 @@ async fn kept_alive(
         let checked = shared.clone();
         async move {
             for _ in 0..per_connection {
-                let Some(_) = connection.head().await else { return };
+                if connection.head().await.is_none() {
+                    checked.closed.fetch_add(1, Ordering::Relaxed);
+                    return;
+                }
                 checked.connections.lock().unwrap().push(connection.number);
                 let status = *checked.status.lock().unwrap();
                 if !status.is_empty() {
@@ -223,4 +228,15 @@ async fn closing_an_idle_connection_fails_no_check() {
         checked.await_more_checks(5).await;
         assert!(!system.lb.log().contains("out of rotation"), "{}", system.lb.log());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drained_instance_keeps_no_idle_connection() {
+    let (system, backend, checked) = kept_alive(usize::MAX, "").await;
+    system.registry.register_as("web", &backend.url, &json!({"healthPath": "/up", "status": "DRAINING"}));
+    eventually("every connection is closed", async || {
+        let opened = checked.connections.lock().unwrap().last().unwrap() + 1;
+        checked.closed.load(Ordering::Relaxed) == opened
+    })
+    .await;
 }

@@ -136,11 +136,11 @@ impl Section {
             Section::Gzip => proxies.min(2),
             Section::H2c => 3 * proxies,
             Section::Tcp => 2 * proxies.min(2),
-            Section::Passwords | Section::Scrapes => 4,
+            Section::Passwords => 4,
             Section::Memory => 0,
             Section::Full | Section::Slow => 2,
             Section::Others | Section::Unrouted => 3,
-            Section::Changes => 5,
+            Section::Changes | Section::Scrapes => 5,
         }
     }
 }

@@ -23,7 +23,7 @@ fn table(load_balancing: impl Into<Settings>, endpoints: &[(&str, &str, HealthSt
     let pool = Arc::new(Pool::with_rules(&rules, 1, entries.collect(), None));
     let routes = Arc::new(Routes::catch_all(load_balancing, Limits::default()));
     let services = [("web".into(), pool.clone())].into_iter().collect();
-    Table { revision: 1, pools: vec![pool], services, ..Table::without_pools(routes) }
+    Table { revision: 1, pools: [pool].into_iter().collect(), services, ..Table::without_pools(routes) }
 }
 
 /// Explains a GET with this cookie, at the first round-robin position.

@@ -271,7 +271,7 @@ async fn unanswered_ping_closes_connection_and_cancels_request() {
     let queue = Queue { size: 1, timeout: Duration::from_secs(3600) };
     let load_balancing = Settings { requests_max: 1, queue, ..Strategy::RoundRobin.into() };
     let routes = Arc::new(Routes::catch_all(load_balancing, route::Limits::default()));
-    let pools = vec![Arc::new(Pool::new(1, vec![entry]))];
+    let pools = [Arc::new(Pool::new(1, vec![entry]))].into_iter().collect();
     let worker = worker(Table { pools, ..Table::without_pools(routes) });
     let (_silent, stream) = tokio::io::duplex(64 * 1024);
     let peer = Peer { address: "192.0.2.1".into(), scheme: "http", listener: Default::default() };

@@ -15,7 +15,7 @@ use tokio::{
 
 use super::{
     AT_RATE, CPU, LATENCY, RATE, RATES, Run, at_most,
-    baselines::{Proxy, Setup},
+    baselines::{Proxy, Registry, Setup},
     churn::Services,
     load::GET,
     of_side, ratios,
@@ -71,29 +71,33 @@ impl Run<'_> {
     }
 
     /// Compares windows that have one scrape, 100 changes a second or both with a quiet one. They are not interleaved,
-    /// because a scrape outlasts a slice.
+    /// because a scrape outlasts a slice. The same changes in another registry show the share of the registry and its client,
+    /// which run on the same CPUs.
     pub(super) async fn scrapes(&mut self, dir: &Path, addresses: &[SocketAddr]) -> Result<()> {
         let (proxy, registry) = Box::pin(Proxy::ours(dir, Setup::AllRouted, addresses)).await?;
         let (services, admin) = (Services::register(registry, addresses[0], ROUTED).await?, proxy.admin()?);
+        let (elsewhere, standalone) = Box::pin(Registry::standalone(&dir.join("scrapes"))).await?;
+        let unwatched = Services::register(standalone, addresses[0], ROUTED).await?;
         let deadline = Instant::now() + SETUP_TIME;
         while endpoints_up(&scrape(admin).await?) < ROUTED {
             ensure!(Instant::now() < deadline, "the balancer has not checked {ROUTED} endpoints in time");
             sleep(SETTLE).await;
         }
         let (proxies, window) = ([&proxy], self.window());
-        // Each case says whether it has a scrape, and whether it has changes. The first is the baseline.
+        // Each case says whether it has a scrape, and which services change. The first is the baseline.
         let cases = [
-            ("", false, false),
-            ("a scrape", true, false),
-            ("100 changes/s", false, true),
-            ("a scrape and 100 changes/s", true, true),
+            ("", false, None),
+            ("100 changes/s in another registry", false, Some(&unwatched)),
+            ("100 changes/s", false, Some(&services)),
+            ("a scrape", true, None),
+            ("a scrape and 100 changes/s", true, Some(&services)),
         ];
         let mut p99 = cases.map(|_| Vec::new());
         for _ in 0..self.args.rounds {
             for ((_, scrapes, changes), p99) in cases.iter().zip(&mut p99) {
                 sleep(SETTLE).await;
                 let (churn, scraping) =
-                    (changes.then(|| services.change()), scrapes.then(|| tokio::spawn(scrape(admin))));
+                    (changes.map(Services::change), scrapes.then(|| tokio::spawn(scrape(admin))));
                 let millis = rounds::round_at_rate(&proxies, &AT_RATE, RATE, window, |_| ()).await?;
                 p99.push(quantile(&millis[0], 0.99));
                 if let Some(churn) = churn {
@@ -104,13 +108,20 @@ impl Run<'_> {
                 }
             }
         }
-        for ((case, ..), with) in cases.iter().zip(&p99).skip(1) {
-            let what = format!("{}, 50 000 routed endpoints, {case}: p99 vs quiet", AT_RATE.what);
-            let shown = format!("with {:.2} ms, without {:.2} ms", median(with), median(&p99[0]));
-            let line = Line::info(LATENCY, what, ratios(with, &p99[0]), "x");
-            self.line(line.with_bound(at_most(1.5, 1.5)).with_detail(shown));
+        let bound = Some(at_most(1.5, 1.5));
+        for (case, baseline, bound) in
+            [(1, 0, None), (2, 0, bound), (2, 1, bound), (3, 0, bound), (4, 0, bound)]
+        {
+            let (with, without) = (&p99[case], &p99[baseline]);
+            let versus = if baseline == 0 { "quiet" } else { "the same in another registry" };
+            let what =
+                format!("{}, 50 000 routed endpoints, {}: p99 vs {versus}", AT_RATE.what, cases[case].0);
+            let shown = format!("with {:.2} ms, without {:.2} ms", median(with), median(without));
+            let line = Line::info(LATENCY, what, ratios(with, without), "x").with_detail(shown);
+            self.line(bound.into_iter().fold(line, Line::with_bound));
         }
         self.progress("with a scrape of many endpoints");
+        elsewhere.shutdown().await?;
         proxy.shutdown().await
     }
 }

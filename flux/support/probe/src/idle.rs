@@ -15,9 +15,16 @@ pub struct IdleConnections {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Each connection with the time at which it became idle, oldest first.
-    by_address: HashMap<(Arc<str>, u16), Vec<(TcpStream, Instant)>>,
+    by_address: HashMap<Arc<str>, Vec<Idle>>,
     count: usize,
+}
+
+#[derive(Debug)]
+struct Idle {
+    tcp: TcpStream,
+    /// The port of the check, which may differ from that of the address.
+    port: u16,
+    since: Instant,
 }
 
 /// How one probe uses the idle connections.
@@ -25,9 +32,9 @@ struct State {
 pub struct KeepAlive<'a> {
     /// Where the probe leaves its connection.
     pub idle: &'a IdleConnections,
-    /// Identifies the instance's host.
-    pub host: &'a Arc<str>,
-    /// Whether the probe closes the idle connections to its port, and opens a new one.
+    /// The instance's `host:port`.
+    pub address: &'a Arc<str>,
+    /// Whether the probe closes the idle connections of that address, and opens a new one.
     pub reconnects: bool,
 }
 
@@ -37,12 +44,18 @@ impl IdleConnections {
         IdleConnections { max, state: Mutex::default() }
     }
 
+    /// Closes the connections of the instances at `address`.
+    pub fn close(&self, address: &str) {
+        let mut state = self.state();
+        state.count -= state.by_address.remove(address).map_or(0, |connections| connections.len());
+    }
+
     /// Closes the connections that have been idle for `limit` or longer.
     pub fn close_unused(&self, limit: Duration) {
         let (mut state, now) = (self.state(), Instant::now());
         let mut count = 0;
         state.by_address.retain(|_, connections| {
-            connections.retain(|(_, since)| now.duration_since(*since) < limit);
+            connections.retain(|idle| now.duration_since(idle.since) < limit);
             count += connections.len();
             !connections.is_empty()
         });
@@ -56,21 +69,23 @@ impl IdleConnections {
 
 impl KeepAlive<'_> {
     pub(crate) fn take(&self, port: u16) -> Option<TcpStream> {
-        let State { by_address, count } = &mut *self.idle.state();
-        let connections = by_address.get_mut(&(self.host.clone(), port))?;
         if self.reconnects {
-            *count -= connections.drain(..).count();
+            self.idle.close(self.address);
+            return None;
         }
-        connections.pop().map(|(tcp, _)| tcp).inspect(|_| *count -= 1)
+        let State { by_address, count } = &mut *self.idle.state();
+        let connections = by_address.get_mut(self.address)?;
+        let newest = connections.iter().rposition(|idle| idle.port == port)?;
+        *count -= 1;
+        Some(connections.remove(newest).tcp)
     }
 
     /// Closes the connection instead if the set is full.
     pub(crate) fn keep(&self, port: u16, tcp: TcpStream) {
         let State { by_address, count } = &mut *self.idle.state();
         if *count < self.idle.max {
-            let connections =
-                by_address.entry((self.host.clone(), port)).or_insert_with(|| Vec::with_capacity(1));
-            connections.push((tcp, Instant::now()));
+            let connections = by_address.entry(self.address.clone()).or_insert_with(|| Vec::with_capacity(1));
+            connections.push(Idle { tcp, port, since: Instant::now() });
             *count += 1;
         }
     }
