@@ -98,3 +98,59 @@ fn truncated_or_compressed_grpc_response_is_rejected() {
         assert_eq!(unframed(bad), None, "{bad:?}");
     }
 }
+
+struct Keeping(IdleConnections, std::sync::Arc<str>);
+
+impl Dial for Keeping {
+    type Tls = TcpStream;
+
+    async fn connect(&self, port: u16, handshake: Handshake) -> Result<TcpStream, Failure> {
+        Loopback.connect(port, handshake).await
+    }
+
+    async fn secure(&self, tcp: TcpStream, is_http2: bool) -> Result<TcpStream, String> {
+        Loopback.secure(tcp, is_http2).await
+    }
+
+    fn keep_alive(&self) -> Option<KeepAlive<'_>> {
+        Some(KeepAlive { idle: &self.0, address: &self.1, reconnects: false })
+    }
+}
+
+#[tokio::test]
+async fn connection_is_reused_only_after_a_complete_response() {
+    for (response, max, connections) in [
+        ("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n", 1, 1),
+        ("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok", 1, 1),
+        ("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", 1, 1),
+        ("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n", 0, 3),
+        ("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok", 1, 3),
+        ("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nokHTTP/1.1 500 No\r\n\r\n", 1, 3),
+        ("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n", 1, 3),
+        ("HTTP/1.0 200 OK\r\ncontent-length: 0\r\n\r\n", 1, 3),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let probe = probe(listener.local_addr().unwrap(), Http::get("/", (200..=200).into()));
+        let dialer = Keeping(IdleConnections::new(max), probe.authority.as_str().into());
+        let mut accepted = 0;
+        let serve = async {
+            loop {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                accepted += 1;
+                while stream.read(&mut [0; 1024]).await.is_ok_and(|bytes| bytes > 0) {
+                    stream.write_all(response.as_bytes()).await.unwrap();
+                }
+            }
+        };
+        let check = async {
+            for _ in 0..3 {
+                assert_eq!(probe.run(&dialer).await.unwrap(), Passed::Status(StatusCode::OK), "{response}");
+            }
+        };
+        tokio::select! {
+            () = check => {}
+            () = serve => {}
+        }
+        assert_eq!(accepted, connections, "{response}");
+    }
+}
