@@ -145,9 +145,10 @@ pub struct EndpointState {
     /// The earliest time for the next probe, so that failing requests cannot cause a storm of probes.
     pub probe_not_before: Instant,
     pub probe_running: Option<u64>,
-    /// The value of `probe_due` after a passed probe, unless a request has failed since. Any other probe has a reason to
-    /// doubt the endpoint.
+    /// The value of `probe_due` after a passed probe. A probe that is due at another time has a reason to doubt the endpoint.
     pub routine_due: Option<Instant>,
+    /// Whether a request has failed since the last call of [`EndpointState::next_connection`].
+    pub has_failed_request: bool,
     /// The number of calls of [`EndpointState::next_connection`].
     pub kept_probes: u64,
     /// The form in which it passes its probe. Only the probes change it.
@@ -207,6 +208,7 @@ impl EndpointState {
             probe_not_before: now,
             probe_running: None,
             routine_due: None,
+            has_failed_request: false,
             kept_probes: 0,
             form_search: Arc::default(),
             is_probe_slow: false,
@@ -395,7 +397,8 @@ impl EndpointState {
         self.kept_probes += 1;
         // The key spreads the reconnections of endpoints that were added together.
         let is_old = (self.kept_probes + self.endpoint.key).is_multiple_of(RECONNECT_EVERY);
-        match self.routine_due.take() == Some(self.probe_due) && !is_old {
+        let has_failed_request = std::mem::take(&mut self.has_failed_request);
+        match self.routine_due.take() == Some(self.probe_due) && !has_failed_request && !is_old {
             true => ProbeConnection::Reused,
             false => ProbeConnection::Renewed,
         }
@@ -525,7 +528,7 @@ impl EndpointState {
 
     /// Applies the report of a failed request.
     pub fn apply_report(&mut self, report: Report, policy: &Policy, now: Instant) {
-        self.routine_due = None;
+        self.has_failed_request = true;
         match report.failure {
             Failure::Refused => {
                 self.refresh_host();

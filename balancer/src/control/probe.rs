@@ -51,12 +51,19 @@ impl Prober {
             Err(why) => return ProbeResult::Unhealthy(why),
         };
         let mut search = *order.search.lock().unwrap_or_else(PoisonError::into_inner);
-        let keep_alive = (order.connection != ProbeConnection::Single).then(|| KeepAlive {
+        // A separate health port often serves one connection at a time. With a fallback address, the name may be ambiguous.
+        let keeps_alive = order.connection != ProbeConnection::Single
+            && probe.main_port.is_none()
+            && endpoint.fallback_address.is_none();
+        let keep_alive = keeps_alive.then(|| KeepAlive {
             idle: &self.idle,
             address: &endpoint.authority,
             reconnects: order.connection == ProbeConnection::Renewed,
         });
         let result = search.run(&probe, &order.forms, &Dialer { endpoint, keep_alive }).await;
+        if !keeps_alive || endpoint.is_closed() {
+            self.idle.close(&endpoint.authority);
+        }
         *order.search.lock().unwrap_or_else(PoisonError::into_inner) = search;
         match result {
             Ok(_) => ProbeResult::Healthy,
