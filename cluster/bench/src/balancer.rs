@@ -89,7 +89,7 @@ enum Section {
     Http2Tls,
     /// CPU time of HTTP/2 requests from h2load to HTTP/2 backends: GETs, and gRPC calls with a body and trailers.
     H2c,
-    /// CPU time of requests that each open a TLS connection.
+    /// CPU time of HTTP/1 requests over TLS, with keep-alive and with a new connection each.
     Reconnects,
     /// CPU time without io_uring, as in most containers.
     NoIoUring,
@@ -132,7 +132,8 @@ impl Section {
         match self {
             Section::Http1 => workloads().len() as u32 * proxies,
             Section::Downloads | Section::Http2 | Section::Http2Tls | Section::Latency => proxies,
-            Section::Wrk | Section::Reconnects | Section::NoIoUring => proxies,
+            Section::Wrk | Section::NoIoUring => proxies,
+            Section::Reconnects => 2 * proxies,
             Section::Gzip => proxies.min(2),
             Section::H2c => 3 * proxies,
             Section::Tcp => 2 * proxies.min(2),

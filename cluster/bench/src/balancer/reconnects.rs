@@ -1,4 +1,4 @@
-//! The section for clients that open a TLS connection for each request.
+//! The section for HTTP/1 over TLS: with keep-alive, and with a new connection for each request.
 
 use std::{net::SocketAddr, path::Path};
 
@@ -18,7 +18,7 @@ const EARLY_CLIENTS: u32 = 100;
 const LATER_CLIENTS: u32 = 900;
 
 impl Run<'_> {
-    /// The clients resume their sessions. They are few, because rustls keeps only eight tickets for a server.
+    /// Clients that reconnect resume their sessions. They are few, because rustls keeps only eight tickets for a server.
     pub(super) async fn reconnects(
         &mut self,
         dir: &Path,
@@ -31,6 +31,8 @@ impl Run<'_> {
         for proxy in &mut proxies {
             proxy.tls = Some(certificate.http1_client()?);
         }
+        let kept = Workload { what: "GET 1 KiB with TLS, 64 connections", ..GET };
+        self.compare_cpu(&proxies, &kept, Comparison::Better(at_most(0.9, 0.7))).await?;
         let work = Workload {
             what: "GET 1 KiB, one TLS connection per request",
             connections: 4,
