@@ -109,20 +109,34 @@ struct Caller {
     request: Vec<u8>,
     response_bytes: usize,
     closes: bool,
-    /// If set, each request has a new TLS connection.
     tls: Option<Arc<flux_tls::Client>>,
     stream: Option<TcpStream>,
+    tls_stream: Option<Box<flux_tls::tokio_rustls::client::TlsStream<TcpStream>>>,
     bytes: Vec<u8>,
 }
 
 impl Caller {
     fn new(address: SocketAddr, work: &Workload) -> Caller {
         let (request, response_bytes, closes) = (work.request(), work.response_bytes, work.closes);
-        Caller { address, request, response_bytes, closes, tls: None, stream: None, bytes: vec![0; 96 << 10] }
+        Caller {
+            address,
+            request,
+            response_bytes,
+            closes,
+            tls: None,
+            stream: None,
+            tls_stream: None,
+            bytes: vec![0; 96 << 10],
+        }
     }
 
     /// Sends one request and reads the whole response.
     async fn call(&mut self) -> Result<()> {
+        if let Some(mut stream) = self.tls_stream.take() {
+            self.exchange(&mut stream).await?;
+            self.tls_stream = Some(stream);
+            return Ok(());
+        }
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
             None => {
@@ -133,7 +147,9 @@ impl Caller {
         };
         if let Some(tls) = self.tls.clone() {
             let mut stream = Box::new(tls.connect(&self.address.ip().to_string(), stream).await?);
-            return self.exchange(&mut stream).await;
+            self.exchange(&mut stream).await?;
+            self.tls_stream = (!self.closes).then_some(stream);
+            return Ok(());
         }
         self.exchange(&mut stream).await?;
         if !self.closes {
