@@ -83,7 +83,9 @@ pub enum ProbeResult {
 pub enum ProbeConnection {
     /// A new one, which the probe closes.
     Single,
-    /// A new one, which replaces the idle ones and stays open.
+    /// A new one, which replaces all idle ones to that address and stays open.
+    Fresh,
+    /// A new one, which replaces one idle connection and stays open.
     Renewed,
     /// An idle one, if there is one.
     Reused,
@@ -398,9 +400,10 @@ impl EndpointState {
         // The key spreads the reconnections of endpoints that were added together.
         let is_old = (self.kept_probes + self.endpoint.key).is_multiple_of(RECONNECT_EVERY);
         let has_failed_request = std::mem::take(&mut self.has_failed_request);
-        match self.routine_due.take() == Some(self.probe_due) && !has_failed_request && !is_old {
+        match self.routine_due.take() == Some(self.probe_due) && !has_failed_request {
+            false => ProbeConnection::Fresh,
+            true if is_old => ProbeConnection::Renewed,
             true => ProbeConnection::Reused,
-            false => ProbeConnection::Renewed,
         }
     }
 

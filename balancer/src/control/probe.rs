@@ -55,13 +55,16 @@ impl Prober {
         let keeps_alive = order.connection != ProbeConnection::Single
             && probe.main_port.is_none()
             && endpoint.fallback_address.is_none();
+        if !keeps_alive || order.connection == ProbeConnection::Fresh {
+            self.idle.close(&endpoint.authority);
+        }
         let keep_alive = keeps_alive.then(|| KeepAlive {
             idle: &self.idle,
             address: &endpoint.authority,
             reconnects: order.connection == ProbeConnection::Renewed,
         });
         let result = search.run(&probe, &order.forms, &Dialer { endpoint, keep_alive }).await;
-        if !keeps_alive || endpoint.is_closed() {
+        if endpoint.is_closed() {
             self.idle.close(&endpoint.authority);
         }
         *order.search.lock().unwrap_or_else(PoisonError::into_inner) = search;

@@ -175,3 +175,36 @@ async fn statuses_and_timeout_of_the_record_replace_the_configured_ones() {
     let result = prober(Probe::Http).probe(&order).await;
     assert_eq!(result, ProbeResult::Unhealthy("no response within 40ms".into()));
 }
+
+#[tokio::test]
+async fn renewal_replaces_one_shared_connection_and_a_doubt_replaces_all() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (port, prober) = (listener.local_addr().unwrap().port(), prober(Probe::Http));
+    let (accepted, mut connections) = tokio::sync::mpsc::unbounded_channel();
+    let _server = tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            accepted.send(()).unwrap();
+            tokio::spawn(async move {
+                while stream.read(&mut [0; 1024]).await.is_ok_and(|bytes| bytes > 0) {
+                    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+                }
+            });
+        }
+    });
+    use ProbeConnection::{Fresh, Renewed, Reused, Single};
+    // Each step is the kind and number of concurrent probes, and the connections that they open.
+    for (connection, count, new) in [
+        (Reused, 3, 3),
+        (Renewed, 1, 1),
+        (Reused, 3, 0),
+        (Fresh, 1, 1),
+        (Reused, 3, 2),
+        (Single, 1, 1),
+        (Reused, 1, 1),
+    ] {
+        let order = ProbeOrder { connection, ..order(port, "/h", None) };
+        let results = futures_util::future::join_all((0..count).map(|_| prober.probe(&order))).await;
+        assert_eq!(results, vec![ProbeResult::Healthy; count]);
+        assert_eq!(std::iter::from_fn(|| connections.try_recv().ok()).count(), new, "{connection:?}");
+    }
+}

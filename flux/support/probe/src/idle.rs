@@ -22,8 +22,6 @@ struct State {
 #[derive(Debug)]
 struct Idle {
     tcp: TcpStream,
-    /// The port of the check, which may differ from that of the address.
-    port: u16,
     since: Instant,
 }
 
@@ -32,9 +30,9 @@ struct Idle {
 pub struct KeepAlive<'a> {
     /// Where the probe leaves its connection.
     pub idle: &'a IdleConnections,
-    /// The instance's `host:port`.
+    /// The `host:port` that the probe connects to.
     pub address: &'a Arc<str>,
-    /// Whether the probe closes the idle connections of that address, and opens a new one.
+    /// Whether the probe closes the idle connection that it would use, and opens a new one.
     pub reconnects: bool,
 }
 
@@ -68,24 +66,20 @@ impl IdleConnections {
 }
 
 impl KeepAlive<'_> {
-    pub(crate) fn take(&self, port: u16) -> Option<TcpStream> {
-        if self.reconnects {
-            self.idle.close(self.address);
-            return None;
-        }
+    pub(crate) fn take(&self) -> Option<TcpStream> {
         let State { by_address, count } = &mut *self.idle.state();
         let connections = by_address.get_mut(self.address)?;
-        let newest = connections.iter().rposition(|idle| idle.port == port)?;
+        let idle = connections.pop()?;
         *count -= 1;
-        Some(connections.remove(newest).tcp)
+        (!self.reconnects).then_some(idle.tcp)
     }
 
     /// Closes the connection instead if the set is full.
-    pub(crate) fn keep(&self, port: u16, tcp: TcpStream) {
+    pub(crate) fn keep(&self, tcp: TcpStream) {
         let State { by_address, count } = &mut *self.idle.state();
         if *count < self.idle.max {
             let connections = by_address.entry(self.address.clone()).or_insert_with(|| Vec::with_capacity(1));
-            connections.push(Idle { tcp, port, since: Instant::now() });
+            connections.push(Idle { tcp, since: Instant::now() });
             *count += 1;
         }
     }

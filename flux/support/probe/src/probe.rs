@@ -163,7 +163,7 @@ impl Probe {
         keep_alive: KeepAlive<'_>,
         dialer: &impl Dial,
     ) -> Result<Parts, Failure> {
-        let mut idle = keep_alive.take(self.port.number);
+        let mut idle = keep_alive.take();
         loop {
             let was_idle = idle.is_some();
             let mut tcp = match idle.take() {
@@ -175,7 +175,7 @@ impl Probe {
                 Ok((head, _)) if was_idle && head.status == StatusCode::REQUEST_TIMEOUT => {}
                 Ok((head, is_reusable)) => {
                     if is_reusable {
-                        keep_alive.keep(self.port.number, tcp);
+                        keep_alive.keep(tcp);
                     }
                     return Ok(head);
                 }
