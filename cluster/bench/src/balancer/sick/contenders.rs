@@ -219,7 +219,8 @@ impl Launcher {
             .map(|kind| format!("{kind}_temp_path {kind};\n"))
             .concat();
         let config = format!(
-            "daemon off;\nmaster_process off;\npid pid;\nerror_log stderr crit;\nevents {{ worker_connections 18000; }}\n\
+            "daemon off;\nuser nobody nogroup;\nmaster_process off;\npid pid;\nerror_log stderr crit;\n\
+             events {{ worker_connections 18000; }}\n\
              http {{\naccess_log off;\nkeepalive_requests 1000000;\n{temporary}\
              upstream bench {{\nleast_conn;\n{servers}keepalive 1024;\n}}\n\
              server {{\nlisten {address} backlog=4096;\nlocation / {{\nproxy_pass http://bench;\nproxy_http_version 1.1;\n\
