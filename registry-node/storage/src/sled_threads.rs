@@ -86,6 +86,7 @@ struct Sleeper {
 }
 
 impl Wake for Sleeper {
+    #[expect(clippy::disallowed_methods, reason = "blocking the thread is the purpose")]
     fn wake(self: Arc<Self>) {
         let _ = self.flushed.send(());
         let mut seen = None;
@@ -105,6 +106,7 @@ impl Drop for Sleeper {
 mod tests {
     use super::*;
 
+    #[expect(clippy::disallowed_methods, reason = "these tests have no runtime")]
     fn eventually(mut step: impl FnMut() -> bool) {
         let deadline = Instant::now() + Duration::from_secs(30);
         while !step() {
