@@ -21,7 +21,7 @@ use std::{
 
 use failpoints::Bug;
 
-use super::{StoreKind, pair::Pair, sled_log, sled_reads, sled_threads::Series};
+use super::{StoreKind, pair::Pair, sled_log, sled_reads};
 
 /// How long to wait for a store to close. Closing flushes buffered data, which can be slow on a busy disk.
 pub(super) const RELEASE_WITHIN: Duration = Duration::from_secs(60);
@@ -124,7 +124,6 @@ pub struct Sled {
     meta: sled::Tree,
     snapshot: sled::Tree,
     syncer: FileSyncer,
-    series: Series,
     /// The size of the values written or removed since the last sync.
     unsynced_bytes: usize,
 }
@@ -153,15 +152,7 @@ impl Sled {
             Ok(opened) => opened.map_err(into_io)?,
             Err(panic) => return Err(io::Error::new(io::ErrorKind::InvalidData, panic_text(&*panic))),
         };
-        let mut sled = Self {
-            db,
-            log,
-            meta,
-            snapshot,
-            syncer: FileSyncer::new(dir)?,
-            series: Series::default(),
-            unsynced_bytes: 0,
-        };
+        let mut sled = Self { db, log, meta, snapshot, syncer: FileSyncer::new(dir)?, unsynced_bytes: 0 };
         sled.sync()?;
         Ok(sled)
     }
@@ -224,12 +215,8 @@ impl Disk for Sled {
     fn sync(&mut self) -> io::Result<()> {
         self.unsynced_bytes = 0;
         self.syncer.sync_names_if_changed(Instant::now())?;
-        let written = inject_io_error(self.db.flush().map_err(into_io))?;
-        self.syncer.sync_database_file()?;
-        if written > 0 {
-            self.series.flushed(&self.db);
-        }
-        Ok(())
+        inject_io_error(self.db.flush().map_err(into_io))?;
+        self.syncer.sync_database_file()
     }
 }
 

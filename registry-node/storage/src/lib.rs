@@ -24,7 +24,6 @@ mod recovery;
 mod schema;
 mod sled_log;
 mod sled_reads;
-mod sled_threads;
 mod space;
 #[cfg(test)]
 mod tests;
