@@ -29,7 +29,7 @@ use crate::{
 #[derive(Debug, Parser)]
 #[command(
     name = "cluster",
-    version = flux_runtime::VERSION,
+    version = flux_runtime::version(),
     max_term_width = 100,
     after_help = "This program also contains the other programs. Run them as the commands `registryctl`, `node`, \
                   `balancer` and `backend`.\n\nExit codes: 0 success, 1 failure (the reason is on stderr), 2 invalid arguments."

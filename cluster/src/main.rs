@@ -9,6 +9,7 @@ use cluster::internal::Program;
 mod allocator;
 
 fn main() -> ExitCode {
+    flux_runtime::set_commit(flux_commit::commit!());
     let program = Program::of_process();
     #[cfg(feature = "jemalloc")]
     if program.map_or_else(|| std::env::args_os().nth(1) == Some("node".into()), |it| it == Program::Node) {

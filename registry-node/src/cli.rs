@@ -33,7 +33,7 @@ const LIMIT_MAX: u64 = 1 << 31;
 #[derive(Debug, Clone, Parser)]
 #[command(
     name = "registry-node",
-    version = flux_runtime::VERSION,
+    version = flux_runtime::version(),
     args_conflicts_with_subcommands = true,
     mut_args = values::ignore_unset_variable,
     after_help = "Exit codes of a node: 0 clean shutdown; 2 or 64 invalid arguments; 78 operator action required, see the log; \

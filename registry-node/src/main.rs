@@ -18,5 +18,6 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 static ALLOCATOR_OPTIONS: &[u8; 48] = b"background_thread:true,max_background_threads:1\0";
 
 fn main() -> ExitCode {
+    flux_runtime::set_commit(flux_commit::commit!());
     registry_node::main(registry_node::Args::parse())
 }

@@ -248,7 +248,7 @@ async fn serve(
     Box::pin(hosts::start(&gate, &security, &tracker, &stop)).await;
     clients.finish(adapters::Context { gate, limits, metrics, settings, stop: stop.clone() });
     systemd::ready();
-    info!(node = config.id, rest = %config.rest, grpc = %config.grpc, peer = %config.peer, cluster = %consensus.cluster_id(), version = flux_runtime::VERSION, "started");
+    info!(node = config.id, rest = %config.rest, grpc = %config.grpc, peer = %config.peer, cluster = %consensus.cluster_id(), version = flux_runtime::version(), "started");
 
     tokio::select! {
         () = stop.cancelled() => {}

@@ -13,7 +13,7 @@ use crate::picker::Strategy;
 /// Sends requests to the registered instances that pass their health check. Reads config.yaml in the working directory
 /// if it exists. Flags override the file.
 #[derive(clap::Parser, Clone, Debug, Default)]
-#[command(name = "balancer", version = flux_runtime::VERSION, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
+#[command(name = "balancer", version = flux_runtime::version(), args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 pub struct Args {
     #[command(subcommand)]
     pub(super) command: Option<Command>,

@@ -283,7 +283,8 @@ fn a_socket_that_does_not_fit_is_a_configuration_error() {
 async fn logs_can_be_json_and_the_version_has_the_commit() {
     let (dir, registry) = (tempfile::tempdir().unwrap(), Registry::start().await);
     let version = command(dir.path()).arg("--version").output().unwrap().stdout;
-    assert_eq!(String::from_utf8_lossy(&version).trim(), format!("balancer {}", flux_runtime::VERSION));
+    flux_runtime::set_commit(flux_commit::commit!());
+    assert_eq!(String::from_utf8_lossy(&version).trim(), format!("balancer {}", flux_runtime::version()));
 
     // The blank key causes a warning before anything else is logged.
     let config = "logFormat: JSON\nport: 0\nhost: 127.0.0.1\nadmin: 127.0.0.1:0\nzone:\n";

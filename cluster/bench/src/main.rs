@@ -43,7 +43,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Run a benchmark on a cluster of its own.
 #[derive(Debug, Parser)]
-#[command(name = "cluster-bench", version = flux_runtime::VERSION, max_term_width = 100)]
+#[command(name = "cluster-bench", version = flux_runtime::version(), max_term_width = 100)]
 struct Cli {
     #[command(subcommand)]
     task: Task,
@@ -109,6 +109,7 @@ impl Bench {
 }
 
 fn main() -> ExitCode {
+    flux_runtime::set_commit(flux_commit::commit!());
     // Otherwise `balancer` is the benchmark, not the server.
     if is_cluster_process()
         && let Some(code) = servers::role_main()

@@ -8,6 +8,8 @@ repository=$(git -C "$(dirname "$0")" rev-parse --show-toplevel)
 commit=$(git -C "$repository" rev-parse HEAD)
 source=(--git "file://$repository" --rev "$commit")
 export CARGO_TARGET_DIR=${XDG_CACHE_HOME:-$HOME/.cache}/flux-install-target CARGO_PROFILE_DEV_DEBUG=false
+# Only a build without debug assertions records its commit.
+export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false
 unset FLUX_COMMIT
 # Cargo assumes that a git checkout never changes, so it would reuse libraries that were built from an earlier commit.
 cargo clean --quiet --workspace --manifest-path "$repository/Cargo.toml"

@@ -21,7 +21,8 @@ fn installed_program_needs_no_checkout_and_no_cargo() {
         shell.exe = shell.home.join("bin/flux-cluster");
         fs::hard_link(EXE, &shell.exe).expect("the test's directory is in the target directory");
 
-        assert_eq!(shell.ok("--version").await, format!("cluster {}\n", flux_runtime::VERSION));
+        flux_runtime::set_commit(flux_commit::commit!());
+        assert_eq!(shell.ok("--version").await, format!("cluster {}\n", flux_runtime::version()));
         let help = shell.ok("--help").await;
         assert!(help.contains("Usage: flux-cluster ") && !help.contains("cargo"), "{help}");
         let error = shell.fails("bench registry").await;

@@ -44,6 +44,7 @@ async fn tls_commands_need_no_registry_and_never_overwrite_by_accident() {
 
 #[tokio::test]
 async fn unusable_credentials_are_usage_errors_that_hide_the_token() {
+    flux_runtime::set_commit(flux_commit::commit!());
     let cases = [
         ("--token hunter2 services --token-file f", 2, "remove one"),
         ("--token= services", 2, "the token is empty"),
@@ -51,7 +52,7 @@ async fn unusable_credentials_are_usage_errors_that_hide_the_token() {
         ("--cert-file cert.pem services", 2, "give both or neither"),
         ("--ca-file /missing/ca.pem services", 2, "/missing/ca.pem"),
         ("--help", 0, "REGISTRY_TOKEN"),
-        ("--version", 0, flux_runtime::VERSION),
+        ("--version", 0, flux_runtime::version()),
     ];
     for (line, code, text) in cases {
         let mut command = registryctl(&line.split(' ').collect::<Vec<_>>());

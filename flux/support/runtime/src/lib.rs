@@ -12,6 +12,7 @@ use tracing::{error, field};
 
 pub use self::logging::{LogFormat, log_to_stderr};
 pub use self::signals::{ShutdownSignals, shutdown_signals, survive_signals};
+pub use self::version::{VERSION, set_commit, version};
 
 mod logging;
 mod printable;
@@ -20,9 +21,7 @@ mod signals;
 pub mod systemd;
 #[cfg(test)]
 mod tests;
-
-/// The version and commit, for `--version`.
-pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("FLUX_COMMIT"), ")");
+mod version;
 
 /// The stylesheet that the web pages of both servers share.
 pub const STYLESHEET: &str = include_str!("../assets/style.css");
