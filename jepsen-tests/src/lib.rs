@@ -23,6 +23,9 @@
 //!
 //! `run` passes data to `checker` through the files. See `docs/internals/testing.md` for usage.
 
+// The unit tests belong to the system tier, so the quick tier compiles nothing for them.
+#![cfg(any(not(test), feature = "system-tests"))]
+
 pub mod artifacts;
 pub mod checker;
 pub mod deploy_log;

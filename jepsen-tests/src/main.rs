@@ -1,5 +1,7 @@
 //! The `jepsen` binary: runs seeded fault tests and checks their histories. See `docs/internals/testing.md`.
 
+// The unit tests belong to the system tier, so the quick tier compiles nothing for them.
+#![cfg(any(not(test), feature = "system-tests"))]
 // A run is a single, deeply nested future.
 #![recursion_limit = "256"]
 

@@ -74,6 +74,7 @@ async fn failing_instance_is_ejected_and_its_gets_are_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn only_instance_of_a_version_is_avoided_with_a_reason_but_not_ejected() {
     let system = System::start("", 1, &[("v2", ERROR)]).await;
     eventually("the evidence would do for an ejection", async || {

@@ -91,6 +91,7 @@ fn empty_and_kubernetes_variables_are_unset() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn files_without_an_end_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     for name in ["fifo", "fifo.pem"] {
@@ -207,6 +208,7 @@ async fn expired_certificate_does_not_replace_a_valid_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn ipv4_and_ipv6_wildcards_share_a_port() {
     // The machine may have no IPv6.
     let Ok(probe) = std::net::TcpListener::bind("[::]:0") else { return };

@@ -616,6 +616,7 @@ async fn client_disconnect_cancels_only_its_own_stream() {
 
 /// The endpoint never opens its flow-control window, either before or after it starts the response.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn stream_is_reset_when_the_endpoint_does_not_read_the_request() {
     let (registry, peer) = (Registry::start().await, H2Backend::start(100).await);
     registry.register_as(
@@ -804,6 +805,7 @@ async fn instance_metadata_overrides_the_configured_protocol() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn grpc_instance_gets_grpc_health_checks() {
     let (reporter, service) = tonic_health::server::health_reporter();
     reporter.set_service_status("shop.Cart", tonic_health::ServingStatus::Serving).await;

@@ -197,6 +197,7 @@ async fn kept_alive(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn frequent_checks_share_connections_and_notice_failures() {
     let (system, backend, checked) = kept_alive(usize::MAX, "").await;
     checked.await_more_checks(14).await;

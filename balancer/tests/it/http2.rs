@@ -529,6 +529,7 @@ async fn sigterm_lets_streams_finish() {
 
 /// The response is queued in the HTTP/2 layer but not yet sent, because the client opens its window slowly.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn slowly_read_response_survives_sigterm_and_keep_alive_timeout() {
     for settings in ["drainGrace: 1m\n", "keepAliveTimeout: 200ms\n"] {
         let (_registry, _backends, lb) = system_with(1, settings).await;
@@ -662,6 +663,7 @@ pub fn frames_of(mut bytes: &[u8]) -> Vec<(u8, u32, &[u8])> {
 
 /// Other clients are served during each flood.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn flood_closes_only_its_own_connection() {
     let (_registry, backends, lb) = system(1, &[]).await;
     let (served, failed) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
@@ -726,6 +728,7 @@ async fn flood_closes_only_its_own_connection() {
 
 /// The client's window admits zero bytes or one byte of each response body.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn client_without_window_updates_times_out_and_does_not_affect_others() {
     let settings = "bodyIdleTimeout: 1s\nkeepAliveTimeout: 1s\n";
     let (_registry, backends, lb) = system_with(1, settings).await;
@@ -790,6 +793,7 @@ async fn content_length_mismatch_resets_the_stream_and_smuggles_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn incomplete_and_idle_connections_time_out() {
     // The cases: a partial preface, a preface only, an incomplete header block, and an idle connection after a request.
     let whole = [PREFACE, &SETTINGS].concat();

@@ -62,6 +62,7 @@ routes:
 
 /// If a request spends most of its total timeout in the queue, the timeout is not the endpoint's failure.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn timeout_counts_as_failure_only_if_the_endpoint_had_enough_time() {
     let settings = format!(
         "{EJECT_AT_ONCE}
@@ -104,6 +105,7 @@ routes:
 
 /// A second endpoint is available, but there is no retry once the total timeout has elapsed.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn connect_is_bounded_by_the_connect_timeout_and_the_total_timeout() {
     let registry = Registry::start().await;
     let (full, good) = (FullBacklog::start(), Backend::start("good"));

@@ -27,6 +27,7 @@ async fn start_balancer(registry: &Registry, settings: &str, ids: &[&str]) -> Ba
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn header_hash_picks_the_same_backend_on_every_balancer() {
     let settings = "strategy: consistent_hash\nhashOn: header:X-Cart\n";
     let (registry, mut backends, one) = system_with(3, settings).await;

@@ -134,6 +134,7 @@ async fn metrics_are_served_on_both_ports_and_removed_with_their_backend() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn readiness_reports_a_missing_catalog() {
     let lb = Balancer::spawn(&["--registry", "http://127.0.0.1:1"], "").await;
     let answer = client::get(lb.admin, "/readyz").await.unwrap();

@@ -11,6 +11,7 @@ use crate::balancer::eventually;
 use crate::{client, http2, scripted};
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn idle_private_connections_are_limited_and_expire() {
     const REQUESTS: usize = 12;
     for (settings, kept) in [("", 4), ("upstreamIdleTimeout: 100ms\n", 0)] {

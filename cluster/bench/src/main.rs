@@ -15,6 +15,9 @@
 //! | `external`, `net` | Start third-party programs; find ports and open connections |
 //! | `report` | Compares results with their bounds and formats them |
 
+// The unit tests belong to the system tier, so the quick tier compiles nothing for them.
+#![cfg(any(not(test), feature = "system-tests"))]
+
 mod balancer;
 mod certificates;
 mod consul;

@@ -135,6 +135,7 @@ fn oversized_and_malformed_requests_are_rejected() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn connection_without_a_complete_request_is_closed() {
     run(async {
         let Backend { process: _process, url, metrics } = Backend::start().await;

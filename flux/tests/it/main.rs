@@ -1,6 +1,11 @@
 //! Tests the SDK against a fake registry, through a proxy that can reset, black-hole or block HTTP/2 connections. The
 //! tests against real nodes are in `registry-node` and `cluster`.
 
+#![cfg_attr(
+    not(feature = "system-tests"),
+    allow(dead_code, reason = "helpers are shared with the system tests")
+)]
+
 mod cli;
 mod credentials;
 mod logs;

@@ -93,6 +93,7 @@ async fn rejection_after_an_unknown_outcome_leaves_it_unknown() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn rejected_write_had_no_effect() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;

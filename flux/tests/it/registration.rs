@@ -229,6 +229,7 @@ async fn shutdown_cancels_a_pending_status_change() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn shutdown_is_bounded_when_the_registry_is_unreachable() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;

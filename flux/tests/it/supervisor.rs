@@ -1,14 +1,20 @@
 //! `registryctl run` as a supervisor of real processes. The tests with balancers are in `cluster`.
 
+#[cfg(feature = "system-tests")]
 mod containers;
+#[cfg(feature = "system-tests")]
 mod handovers;
 mod health;
 mod output;
 mod processes;
+#[cfg(feature = "system-tests")]
 mod reloads;
+#[cfg(feature = "system-tests")]
 mod restarts;
 mod stops;
+#[cfg(feature = "system-tests")]
 mod terminal;
+#[cfg(feature = "system-tests")]
 mod variables;
 mod versions;
 

@@ -104,6 +104,7 @@ async fn idle_stream_fails_over_to_another_node() {
 
 /// Transferring a large catalog may take longer than the idle timeout.
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn slow_response_does_not_time_out() {
     let catalog = Catalog::new("c1");
     let node = Node::start(&catalog).await;

@@ -433,6 +433,7 @@ fn removed_node_id_stays_retired() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn incomplete_snapshot_is_rejected() {
     let mut catalog = Catalog::default();
     for number in 0..2_000 {

@@ -251,6 +251,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
     async fn stream_that_is_read_stays_open() {
         assert_eq!(carry(Duration::from_secs(4), 6, true).await, Some(()));
     }

@@ -181,6 +181,7 @@ async fn peer_port(cluster: &Cluster) {
 
 /// Stalled connections do not affect other clients and are closed, after 10 s if the client has sent nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn silent_connections_are_closed() {
     let cluster = Cluster::start(1, &[]).await;
     let address = cluster.nodes[0].rest.strip_prefix("http://").expect("http");

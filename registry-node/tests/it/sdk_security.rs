@@ -187,6 +187,7 @@ async fn client_certificate_and_ca_file_reload() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn background_tasks_follow_the_token_file_and_log_a_denial_once() {
     let secured = Secured::start(1).await;
     let (root, file, log) = (secured.root(), secured.path("client.token"), secured.path("client.log"));

@@ -101,6 +101,7 @@ async fn index(node: &str, name: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn server_sent_events_have_the_guarantees_of_a_watch() {
     let mut cluster = Cluster::start(3, &["--snapshot-every=20", "--log-keep=5"]).await;
     let leader = cluster.leader().await;

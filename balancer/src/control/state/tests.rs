@@ -862,6 +862,7 @@ proptest! {
     /// pool holds exactly the registered instances, no draining one gets requests, the rotation is not empty while one
     /// is usable, and the next deadline matches a full scan.
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
     fn pool_matches_registered_instances(ops in prop::collection::vec(op(), 1..120)) {
         let slow_start = Duration::from_secs(2);
         let mut state = State::new(Policy { slow_start, ..Policy::default() });

@@ -53,7 +53,18 @@ const VARIABLE_PARTS: [(&str, &str); 6] = [
 ];
 
 #[test]
-fn readme_walk_works_with_each_node_as_leader() {
+fn readme_walk_works() {
+    readme_walk("node-1");
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+fn readme_walk_works_with_the_other_nodes_as_leader() {
+    readme_walk("node-2");
+    readme_walk("node-3");
+}
+
+fn readme_walk(first_leader: &str) {
     if !is_installed("curl") {
         return;
     }
@@ -64,12 +75,11 @@ fn readme_walk_works_with_each_node_as_leader() {
     let up = up.split('#').next().unwrap_or(up);
     let steps: Vec<_> = readme.blocks("console").flat_map(Block::transcript).collect();
     assert!(steps.iter().any(|(command, _)| command == "cargo cluster kill leader"), "{steps:?}");
-    for node in ["node-1", "node-2", "node-3"] {
-        run(walk("readme", up, &steps, node));
-    }
+    run(walk("readme", up, &steps, first_leader));
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn local_cluster_walk_works() {
     let guide = Page::read("docs/guides/local-cluster.md");
     let steps: Vec<_> = guide.blocks("console").flat_map(Block::transcript).collect();

@@ -41,6 +41,7 @@ async fn assert_one_signal(arguments: String) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn server_that_keeps_its_port_open_gets_no_second_signal() {
     let commands = [
         "python3 forward.py python3 app.py 5",

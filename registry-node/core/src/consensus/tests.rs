@@ -96,6 +96,7 @@ impl StoreBuilder<Types, LogStore, StateMachine, tempfile::TempDir> for OnDisk {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn openrafts_storage_suite_passes() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
     for kind in registry_storage::StoreKind::ALL {
@@ -212,6 +213,7 @@ proptest! {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn entries_older_than_the_tail_are_read_from_disk() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {

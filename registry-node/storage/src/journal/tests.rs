@@ -72,6 +72,7 @@ proptest! {
     /// Across segments and restarts, the journal keeps all synced records. After a power failure it also keeps a prefix
     /// of the unsynced ones.
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
     fn synced_records_survive(steps in steps()) {
         let dir = tempfile::tempdir().expect("tempdir");
         let mut journal = open(dir.path());
@@ -119,6 +120,7 @@ proptest! {
 
     /// Corruption yields either a prefix of the writes or an error.
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
     fn bit_flip_yields_prefix_or_error(at in any::<prop::sample::Index>(), bit in 0u8..8) {
         let (dir, states) = long_lived();
         let mut files: Vec<PathBuf> = fs::read_dir(dir.path()).expect("readable").map(|e| e.expect("readable").path()).collect();

@@ -22,6 +22,7 @@ fn watch_request() -> Vec<u8> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn a_follower_knows_new_revoked_and_expired_tokens() {
     let mut secured = Secured::start(3, &[]).await;
     for number in 0..10 {

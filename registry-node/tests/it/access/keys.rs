@@ -190,6 +190,7 @@ async fn revocation_ends_the_sessions_and_delays_their_locks() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn leader_ends_the_sessions_of_an_expired_token() {
     let secured = Secured::start(1, &[]).await;
     let node = &secured.leader;

@@ -88,6 +88,7 @@ async fn restore_spares_a_live_store_and_fences_a_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn large_store_spaces_its_snapshots_and_survives_a_recovery() {
     let mut cluster = Cluster::start(1, &["--snapshot-every", "5"]).await;
     let node = &mut cluster.nodes[0];

@@ -90,12 +90,14 @@ async fn round_trip(dir: &Path, tables: &[(Table, usize, usize)], instances: usi
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn rows_above_4_mib_come_in_small_chunks() {
     let dir = tempfile::tempdir().expect("a directory");
     round_trip(dir.path(), &[(Table::Certificates, 250, 5 << 20)], 3).await;
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn restore_that_does_not_fit_changes_nothing() {
     let (dir, cluster) = (tempfile::tempdir().expect("a directory"), Cluster::start(1, &[]).await);
     let (node, file) = (&cluster.nodes[0].rest, &dir.path().join("backup").display().to_string());

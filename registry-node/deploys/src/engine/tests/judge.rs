@@ -41,6 +41,7 @@ fn any_share(seed: u64) -> f64 {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn equal_versions_with_steady_traffic_are_promoted() {
     let deploy = started(DeployPlan::default());
     for (load, limit) in [((50, 1), 2), ((10, 10), 22)] {
@@ -53,6 +54,7 @@ fn equal_versions_with_steady_traffic_are_promoted() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn equal_versions_of_a_quiet_site_are_promoted() {
     let deploy = started(DeployPlan::default());
     for site in QUIET_SITES {
@@ -65,6 +67,7 @@ fn equal_versions_of_a_quiet_site_are_promoted() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn a_broken_release_of_a_quiet_site_is_not_promoted() {
     let deploy = started(DeployPlan::default());
     for site in QUIET_SITES {

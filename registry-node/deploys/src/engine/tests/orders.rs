@@ -72,6 +72,7 @@ fn the_command_runs_once_and_one_host_starts_first() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn a_deploy_waits_for_a_stopped_copy_that_is_still_registered() {
     for expires in [true, false] {
         let mut world = World::new(&["a"]);
