@@ -1,5 +1,7 @@
 //! Opens the directories and backups of earlier releases, and compares a node with their recorded responses.
 
+pub mod with_keys;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -13,11 +15,12 @@ use super::wire::{Reply, call_with_headers};
 
 pub const ROOT: &str = "root-5f0c1d7e9a2b4c6d8e0f1a3b5c7d9e1f";
 
-/// Fields that describe the node or the last heartbeat.
-pub const NOT_STORED: &[&str] = &["header", "lastRenewalTimestamp"];
+/// Fields that describe the node, its history position or the last heartbeat.
+pub const NOT_STORED: &[&str] = &["header", "history", "lastRenewalTimestamp"];
 /// A restore writes each record anew.
 pub const NOT_RESTORED: &[&str] = &[
     "header",
+    "history",
     "regRev",
     "modRev",
     "changed",
@@ -77,6 +80,10 @@ impl Secured {
         self.cluster.wait_ready().await;
     }
 
+    pub async fn read(&self, path: &str) -> Value {
+        get(&format!("{}{path}", self.cluster.nodes[0].rest), ROOT).await.json()
+    }
+
     /// Asserts that the node gives the recorded responses, and accepts exactly the tokens that were not revoked.
     pub async fn assert_whole(&self, expected: &Value, ignored: &[&str]) {
         let rest = &self.cluster.nodes[0].rest;
@@ -100,8 +107,7 @@ impl Secured {
             |(key, _): &(String, Value)| !key.starts_with("invitation/") && !key.starts_with("sealed/");
         let tables = expected["tables"].as_object().expect("rows by table");
         for (table, rows) in tables.iter().filter(|(table, _)| !ignored.contains(&table.as_str())) {
-            let url = format!("{}/v1/tables/{table}/rows", self.cluster.nodes[0].rest);
-            let reply = get(&url, ROOT).await.json();
+            let reply = self.read(&format!("/v1/tables/{table}/rows")).await;
             let entry = |row: &Value| (row["key"].as_str().expect("a key").to_owned(), row["value"].clone());
             let found: Map<_, _> =
                 reply["rows"].as_array().expect(table).iter().map(entry).filter(is_lasting).collect();

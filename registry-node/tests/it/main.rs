@@ -22,6 +22,7 @@ mod pauses;
 mod registryctl_security;
 mod released;
 mod released_063d211;
+mod released_23f4072;
 mod released_2b64b1d;
 mod released_789f6c7;
 mod requests;

@@ -71,14 +71,15 @@ fn corrupt_file_fails_and_other_version_is_ignored() {
     assert_eq!(store.load().unwrap(), None);
 }
 
-/// The balancers of commits 2682011, 2b64b1d, 063d211 and 789f6c7 wrote these files, from the catalogs of those releases
-/// in `registry-node/tests/it`.
+/// The balancers of commits 2682011, 2b64b1d, 063d211, 789f6c7 and 23f4072 wrote these files, from the catalogs of those
+/// releases in `registry-node/tests/it`.
 #[test]
 fn released_files_are_read_whole() {
     assert_read_whole(include_str!("released.json"));
     assert_read_whole(include_str!("released_2b64b1d.json"));
     assert_read_whole(include_str!("released_063d211.json"));
     assert_read_whole(include_str!("released_789f6c7.json"));
+    assert_read_whole(include_str!("released_23f4072.json"));
 }
 
 fn assert_read_whole(released: &str) {
@@ -89,9 +90,19 @@ fn assert_read_whole(released: &str) {
     let lists = ["records", "internal_records"].iter().filter_map(|list| expected[list].as_array());
     let records: Vec<_> = lists.flatten().collect();
     assert_eq!((Some(loaded.revision), loaded.records.len()), (expected["revision"].as_u64(), records.len()));
-    for field in
-        ["traffic", "previous_traffic", "deploys", "pauses", "addresses", "internal", "request_limits"]
-    {
+    for field in [
+        "traffic",
+        "previous_traffic",
+        "deploys",
+        "pauses",
+        "addresses",
+        "internal",
+        "request_limits",
+        "calls",
+        "following",
+        "withheld_routes",
+        "expired",
+    ] {
         assert_eq!(serde_json::to_value(&loaded).unwrap()[field], expected[field], "{field}");
     }
     for (loaded, expected) in loaded.records.iter().zip(records) {

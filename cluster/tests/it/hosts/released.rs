@@ -1,4 +1,4 @@
-//! Hosts that the releases at commits 063d211 and 789f6c7 have set up must keep working.
+//! Hosts that the releases at commits 063d211, 789f6c7 and 23f4072 have set up must keep working.
 //!
 //! The files in `released_COMMIT/` come from that release's programs, and must never be regenerated with newer ones. Each
 //! host ran `init --root` with Pebble as its authority, `install web` at v1, a deploy of v2 and `login prod`. Pebble's
@@ -7,6 +7,10 @@
 //!
 //! The host of 789f6c7 also has Consul's port, variables, a grant and limits for `web`, and the service `cache` with
 //! `--image`. `backup-1.tar.age` is its backup. Its CA was replaced by one from `tls init` that lasts 100 years.
+//!
+//! The host of 23f4072 has all of that, and also TCP ports, a floating address and a rotated backup key. `web` was installed
+//! with `--on`, `--upload` and `--uses`. The policy `office` was added to `balancer.yaml`. The balancer's state has an expired
+//! instance, and a route with that policy, which the registry has lost in a rollback.
 
 use std::{
     fs,
@@ -22,22 +26,25 @@ use flux_tls::{
     rustls::ClientConfig,
     tokio_rustls::TlsConnector,
 };
-use serde_json::Value;
-use testkit::copy_tree;
+use serde_json::{Value, json};
+use testkit::{
+    copy_tree,
+    http::{self, Client},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
 };
 
 use super::machine::{Machine, Outcome, files, text};
-use crate::support::{TIMEOUT, eventually, run};
+use crate::support::{EXE, TIMEOUT, eventually, run};
 
 /// The address of the host, its instances and Pebble in the files.
 const ADDRESS: &str = "127.0.0.63";
 const HTTPS_PORT: u16 = 18443;
 const INSTANCE_PORT: u16 = 18000;
 
-const RELEASES: [&str; 2] = ["063d211", "789f6c7"];
+const RELEASES: [&str; 3] = ["063d211", "789f6c7", "23f4072"];
 
 fn fixture(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/it/hosts/released_{release}"))
@@ -87,6 +94,18 @@ fn replace_certificates(machine: &Machine) {
     fs::write(&renewal.identity.cert, issued.chain_pem).expect("the file is writable");
 }
 
+/// Serves as the instances of `early` and `late`.
+async fn start_instance(machine: &Machine) {
+    let listener = TcpListener::bind((machine.address, INSTANCE_PORT)).await.expect("the address is ours");
+    let instance = axum::Router::new().fallback(async |uri: hyper::Uri| format!("got {uri}"));
+    tokio::spawn(axum::serve(listener, instance).into_future());
+}
+
+fn write_script(path: &Path, commands: &str) {
+    fs::write(path, format!("#!/bin/sh\n{commands}\n")).expect("the directory is writable");
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("the file is ours");
+}
+
 /// Requests `https://NAME/api/cart`. Returns the balancer's certificate in PEM without line ends, and the response.
 async fn get(machine: &Machine, name: &str) -> anyhow::Result<(String, String)> {
     let config = ClientConfig::builder_with_provider(Arc::new(flux_tls::provider()))
@@ -114,9 +133,7 @@ fn balancer_serves_its_saved_catalog_routes_pauses_and_certificates_without_a_re
 async fn serve_without_a_registry(mut machine: Machine) {
     let saved = machine.read("var/lib/flux-balancer/certificates-first.json");
     let saved: Value = serde_json::from_str(&saved).expect("JSON");
-    let listener = TcpListener::bind((machine.address, INSTANCE_PORT)).await.expect("the address is ours");
-    let instance = axum::Router::new().fallback(async |uri: hyper::Uri| format!("got {uri}"));
-    tokio::spawn(axum::serve(listener, instance).into_future());
+    start_instance(&machine).await;
     machine.start_balancer();
     for (name, status, body) in [
         ("early.test", 200, "got /cart"),
@@ -169,84 +186,158 @@ async fn use_the_files(mut machine: Machine) {
 
 #[test]
 fn image_service_starts_a_container_of_its_image() {
-    run(async {
-        let mut machine = unpack("789f6c7", "released_image");
-        machine.start_node();
-        machine.await_voters(1).await;
-        // This engine only records its commands. The suite `containers` uses Docker.
-        let engine = machine.home.clone();
-        fs::write(engine.join("docker"), "#!/bin/sh\necho \"$@\" >>\"$HOME/docker.log\"\n")
-            .expect("writable");
-        fs::set_permissions(engine.join("docker"), fs::Permissions::from_mode(0o755))
-            .expect("the file is ours");
-        machine.start_container_service("cache", &engine);
-        let parts = ["--memory=134217728", "cache:/data", ":6379", "redis-server --appendonly yes"];
-        eventually("the engine gets the installed flags", TIMEOUT, async || {
-            let commands = machine.log("docker");
-            let has_flags = commands.lines().any(|line| parts.iter().all(|part| line.contains(part)));
-            if has_flags && commands.contains("registry.example.com/cache:v1") {
-                Ok(())
-            } else {
-                Err(format!("{commands}{}", machine.log("cache")))
-            }
-        })
-        .await;
-    });
+    for (release, flags) in [("789f6c7", &[][..]), ("23f4072", &["--memory-swap=134217728"])] {
+        run(start_the_container(unpack(release, "released_image"), flags));
+    }
+}
+
+async fn start_the_container(mut machine: Machine, flags: &[&str]) {
+    machine.start_node();
+    machine.await_voters(1).await;
+    // This engine only records its commands. The suite `containers` uses Docker.
+    let engine = machine.home.clone();
+    write_script(&engine.join("docker"), r#"echo "$@" >>"$HOME/docker.log""#);
+    machine.start_container_service("cache", &engine);
+    let parts = ["--memory=134217728", "cache:/data", ":6379", "redis-server --appendonly yes"];
+    eventually("the engine gets the installed flags", TIMEOUT, async || {
+        let commands = machine.log("docker");
+        let has_flags =
+            commands.lines().any(|line| parts.iter().chain(flags).all(|part| line.contains(part)));
+        if has_flags && commands.contains("registry.example.com/cache:v1") {
+            Ok(())
+        } else {
+            Err(format!("{commands}{}", machine.log("cache")))
+        }
+    })
+    .await;
 }
 
 #[test]
 fn backup_rebuilds_the_host_and_the_registry() {
+    let calls = [("tcp_port", json!(16432)), ("tcp_tag", json!("early"))];
+    for (release, settings) in [("789f6c7", &[][..]), ("23f4072", &calls)] {
+        run(rebuild(release, settings));
+    }
+}
+
+/// `settings` are those of the service `early` that not every release has.
+async fn rebuild(release: &str, settings: &[(&str, Value)]) {
+    let old = unpack(release, "released_backup");
+    let mut new = Machine::new(&format!("released_rebuilt_{release}"), "first");
+    let restore = async |machine: &Machine| {
+        let mut command = machine.command(&format!("init --name first --address {}", machine.address));
+        command.arg("--restore").arg(fixture(release).join("backup-1.tar.age"));
+        Outcome::of(command.arg("--backup-key").arg(old.path("etc/flux/registry/backup.key"))).await.ok()
+    };
+    let mut inspect = new.command("snapshot inspect");
+    Outcome::of(inspect.arg(fixture(release).join("backup-1.tar.age")))
+        .await
+        .fails(6, "encrypted backup of a host");
+    // With `--root`, the second call fills the registry.
+    restore(&new).await;
+    new.start_node();
+    new.await_voters(1).await;
+    let log = restore(&new).await.err;
+    assert!(log.contains("web at version v2") && log.contains("cache at version v1"), "{log}");
+
+    let original = |file: &str| {
+        let text = fs::read_to_string(fixture(release).join("root").join(file)).expect("the file exists");
+        // A restore moves only the paths of flux's own files.
+        let moved = text.replace("@ROOT@/etc/flux", &new.path("etc/flux").to_string_lossy());
+        moved.replace("@ROOT@", "/srv/a root").replace(ADDRESS, &new.address.to_string())
+    };
+    for file in [
+        "etc/flux/ca.pem",
+        "etc/flux/backup.pub",
+        "etc/flux/registry/ca-key.pem",
+        "etc/flux/balancer/seal.key",
+        "etc/flux/services/web.env",
+        "etc/flux/services/cache.env",
+        "etc/flux/variables/web.env",
+        "etc/flux/variables/cache.env",
+        "etc/systemd/system/flux-run@web.service.d/10-memory.conf",
+        "etc/systemd/system/flux-run@web.service.d/10-sandbox.conf",
+        "etc/systemd/system/flux-run@cache.service.d/10-image.conf",
+    ] {
+        assert_eq!(new.read(file), original(file), "{file}");
+    }
+    assert!(new.read("etc/flux/registry-node.yaml").contains(&format!("consul: {}:8500", new.address)));
+    Outcome::of(&mut new.server("balancer", "check")).await.ok();
+
+    for name in ["early", "late"] {
+        assert_eq!(new.ctl(&format!("kv get {name}/colour")).await.ok().out, "blue");
+        assert_eq!(new.json(&format!("service get {name}")).await["max_requests"], 7);
+        assert!(new.ctl(&format!("routes {name}")).await.ok().out.contains(&format!("{name}.test/api")));
+        assert!(new.ctl("certs").await.ok().out.contains(&format!("{name}.test")));
+    }
+    let early = new.json("service get early").await;
+    assert!(settings.iter().all(|(name, value)| early[name] == *value), "{early}");
+    let tokens = new.json("token list").await.to_string();
+    assert!(tokens.contains("kv-write:late/") && tokens.contains("read:early"), "{tokens}");
+}
+
+#[test]
+fn balancer_keeps_its_tcp_ports_and_the_policy_that_a_rollback_has_removed() {
     run(async {
-        let old = unpack("789f6c7", "released_backup");
-        let mut new = Machine::new("released_rebuilt", "first");
-        let restore = async |machine: &Machine| {
-            let mut command = machine.command(&format!("init --name first --address {}", machine.address));
-            command.arg("--restore").arg(fixture("789f6c7").join("backup-1.tar.age"));
-            Outcome::of(command.arg("--backup-key").arg(old.path("etc/flux/registry/backup.key"))).await.ok()
-        };
-        let mut inspect = new.command("snapshot inspect");
-        Outcome::of(inspect.arg(fixture("789f6c7").join("backup-1.tar.age")))
-            .await
-            .fails(6, "encrypted backup of a host");
-        // With `--root`, the second call fills the registry.
-        restore(&new).await;
-        new.start_node();
-        new.await_voters(1).await;
-        let log = restore(&new).await.err;
-        assert!(log.contains("web at version v2") && log.contains("cache at version v1"), "{log}");
+        let mut machine = unpack("23f4072", "released_rollback");
+        start_instance(&machine).await;
+        machine.start_balancer();
+        let url = format!("http://{}:16432/cart", machine.address);
+        eventually("the TCP port of early forwards", TIMEOUT, async || {
+            let reply = Client::new(false).try_send(http::request("GET", &url, &[], ""), TIMEOUT).await;
+            reply.is_ok_and(|reply| reply.text() == "got /cart")
+        })
+        .await;
 
-        let original = |file: &str| {
-            let text =
-                fs::read_to_string(fixture("789f6c7").join("root").join(file)).expect("the file exists");
-            // A restore moves only the paths of flux's own files.
-            let moved = text.replace("@ROOT@/etc/flux", &new.path("etc/flux").to_string_lossy());
-            moved.replace("@ROOT@", "/srv/a root").replace(ADDRESS, &new.address.to_string())
-        };
-        for file in [
-            "etc/flux/ca.pem",
-            "etc/flux/registry/ca-key.pem",
-            "etc/flux/balancer/seal.key",
-            "etc/flux/services/web.env",
-            "etc/flux/services/cache.env",
-            "etc/flux/variables/web.env",
-            "etc/flux/variables/cache.env",
-            "etc/systemd/system/flux-run@web.service.d/10-memory.conf",
-            "etc/systemd/system/flux-run@web.service.d/10-sandbox.conf",
-            "etc/systemd/system/flux-run@cache.service.d/10-image.conf",
-        ] {
-            assert_eq!(new.read(file), original(file), "{file}");
-        }
-        assert!(new.read("etc/flux/registry-node.yaml").contains(&format!("consul: {}:8500", new.address)));
-        Outcome::of(&mut new.server("balancer", "check")).await.ok();
+        machine.start_node();
+        machine.await_voters(1).await;
+        machine.ctl("service set kept --route kept.test/new").await.ok();
+        eventually("the balancer has read the registry's routes", TIMEOUT, async || {
+            machine.read("var/lib/flux-balancer/routes-first.json").contains("/new")
+        })
+        .await;
+        let (_, response) = get(&machine, "guarded.test").await.expect("the balancer responds");
+        assert!(response.starts_with("HTTP/1.1 403"), "{response}");
+    });
+}
 
-        for name in ["early", "late"] {
-            assert_eq!(new.ctl(&format!("kv get {name}/colour")).await.ok().out, "blue");
-            assert_eq!(new.json(&format!("service get {name}")).await["max_requests"], 7);
-            assert!(new.ctl(&format!("routes {name}")).await.ok().out.contains(&format!("{name}.test/api")));
-            assert!(new.ctl("certs").await.ok().out.contains(&format!("{name}.test")));
-        }
-        let tokens = new.json("token list").await.to_string();
-        assert!(tokens.contains("kv-write:late/") && tokens.contains("read:early"), "{tokens}");
+#[test]
+fn commands_read_the_drains_the_floating_address_and_the_records_of_remote_commands() {
+    run(async {
+        let mut machine = unpack("23f4072", "released_commands");
+        machine.start_node();
+        machine.await_voters(1).await;
+        let hosts = machine.ctl("hosts").await.ok().out;
+        assert_eq!(hosts.lines().filter(|line| line.contains("drained")).count(), 2, "{hosts}");
+
+        fs::remove_file(machine.path("etc/flux/float/takeover")).expect("the file exists");
+        machine.ctl("hosts refresh").await.ok();
+        let script = machine.read("etc/flux/float/takeover");
+        assert!(script.contains("192.0.2.1") && script.contains("echo taken"), "{script}");
+
+        // The context's token may not restart the service, but the warning precedes that refusal.
+        let warns = async || {
+            Outcome::of(&mut machine.user_command("restart web")).await.err.contains("web.env has changed")
+        };
+        assert!(!warns().await);
+        fs::write(machine.path("web.env"), "GREETING=hello\n").expect("the file is writable");
+        assert!(warns().await);
+
+        // A host that could not read its record of uploads would say that `--upload` did not create the directory.
+        let ssh = format!(
+            "[ \"$1\" != -G ] || exit 0\nwhile [ \"$1\" != -- ]; do shift; done\nshift 3\n\
+             exec '{EXE}' registryctl --root '{}' \"$@\"",
+            machine.root.display()
+        );
+        write_script(&machine.home.join("ssh"), &ssh);
+        // The registry's record of the host still has the original address.
+        let record = machine.read("etc/flux/host.json").replace(&machine.address.to_string(), ADDRESS);
+        fs::write(machine.path("etc/flux/host.json"), record).expect("the file is writable");
+        let mut deploy = machine.user_command("deploy web v1 --upload");
+        deploy.arg(machine.path("srv/web/v2"));
+        deploy.arg("--token-file").arg(machine.path("etc/flux/registry/root.token"));
+        deploy.env("PATH", format!("{}:/usr/bin:/bin", machine.home.display()));
+        Outcome::of(&mut deploy).await.fails(6, "has other files, and may be in use");
     });
 }
 
