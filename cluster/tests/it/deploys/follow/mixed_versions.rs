@@ -132,6 +132,16 @@ fn from_063d211_old_balancer_holds_requests_for_a_deploy_and_old_nodes_refuse_it
 #[test]
 #[ignore = "needs the build of an earlier release"]
 fn from_789f6c7_deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
+    deploys_keys_and_locks_work_at_each_step_of_an_upgrade();
+}
+
+#[test]
+#[ignore = "needs the build of an earlier release"]
+fn from_23f4072_deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
+    deploys_keys_and_locks_work_at_each_step_of_an_upgrade();
+}
+
+fn deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
     with_cluster(Options { exe: Some(released()), ..steady(full_size("mixed_keys")) }, async |cluster| {
         let mut site = Site::start_mixed(cluster).await;
         let lock = site.registry.lock("leader").ttl(Duration::from_mins(5));
@@ -183,6 +193,16 @@ fn from_789f6c7_deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
 #[test]
 #[ignore = "needs the build of an earlier release"]
 fn from_789f6c7_restart_that_an_old_leader_began_ends_after_the_upgrade() {
+    restart_that_an_old_leader_began_ends_after_the_upgrade();
+}
+
+#[test]
+#[ignore = "needs the build of an earlier release"]
+fn from_23f4072_restart_that_an_old_leader_began_ends_after_the_upgrade() {
+    restart_that_an_old_leader_began_ends_after_the_upgrade();
+}
+
+fn restart_that_an_old_leader_began_ends_after_the_upgrade() {
     with_cluster(Options { exe: Some(released()), ..one_node("mixed_restart") }, async |cluster| {
         let mut site = Site::start(cluster, 1, "--version slow1").await;
         site.exe = released();
