@@ -1,5 +1,10 @@
 //! Tests of the binary: checking recorded histories, and short runs against real processes.
 
+#![cfg_attr(
+    not(feature = "system-tests"),
+    allow(dead_code, reason = "helpers are shared with the system tests")
+)]
+
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -10,8 +15,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
+#[cfg(feature = "system-tests")]
 mod network;
+#[cfg(feature = "system-tests")]
 mod power;
+#[cfg(feature = "system-tests")]
 mod runs;
 
 const HEADER: &str = r#"{"format":"flux-history/1","seed":1,"nodes":["node-1"],"git":"unknown","argv":[],"start":"2026-11-22T10:00:00Z"}"#;

@@ -79,7 +79,6 @@ fn readme_walk(first_leader: &str) {
 }
 
 #[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 fn local_cluster_walk_works() {
     let guide = Page::read("docs/guides/local-cluster.md");
     let steps: Vec<_> = guide.blocks("console").flat_map(Block::transcript).collect();
