@@ -12,7 +12,7 @@ use serde_json::json;
 pub(crate) use self::members::refresh;
 use self::store::{Store, name, no_context};
 use self::target::context_in_use;
-pub(crate) use self::target::{Choice, Place, Target};
+pub(crate) use self::target::{Choice, Target};
 use crate::install::{fetch_ca, parse_hash};
 use crate::output::{line, table};
 use crate::{CliError, Session, client};

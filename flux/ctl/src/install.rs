@@ -145,6 +145,11 @@ pub(crate) enum HostsCommand {
 }
 
 impl Command {
+    /// Returns whether the command handles cancellation itself.
+    pub(crate) fn handles_stop(&self) -> bool {
+        matches!(self, Command::Exec(_) | Command::Install(_) | Command::OverSsh(_) | Command::Upgrade(_))
+    }
+
     /// Returns whether the command acts as this host, whatever the flags, the variables and the context say.
     pub(crate) fn uses_own_credentials(&self) -> bool {
         !matches!(
@@ -171,7 +176,15 @@ pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
     of_host.chain(Box::pin(service::findings::examine(layout)).await).collect()
 }
 
-pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
+/// Parses the words that follow `registryctl`, for `over-ssh`. Returns `None` for a command that is not a [`Command`].
+pub(crate) type Parser = fn(&[String]) -> Result<Option<Command>, clap::Error>;
+
+/// Runs `command`.
+pub(crate) async fn run(
+    session: &mut Session<'_>,
+    command: &Command,
+    parser: Parser,
+) -> Result<(), CliError> {
     let layout = &Layout::new(session.root)?;
     match command {
         Command::Init(flags) => Box::pin(init::run(session, layout, flags)).await,
@@ -190,7 +203,7 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         Command::Hosts { command: Some(HostsCommand::Float(flags)) } => {
             Box::pin(float::run(session, layout, flags)).await
         }
-        Command::OverSsh(flags) => Box::pin(over_ssh::run(session, layout, flags)).await,
+        Command::OverSsh(flags) => Box::pin(over_ssh::run(session, layout, flags, parser)).await,
         Command::Hosts { command: Some(HostsCommand::Remove(flags)) } => {
             Box::pin(remove::run(session, flags)).await
         }

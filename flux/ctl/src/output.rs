@@ -8,8 +8,8 @@ use std::time::SystemTime;
 
 use crate::console::{printable, printable_json};
 use flux_client::{
-    Answer, AuditedHistory, Change, Error, Event, EventKind, Instance, Member, NodeStatus, ServiceSummary,
-    Update,
+    Answer, AuditedHistory, BarrierReport, Change, Error, Event, EventKind, Instance, Member, NodeStatus,
+    ServiceSummary, Update,
 };
 use proto::backup::Summary;
 use proto::metadata::READ_ONLY;
@@ -449,4 +449,23 @@ pub(crate) fn aligned(row: &[String], widths: &[usize]) -> String {
         write!(out, "{cell:<width$}  ").expect("writing to a String cannot fail");
     }
     format!("{}\n", out.trim_end())
+}
+
+/// The number of balancers or routes that a cell of a table names.
+const NAMED_MAX: usize = 5;
+
+/// Joins the first few names, and counts the others.
+pub(crate) fn some_of<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> String {
+    let more = names.len().saturating_sub(NAMED_MAX);
+    let named = names.take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
+    if more == 0 { named } else { format!("{named} and {more} more") }
+}
+
+/// Returns a warning for each condition that weakens a barrier's result.
+pub(crate) fn caveats(report: &BarrierReport) -> impl Iterator<Item = String> {
+    let lost = report
+        .lost
+        .iter()
+        .map(|lost| format!("warning: did not wait for {lost}, which may still send requests"));
+    report.warnings.iter().map(|warning| format!("warning: {warning}")).chain(lost)
 }

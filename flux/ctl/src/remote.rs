@@ -11,10 +11,10 @@
 
 pub(crate) mod archive;
 pub(crate) mod command_line;
-pub(crate) mod originals;
+mod originals;
 pub(crate) mod protocol;
 mod ssh;
-pub(crate) mod upload;
+mod upload;
 
 use std::path::PathBuf;
 
@@ -26,6 +26,7 @@ use serde_json::{Value, json};
 
 use self::protocol::{Inspection, Request, Sent, VARIABLES_SOURCE};
 use self::ssh::Scope;
+use crate::commands::Command;
 use crate::console::printable;
 use crate::dotenv::{self, Variable};
 use crate::host_list::{self, has_role};
@@ -210,4 +211,24 @@ fn name_progress(session: &Session<'_>, hosts: &[wire::Host], position: usize) {
             session.log(&format!("the command {what} on {names}"));
         }
     }
+}
+
+/// Sends the release of `deploy --upload`, or warns before `restart` of edited variables that the hosts lack.
+pub(crate) async fn prepare(session: &Session<'_>, command: &Command) -> Result<(), CliError> {
+    // Invalid flags must fail the command before anything is sent or printed.
+    match command {
+        Command::Deploy(what) => {
+            what.options()?;
+            if let Some(directory) = &what.upload {
+                Box::pin(upload::for_deploy(session, &what.service, &what.version, directory, &what.on))
+                    .await?;
+            }
+        }
+        Command::Restart(what) => {
+            what.options()?;
+            Box::pin(originals::warn_of_edits(session, &what.service)).await;
+        }
+        _ => {}
+    }
+    Ok(())
 }

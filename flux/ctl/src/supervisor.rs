@@ -58,8 +58,10 @@ mod variables;
 mod work;
 
 use std::convert::Infallible;
+use std::ffi::OsString;
 use std::rc::Rc;
 
+use clap::{Args, FromArgMatches, Subcommand};
 use flux_runtime::systemd;
 use futures_util::future::OptionFuture;
 use nix::sys::signal::Signal;
@@ -73,25 +75,58 @@ pub(crate) use self::control::{ask_for_handover, ignore_lost_balancers};
 pub(crate) use self::exec::exec;
 use self::family::Family;
 pub(crate) use self::family::take_over_process;
-pub(crate) use self::flags::{HELP, Run};
+use self::flags::HELP;
+pub(crate) use self::flags::Run;
 pub(crate) use self::handover::{Refusal as HandoverRefusal, check as check_handover};
 pub(crate) use self::host_address::{
     ADDRESS_VARIABLE, Named, host_name, is_own, is_private, local_host, missing, named,
 };
 use self::inheritance::{Inheritance, Process};
-pub(crate) use self::lock::{LOCK_HELP, Lock, lock};
+use self::lock::{LOCK_HELP, Lock, lock};
 use self::readiness::Readiness;
 pub(crate) use self::readiness::UnitStatus;
-pub(crate) use self::reload::{Reload, reload};
+use self::reload::{Reload, reload};
 use self::signals::Signals;
 pub(crate) use self::variables::Variables;
 use crate::commands::routes::add_missing;
+use crate::global_flags::GlobalFlags;
 use crate::{CliError, Session};
 
 /// How many requests for a replacement may wait for the one in progress.
 const RELOADS_QUEUED_MAX: usize = 8;
 
-pub(crate) async fn run(session: &Session<'_>, flags: &Run) -> Result<(), CliError> {
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Run a program as an instance, and start, replace and stop it without dropping a request.
+    #[command(after_help = HELP)]
+    Run(Box<Run>),
+    /// Replace the program of one `registryctl run` on this host, and wait for the result. Exits with 1 if it fails.
+    Reload(Reload),
+    /// Run a command while holding a lock, so that it runs on one host at a time.
+    #[command(after_help = LOCK_HELP)]
+    Lock(Lock),
+}
+
+/// Parses the arguments that follow `registryctl run`. Global flags among them are checked, and then ignored.
+pub(crate) fn parse_run(arguments: &[OsString]) -> Result<Run, clap::Error> {
+    let program = Command::augment_subcommands(GlobalFlags::augment_args(clap::Command::new("registryctl")));
+    let line = ["registryctl", "run"].map(OsString::from).into_iter().chain(arguments.iter().cloned());
+    match Command::from_arg_matches(&program.try_get_matches_from(line)?)? {
+        Command::Run(flags) => Ok(*flags),
+        _ => unreachable!("the command is run"),
+    }
+}
+
+/// Runs `command`. `run` and `lock` handle cancellation themselves, so the caller must poll them to their end.
+pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
+    match command {
+        Command::Run(flags) => Box::pin(run_program(session, flags)).await,
+        Command::Reload(what) => reload(session, what).await,
+        Command::Lock(flags) => Box::pin(lock(session, flags)).await,
+    }
+}
+
+async fn run_program(session: &Session<'_>, flags: &Run) -> Result<(), CliError> {
     flags.check()?;
     warn_about_flags(session, flags);
     flags.instance.warn_about_spaces(session);

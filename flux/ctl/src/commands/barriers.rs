@@ -8,6 +8,7 @@ use flux_records::LostBalancers;
 use serde_json::json;
 
 use crate::commands::write::{self, Target};
+pub(crate) use crate::output::caveats;
 use crate::values::duration;
 use crate::{CliError, Session, output};
 
@@ -143,13 +144,4 @@ pub(crate) fn require_confirmed(
     };
     let what = format!("{failure} after {}: {report}", humantime::format_duration(deadline));
     Err(CliError::TimedOut { what, hint: hint.to_owned() })
-}
-
-/// Returns a warning for each condition that weakens a barrier's result.
-pub(crate) fn caveats(report: &BarrierReport) -> impl Iterator<Item = String> {
-    let lost = report
-        .lost
-        .iter()
-        .map(|lost| format!("warning: did not wait for {lost}, which may still send requests"));
-    report.warnings.iter().map(|warning| format!("warning: {warning}")).chain(lost)
 }

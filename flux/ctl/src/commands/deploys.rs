@@ -7,8 +7,7 @@ mod tests;
 mod text;
 
 use flux_client::{
-    Answer, Code, Deploy, DeployChange, DeployOptions, DeployOutcome, DeployPhase, Error, ServiceDeploys,
-    Status,
+    Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ServiceDeploys, Status,
 };
 use serde_json::json;
 
@@ -18,7 +17,6 @@ pub(crate) use self::flags::{
 use crate::commands::balancers::outwait_silence;
 use crate::console::printable;
 use crate::output::{line, table};
-use crate::remote::{originals, upload};
 use crate::{CliError, Session};
 
 /// The exit codes of a deploy that was rolled back, and of one that waits for a promotion.
@@ -28,9 +26,6 @@ const AWAITS_PROMOTION: u8 = 8;
 pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(), CliError> {
     let Start { service, version, replace, .. } = what;
     let options = what.options()?;
-    if let Some(directory) = &what.upload {
-        Box::pin(upload::for_deploy(session, service, version, directory, &what.on)).await?;
-    }
     if replace.queue {
         announce_queue(session, service).await;
     }
@@ -74,9 +69,8 @@ async fn warn_if_unknown(session: &Session<'_>, service: &str) {
 }
 
 pub(crate) async fn restart(session: &mut Session<'_>, what: &Restart) -> Result<(), CliError> {
-    let Restart { service, hold, replace } = what;
-    let options = hold.iter().copied().fold(replace.options()?, DeployOptions::hold);
-    Box::pin(originals::warn_of_edits(session, service)).await;
+    let Restart { service, replace, .. } = what;
+    let options = what.options()?;
     if replace.queue {
         announce_queue(session, service).await;
     }

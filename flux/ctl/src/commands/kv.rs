@@ -10,10 +10,10 @@ mod write;
 
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
-use flux_client::{Code, Error};
 
 pub(crate) use self::locks::held_by_token;
 use crate::instance_flags::Reason;
+pub(crate) use crate::keys::{failed, warn_of_slash};
 use crate::{CliError, Session};
 
 pub(crate) const HELP: &str = "Examples:
@@ -75,29 +75,6 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         Command::Locks { prefix } => locks::list(session, prefix.as_deref().unwrap_or_default()).await,
         Command::EndWait { key } => locks::end_wait(session, key.as_deref()).await,
         Command::EndSession { id, reason } => locks::end_session(session, id, &reason.why).await,
-    }
-}
-
-/// Converts the error of a call for keys or locks. The default hints of these codes are about instances.
-pub(crate) fn failed(what: impl Into<String>, error: Error) -> CliError {
-    let what = what.into();
-    match error.code() {
-        // A full store is no conflict: a script that sees exit code 6 would retry, or skip its job.
-        Code::Precondition => CliError::Other(format!("{what}: {error}")),
-        Code::Compacted => CliError::TimedOut {
-            what: format!("{what}: {error}"),
-            hint: "the keys change faster than they can be read; retry, or give a longer prefix".to_owned(),
-        },
-        _ => CliError::call(what, error),
-    }
-}
-
-/// Warns about a key or a prefix that starts with a slash.
-pub(crate) fn warn_of_slash(session: &Session<'_>, key: &str) {
-    if let Some(rest) = key.strip_prefix('/') {
-        session.log(&format!(
-            "warning: {key:?} does not match {rest:?}; most of Consul's clients drop a leading slash"
-        ));
     }
 }
 

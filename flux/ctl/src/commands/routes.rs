@@ -14,11 +14,9 @@ use serde_json::{Value, json};
 pub(crate) use self::add::{add_missing, add_on_reload, addresses};
 pub(crate) use self::change::ChangeFlags;
 pub(crate) use self::flags::{RouteFlags, is_host_taken};
+pub(crate) use crate::output::some_of;
 use crate::output::{line, table};
 use crate::{CliError, Session};
-
-/// The number of balancers or routes that a cell of a table names.
-const NAMED_MAX: usize = 5;
 
 #[derive(Debug, Args)]
 pub(crate) struct List {
@@ -68,13 +66,6 @@ pub(crate) fn to_json(routes: &[RouteInfo]) -> Value {
         value
     };
     routes.iter().map(convert).collect()
-}
-
-/// Joins the first few names, and counts the others.
-pub(crate) fn some_of<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> String {
-    let more = names.len().saturating_sub(NAMED_MAX);
-    let named = names.take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
-    if more == 0 { named } else { format!("{named} and {more} more") }
 }
 
 /// Describes a route's states, such as `served at lb-1, lb-2; failed at lb-3: REASON`.

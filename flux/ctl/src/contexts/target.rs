@@ -5,28 +5,16 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
 use flux_client::internal::{self, Sources};
 
 use super::store::{Store, name};
 use crate::CliError;
 use crate::credential_flags::{CredentialFlags, IDENTITY_VARIABLES, have_same_ca};
+use crate::global_flags::{CONTEXT, Place};
 use crate::install::Layout;
 
 const ENDPOINTS: &str = "REGISTRY_ENDPOINTS";
-const CONTEXT: &str = "REGISTRY_CONTEXT";
 const CA_FILE: &str = "REGISTRY_CA_FILE";
-
-/// The global flags that choose stored settings.
-#[derive(Debug, Args)]
-pub(crate) struct Place {
-    /// Use this context, which `registryctl login` has stored [default: the current one].
-    #[arg(long, global = true, env = CONTEXT, help_heading = crate::help::GLOBAL_FLAGS, value_name = "NAME")]
-    context: Option<String>,
-    /// Read and write the host's files below this directory instead of /. Nothing is started or stopped there.
-    #[arg(long, global = true, help_heading = crate::help::GLOBAL_FLAGS, value_name = "DIR")]
-    pub(crate) root: Option<PathBuf>,
-}
 
 /// A cluster's endpoints, and the credentials for it.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use super::layout::Layout;
 use super::record::Record;
 use super::releases::Releases;
 use super::service::{self, install::Install};
-use super::{Command, HostsCommand};
+use super::{Command, HostsCommand, Parser};
 use crate::output::Output;
 use crate::remote::archive;
 use crate::remote::protocol::{LINE_BYTES_MAX, Place, REPLY_PREFIX, Request, Sent};
@@ -24,7 +24,12 @@ pub(crate) struct OverSsh {
     uploads_only: bool,
 }
 
-pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &OverSsh) -> Result<(), CliError> {
+pub(super) async fn run(
+    session: &mut Session<'_>,
+    layout: &Layout,
+    flags: &OverSsh,
+    parser: Parser,
+) -> Result<(), CliError> {
     if layout.is_system && !geteuid().is_root() {
         let mut sudo = std::process::Command::new("sudo");
         sudo.args(["-n", "/usr/bin/registryctl", "over-ssh"])
@@ -42,7 +47,8 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Over
             Request::Store { place, version, archive }
                 if !flags.uploads_only || matches!(place, Place::Service(_)) =>
             {
-                let upload = Box::pin(releases(layout, &place)?.begin(session, &version, &archive)).await?;
+                let upload =
+                    Box::pin(releases(layout, &place, parser)?.begin(session, &version, &archive)).await?;
                 reply(session, &upload.is_some())?;
                 if let Some(upload) = upload {
                     let directory = Box::pin(upload.finish(session, io::stdin())).await?;
@@ -54,18 +60,19 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Over
             }
             Request::Inspect { words } => {
                 let inspection =
-                    Box::pin(service::install::inspect(session, layout, &*parse_install(&words)?)).await?;
+                    Box::pin(service::install::inspect(session, layout, &*parse_install(&words, parser)?))
+                        .await?;
                 reply(session, &inspection)?;
             }
             Request::Fetch { place, version } => {
-                let directory = releases(layout, &place)?.directory(&version)?;
+                let directory = releases(layout, &place, parser)?.directory(&version)?;
                 let failed = |error| CliError::Other(format!("cannot send {}: {error}", directory.display()));
                 let mut packed = archive::pack(&directory, &[]).map_err(failed)?;
                 reply(session, &packed.archive)?;
                 io::copy(&mut packed.file, session.out).and_then(|_| session.out.flush()).map_err(failed)?;
             }
             Request::Run { words, is_json, sent } => {
-                let output = Box::pin(run_command(session, &words, is_json, sent)).await?;
+                let output = Box::pin(run_command(session, &words, is_json, sent, parser)).await?;
                 return reply(session, &output);
             }
             Request::Store { .. } => unreachable!("the arms above cover it"),
@@ -108,10 +115,10 @@ fn greet(record: &Record, name: &str, address: &str) -> Result<(), CliError> {
     })
 }
 
-fn releases<'a>(layout: &'a Layout, place: &Place) -> Result<Releases<'a>, CliError> {
+fn releases<'a>(layout: &'a Layout, place: &Place, parser: Parser) -> Result<Releases<'a>, CliError> {
     let found = match place {
         Place::Service(name) => Releases::of_service(layout, name)?,
-        Place::Install(words) => parse_install(words)?.releases(layout),
+        Place::Install(words) => parse_install(words, parser)?.releases(layout),
     };
     found.ok_or_else(|| CliError::Refused {
         what: "the service has no directory with `{version}`, in which a release could go".to_owned(),
@@ -119,13 +126,12 @@ fn releases<'a>(layout: &'a Layout, place: &Place) -> Result<Releases<'a>, CliEr
     })
 }
 
-fn parse(words: &[String]) -> Result<Command, CliError> {
+fn parse(words: &[String], parser: Parser) -> Result<Command, CliError> {
     let usage = |what: String| CliError::Usage { what, hint: String::new() };
-    let args = crate::parse(["registryctl"].into_iter().chain(words.iter().map(String::as_str)));
     let first_line =
         |error: clap::Error| error.to_string().split("\n\n").next().unwrap_or_default().replace('\n', " ");
-    match args.map_err(|error| usage(first_line(error)))?.command {
-        crate::Command::Host(
+    match parser(words).map_err(|error| usage(first_line(error)))? {
+        Some(
             command @ (Command::Install(_)
             | Command::Uninstall(_)
             | Command::Upgrade(_)
@@ -135,8 +141,8 @@ fn parse(words: &[String]) -> Result<Command, CliError> {
     }
 }
 
-fn parse_install(words: &[String]) -> Result<Box<Install>, CliError> {
-    match parse(words)? {
+fn parse_install(words: &[String], parser: Parser) -> Result<Box<Install>, CliError> {
+    match parse(words, parser)? {
         Command::Install(install) => Ok(install),
         _ => Err(CliError::Usage {
             what: "only install and deploy take --upload".to_owned(),
@@ -151,8 +157,9 @@ async fn run_command(
     words: &[String],
     json: bool,
     sent: Sent,
+    parser: Parser,
 ) -> Result<String, CliError> {
-    let mut command = parse(words)?;
+    let mut command = parse(words, parser)?;
     if let Command::Install(install) = &mut command {
         install.sent = Some(sent);
     }
@@ -174,7 +181,7 @@ async fn run_command(
         timeout: session.timeout,
         slow_timeout: session.slow_timeout,
     };
-    Box::pin(super::run(&mut inner, &command)).await?;
+    Box::pin(super::run(&mut inner, &command, parser)).await?;
     drop(inner);
     Ok(String::from_utf8_lossy(&out).into_owned())
 }

@@ -44,7 +44,15 @@ pub(crate) struct Afar {
     _words: Vec<String>,
 }
 
-pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
+/// Parses the words that follow `registryctl`, for `over-ssh`. Returns `None` for a command that is not a [`Command`].
+pub(crate) type Parser = fn(&[String]) -> Result<Option<Command>, clap::Error>;
+
+/// Runs `command`.
+pub(crate) async fn run(
+    session: &mut Session<'_>,
+    command: &Command,
+    _parser: Parser,
+) -> Result<(), CliError> {
     match command {
         Command::Hosts { command: None } => hosts::run(session, None).await,
         Command::Hosts { command: Some(HostsCommand::InRegistry(command)) } => {

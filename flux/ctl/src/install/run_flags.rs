@@ -1,6 +1,7 @@
 //! The command line of `install`, which is that of `run`. It is kept as words, so that every flag of `run` reaches the unit.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -8,7 +9,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 use super::unit_syntax::words;
 use crate::CliError;
-use crate::supervisor::Run;
+use crate::supervisor::{Run, parse_run};
 
 /// The flags that name a path. The unit has another working directory.
 const PATHS: [&str; 3] = ["directory", "state-dir", "version-file"];
@@ -205,10 +206,10 @@ pub(super) fn of_unit(service: &str, variables: &BTreeMap<String, String>) -> Re
 }
 
 fn parse(service: &str, options: &[String], command: &[String], hint: &str) -> Result<Run, CliError> {
-    let start = ["registryctl", "run", service].map(str::to_owned);
-    match crate::parse([&start[..], options, &["--".to_owned()], command].concat()).map(|args| args.command) {
-        Ok(crate::Command::Run(run)) => Ok(*run),
-        Ok(_) => unreachable!("the command is run"),
+    let arguments = [&[service.to_owned()], options, &["--".to_owned()], command].concat();
+    let arguments: Vec<OsString> = arguments.into_iter().map(OsString::from).collect();
+    match parse_run(&arguments) {
+        Ok(run) => Ok(run),
         Err(error) => {
             let text = error.to_string();
             let first: Vec<_> = text.split("\n\n").next().unwrap_or_default().split_whitespace().collect();

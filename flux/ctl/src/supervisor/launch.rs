@@ -16,8 +16,8 @@ use nix::unistd::Pid;
 use super::address::{self, Claim};
 use super::flags::{Port, Run};
 use super::processes::Process;
-use super::{health, host_address, inheritance};
-use crate::{CliError, Command, Session, parse};
+use super::{health, host_address, inheritance, parse_run};
+use crate::{CliError, Session};
 
 pub(super) type Environment = BTreeMap<String, String>;
 
@@ -245,10 +245,8 @@ impl Launch {
 
 /// Parses what follows `registryctl run`.
 pub(super) fn parse_flags(arguments: &[OsString]) -> Result<Run, CliError> {
-    let line = ["registryctl", "run"].map(OsString::from).into_iter().chain(arguments.iter().cloned());
-    match parse(line).map(|args| args.command) {
-        Ok(Command::Run(flags)) => Ok(*flags),
-        Ok(_) => unreachable!("the command is run"),
+    match parse_run(arguments) {
+        Ok(flags) => Ok(flags),
         Err(error) => {
             let text = error.to_string();
             let words: Vec<_> = text.split("\n\n").next().unwrap_or_default().split_whitespace().collect();

@@ -37,10 +37,10 @@ The command exits with 0 once the rollback is complete, and with 7 if the earlie
 pub(crate) struct Start {
     /// Service name.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
-    pub(super) service: String,
+    pub(crate) service: String,
     /// The new version: letters, digits, dots, hyphens and underscores.
     #[arg(id = "new_version", value_name = "VERSION", value_parser = version)]
-    pub(super) version: String,
+    pub(crate) version: String,
     /// The percentage of requests that the new version gets at each step. The numbers must increase, and 100 is added
     /// if it is missing.
     #[arg(long, value_name = "PERCENTAGES", default_value = "10,50,100", value_parser = steps)]
@@ -75,10 +75,10 @@ pub(crate) struct Start {
     stop_first: bool,
     /// First send this directory through `ssh` to the service's hosts, as the release's files.
     #[arg(long, value_name = "DIR")]
-    pub(super) upload: Option<std::path::PathBuf>,
+    pub(crate) upload: Option<std::path::PathBuf>,
     /// Upload only to these hosts, for example while another is down.
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', requires = "upload")]
-    pub(super) on: Vec<String>,
+    pub(crate) on: Vec<String>,
     #[command(flatten)]
     pub(super) replace: Replace,
 }
@@ -87,7 +87,7 @@ pub(crate) struct Start {
 pub(crate) struct Restart {
     /// Service name.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
-    pub(super) service: String,
+    pub(crate) service: String,
     /// How long the new copies must keep running on the first host, and again on all hosts [default: 10s].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(super) hold: Option<Duration>,
@@ -185,8 +185,16 @@ impl Replace {
     }
 }
 
+impl Restart {
+    /// Checks the flags, and converts them to the options of the call.
+    pub(crate) fn options(&self) -> Result<DeployOptions, CliError> {
+        Ok(self.hold.iter().copied().fold(self.replace.options()?, DeployOptions::hold))
+    }
+}
+
 impl Start {
-    pub(super) fn options(&self) -> Result<DeployOptions, CliError> {
+    /// Checks the flags, and converts them to the options of the call.
+    pub(crate) fn options(&self) -> Result<DeployOptions, CliError> {
         let mut options = self
             .replace
             .options()?
