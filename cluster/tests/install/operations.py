@@ -16,7 +16,7 @@ from hosts import SERVER, failure, invitation_in
 from kills import kill_at
 from machines import Site, eventually
 
-INSTALLER = Path(__file__).parents[3] / "flux/ctl/src/install"
+INSTALLER = Path(__file__).parents[3] / "flux/ctl/host/src"
 UPGRADE = "registryctl upgrade"
 
 

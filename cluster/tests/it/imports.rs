@@ -48,7 +48,18 @@ fn node_depends_on_nothing_of_the_balancer() {
 #[test]
 fn balancer_does_not_depend_on_the_command_line() {
     let used = dependencies("balancer");
-    assert!(used.contains("flux/client") && !used.contains("flux") && !used.contains("flux/ctl"), "{used:?}");
+    assert!(used.contains("flux/client") && !used.contains("flux"), "{used:?}");
+    assert!(!used.iter().any(|it| it.starts_with("flux/ctl")), "{used:?}");
+}
+
+/// They compile side by side. What both need belongs in `flux/ctl/session`.
+#[test]
+fn commands_and_supervisor_do_not_depend_on_each_other() {
+    for package in ["flux/ctl/commands", "flux/ctl/supervisor"] {
+        let used: Vec<_> =
+            dependencies(package).into_iter().filter(|it| it.starts_with("flux/ctl")).collect();
+        assert_eq!(used, ["flux/ctl/session"], "{package}");
+    }
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! The layout of the help: the groups of commands in `registryctl --help`, and the groups of flags of `run` and `install`.
 
 use clap::Command;
-
-/// The heading of the flags that every command takes.
-pub(crate) const GLOBAL_FLAGS: &str = "Global options";
+use flux_session::flags::GLOBAL_FLAGS;
 
 pub(crate) const EXIT_CODES: &str = "\
 Exit codes: 0 success, 1 other error, 2 invalid usage, 3 not found,

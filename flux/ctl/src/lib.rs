@@ -3,41 +3,8 @@
 //! [`run`] takes the arguments and output streams as parameters, so that programs and tests can embed it. The commands
 //! and the JSON output are described in `docs/reference/registryctl.md`.
 
-// Helpers that only the Linux commands use stay in their modules.
-#![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
-
-// `commands` call the registry, `supervisor` runs a program as an instance, `install` sets up hosts and their
-// services, and `remote` reaches the hosts over SSH. The other modules hold the flags and the output that those share.
-
-mod call_flags;
-mod commands;
-mod console;
-mod contexts;
-mod credential_flags;
-mod digests;
-mod dotenv;
-mod error;
-mod global_flags;
-mod health_flags;
 mod help;
-mod host_list;
-#[cfg_attr(not(target_os = "linux"), path = "install/portable.rs")]
-mod install;
-mod instance_flags;
-mod internal_listener;
-mod keys;
-mod mix_up;
-mod out_file;
-mod output;
 mod process;
-mod remote;
-mod repeat;
-mod seal_keys;
-mod session;
-#[cfg(target_os = "linux")]
-mod supervisor;
-mod user_files;
-mod values;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
@@ -46,17 +13,18 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use flux_client::internal::{self, Sources};
+use flux_commands::mix_up;
+use flux_host::remote;
+use flux_session::contexts::{self, Choice, Target};
+use flux_session::flags::global::{Format, GlobalFlags};
+use flux_session::output::Output;
+use flux_session::output::console::{Console, printable};
+use flux_session::{CliError, Session, client};
 use futures_util::future::LocalBoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use self::console::{Console, printable};
-use self::contexts::{Choice, Target};
-use self::error::CliError;
-use self::global_flags::{Format, GlobalFlags};
-use self::output::Output;
 #[doc(hidden)]
 pub use self::process::main;
-use self::session::{Session, client};
 
 /// The endpoint without `--endpoints`, and its form for a client that has TLS files.
 const ENDPOINT_DEFAULT: &str = "http://127.0.0.1:8081";
@@ -85,12 +53,12 @@ struct Args {
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]
-    Registry(commands::Command),
+    Registry(flux_commands::Command),
     #[command(flatten)]
     #[cfg(target_os = "linux")]
-    Supervisor(supervisor::Command),
+    Supervisor(flux_supervisor::Command),
     #[command(flatten)]
-    Host(install::Command),
+    Host(flux_host::Command),
     /// The form that a command with `--on` is given.
     #[command(hide = true, name = remote::command_line::COMMAND)]
     OnHosts(remote::OnHosts),
@@ -101,7 +69,9 @@ enum Command {
 impl Command {
     fn is_supervisor(&self) -> bool {
         #[cfg(target_os = "linux")]
-        if let Command::Supervisor(supervisor::Command::Run(_) | supervisor::Command::Lock(_)) = self {
+        if let Command::Supervisor(flux_supervisor::Command::Run(_) | flux_supervisor::Command::Lock(_)) =
+            self
+        {
             return true;
         }
         false
@@ -230,7 +200,7 @@ fn parse_words(args: Vec<OsString>) -> Result<Args, clap::Error> {
     })
 }
 
-fn parse_for_host(words: &[String]) -> Result<Option<install::Command>, clap::Error> {
+fn parse_for_host(words: &[String]) -> Result<Option<flux_host::Command>, clap::Error> {
     match parse(["registryctl"].into_iter().chain(words.iter().map(String::as_str)))?.command {
         Command::Host(command) => Ok(Some(command)),
         _ => Ok(None),
@@ -253,7 +223,7 @@ impl Args {
             #[cfg(target_os = "linux")]
             Command::Host(command) if command.uses_own_credentials() => choice.as_host()?,
             #[cfg(target_os = "linux")]
-            Command::Supervisor(supervisor::Command::Reload(_)) => choice.without_cluster(&[]),
+            Command::Supervisor(flux_supervisor::Command::Reload(_)) => choice.without_cluster(&[]),
             Command::Context(command) => command.resolve(&mut choice)?,
             _ => choice.for_call()?,
         };
@@ -316,21 +286,21 @@ async fn dispatch(
 async fn run_command(session: &mut Session<'_>, args: &Args) -> Result<(), CliError> {
     match &args.command {
         #[cfg(target_os = "linux")]
-        Command::Registry(commands::Command::Doctor(what)) => {
-            let of_host = Box::pin(install::examine(&install::Layout::new(session.root)?)).await;
-            commands::doctor::run(session, what, of_host).await
+        Command::Registry(flux_commands::Command::Doctor(what)) => {
+            let of_host = Box::pin(flux_host::examine(session)).await?;
+            flux_commands::doctor::run(session, what, of_host).await
         }
         Command::Registry(command) => {
             Box::pin(remote::prepare(session, command)).await?;
-            Box::pin(commands::run(session, command)).await
+            Box::pin(flux_commands::run(session, command)).await
         }
         #[cfg(target_os = "linux")]
-        Command::Supervisor(supervisor::Command::Run(flags)) if args.check_handover => {
-            Box::pin(supervisor::check_handover(session, flags)).await
+        Command::Supervisor(flux_supervisor::Command::Run(flags)) if args.check_handover => {
+            Box::pin(flux_supervisor::check_handover(session, flags)).await
         }
         #[cfg(target_os = "linux")]
-        Command::Supervisor(command) => Box::pin(supervisor::run(session, command)).await,
-        Command::Host(command) => Box::pin(install::run(session, command, parse_for_host)).await,
+        Command::Supervisor(command) => Box::pin(flux_supervisor::run(session, command)).await,
+        Command::Host(command) => Box::pin(flux_host::run(session, command, parse_for_host)).await,
         Command::OnHosts(flags) => Box::pin(remote::run(session, flags)).await,
         Command::Context(command) => Box::pin(contexts::run(session, command)).await,
     }

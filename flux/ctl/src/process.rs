@@ -32,7 +32,7 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
         let mut err: Box<dyn Write> = Box::new(io::stderr());
         if is_supervisor {
             #[cfg(target_os = "linux")]
-            crate::supervisor::take_over_process();
+            flux_supervisor::take_over_process();
             // A log reader that stalls must not stop the heartbeats.
             err = Box::new(flux_runtime::Lines::new(io::stderr()));
         }

@@ -1,0 +1,334 @@
+//! The commands `deploy`, `deploys`, `promote`, `rollback` and `restart`.
+
+mod abort;
+mod flags;
+#[cfg(test)]
+mod tests;
+mod text;
+
+use flux_client::{
+    Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ServiceDeploys, Status,
+};
+use flux_session::output::console::printable;
+use flux_session::output::{line, table};
+use flux_session::{CliError, Session};
+use serde_json::json;
+
+pub(crate) use self::flags::{
+    DEPLOY_HELP, List, Promote, RESTART_HELP, ROLLBACK_HELP, Restart, RollBack, Start,
+};
+use crate::balancers::outwait_silence;
+
+/// The exit codes of a deploy that was rolled back, and of one that waits for a promotion.
+const ROLLED_BACK: u8 = 7;
+const AWAITS_PROMOTION: u8 = 8;
+
+pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(), CliError> {
+    let Start { service, version, replace, .. } = what;
+    let options = what.options()?;
+    if replace.queue {
+        announce_queue(session, service).await;
+    }
+    let client = replace.reason.apply(&session.client);
+    let result =
+        outwait_silence(session, is_refused, async || client.deploy(service, version, options.clone()).await)
+            .await;
+    let change = accepted(result, format!("cannot deploy {version} to {service}"))?;
+    if change.deploy.as_ref().is_none_or(|it| it.phase == DeployPhase::Done && it.stages.len() == 1) {
+        Box::pin(warn_if_unknown(session, service)).await;
+    }
+    let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
+    if !change.changed && deploy.phase != DeployPhase::Done {
+        session.log(&format!(
+            "{service}: deploy {} to {version} is already running, with its own options",
+            deploy.id
+        ));
+    }
+    complete(session, deploy, replace.detach).await
+}
+
+fn is_refused<T>(result: &Result<T, Error>) -> bool {
+    result.as_ref().is_err_and(Error::is_for_lost_balancers)
+}
+
+/// A version may be recorded before its service exists, so a misspelt name is no error.
+async fn warn_if_unknown(session: &Session<'_>, service: &str) {
+    let Ok(registered) = session.client.services().await else { return };
+    let placed = session.client.placements(None).await.map(|answer| answer.value).unwrap_or_default();
+    let names = registered.value.iter().map(|it| it.name.as_str());
+    let names: Vec<&str> = names.chain(placed.iter().map(|it| it.service.as_str())).collect();
+    if !names.contains(&service) {
+        let hint = match flux_config::suggest::closest(service, &names) {
+            Some(name) => format!("did you mean {name:?}?"),
+            None => "`registryctl services` lists the services".to_owned(),
+        };
+        session.log(&format!(
+            "warning: no host runs a service named {service:?}, so nothing was started; {hint}"
+        ));
+    }
+}
+
+pub(crate) async fn restart(session: &mut Session<'_>, what: &Restart) -> Result<(), CliError> {
+    let Restart { service, replace, .. } = what;
+    let options = what.options()?;
+    if replace.queue {
+        announce_queue(session, service).await;
+    }
+    let client = replace.reason.apply(&session.client);
+    let result =
+        outwait_silence(session, is_refused, async || client.restart(service, options.clone()).await).await;
+    let change = accepted(result, format!("cannot restart {service}"))?;
+    let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
+    complete(session, deploy, replace.detach).await
+}
+
+async fn announce_queue(session: &Session<'_>, service: &str) {
+    if let Some(running) = latest(session, service).await.ok().filter(|it| it.phase != DeployPhase::Done) {
+        session.log(&format!("{service}: waiting for the end of deploy {}", running.id));
+    }
+}
+
+pub(crate) async fn promote(session: &mut Session<'_>, what: &Promote) -> Result<(), CliError> {
+    let service = &what.service;
+    let latest = latest(session, service).await?;
+    let result = what.reason.apply(&session.client).promote_deploy(service, latest.id).await;
+    let deploy = accepted(result, format!("cannot promote {service}"))?.deploy.unwrap_or(latest);
+    complete(session, deploy, what.detach).await
+}
+
+/// Follows a deploy and prints its result, unless the command detaches.
+async fn complete(session: &mut Session<'_>, deploy: Deploy, detaches: bool) -> Result<(), CliError> {
+    if detaches && deploy.phase != DeployPhase::Done {
+        return detach(session, &deploy);
+    }
+    let deploy = follow(session, deploy).await?;
+    conclude(session, &deploy)
+}
+
+pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Result<(), CliError> {
+    let (service, to) = (&what.service, what.to.as_deref());
+    let (client, failure) = (what.reason.apply(&session.client), format!("cannot roll back {service}"));
+    if what.abort_command
+        && let Some(host) = Box::pin(abort::command(session, what)).await?
+        && to.is_none()
+    {
+        // Any deploy that the command belonged to has been rolled back, and a further rollback would undo the one before.
+        if let Some(deploy) =
+            latest(session, service).await.ok().filter(|it| it.outcome.is_some() && !what.detach)
+        {
+            follow(session, deploy).await?;
+        }
+        return abort::report(session, service, Some(&host));
+    }
+    let mut latest = latest(session, service).await?;
+    if what.abort_command && to.is_none() && latest.outcome.is_some() {
+        return abort::report(session, service, None);
+    }
+    let undone = latest.id;
+    // A further return can start only when the running deploy has ended.
+    let goes_further =
+        to.is_some_and(|to| to != latest.from_version && (latest.undoes == 0 || to != latest.to_version));
+    if goes_further && latest.outcome.is_none() {
+        let result = client.rollback(service, undone, Some(&latest.from_version)).await;
+        latest = accepted(result, failure.clone())?.deploy.unwrap_or(latest);
+    }
+    let change = loop {
+        let result = client.rollback(service, undone, to).await;
+        let is_refused = result.as_ref().is_err_and(|error| error.code() == Code::Precondition);
+        if is_refused && latest.phase != DeployPhase::Done {
+            latest = self::latest(session, service).await?;
+            if latest.id == undone && latest.outcome.is_some() {
+                latest = follow(session, latest).await?;
+                continue;
+            }
+        }
+        break accepted(result, failure)?;
+    };
+    let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
+    if !change.changed && deploy.phase == DeployPhase::Done {
+        let history = read(session, Some(service)).await?.into_iter().flat_map(|it| it.deploys);
+        let earlier = history
+            .filter(|it| it.outcome == Some(DeployOutcome::Promoted) && it.undoes == 0)
+            .filter(|it| it.to_version == change.current_version)
+            .map(|it| it.from_version)
+            .find(|it| !it.is_empty() && *it != change.current_version);
+        let kind =
+            if deploy.restart && deploy.undoes == 0 && deploy.outcome == Some(DeployOutcome::RolledBack) {
+                "restart"
+            } else {
+                "deploy"
+            };
+        let mut text = format!("{service}: nothing changed: its last {kind} has been undone already");
+        if !change.current_version.is_empty() {
+            text += &format!(
+                ", and it stays on {}; `registryctl rollback {service} --to {}` goes further back",
+                change.current_version,
+                earlier.as_deref().unwrap_or("VERSION")
+            );
+        }
+        // A repeated return prints its result again.
+        if !session.output.json && deploy.undoes == 0 {
+            return session.print(&format!("{}\n", printable(&text)));
+        }
+        session.log(&text);
+    }
+    if what.detach && deploy.phase != DeployPhase::Done {
+        return detach(session, &deploy);
+    }
+    let deploy = follow(session, deploy).await?;
+    match conclude(session, &deploy) {
+        // That is the aim, unless it was the return itself that failed.
+        Err(CliError::Exit(ROLLED_BACK)) if deploy.undoes == 0 || to == Some(&deploy.from_version) => Ok(()),
+        result => result,
+    }
+}
+
+pub(crate) async fn list(session: &mut Session<'_>, what: &List) -> Result<(), CliError> {
+    if let Some(service) = what.service.as_deref().filter(|_| what.wait) {
+        let deploy = follow(session, latest(session, service).await?).await?;
+        return conclude(session, &deploy);
+    }
+    let services = read(session, what.service.as_deref()).await?;
+    let mut deploys: Vec<&Deploy> = services.iter().flat_map(|service| &service.deploys).collect();
+    if what.wait {
+        deploys.retain(|deploy| deploy.phase != DeployPhase::Done);
+        let [deploy] = deploys[..] else {
+            let what = format!("{} deploys are running", deploys.len());
+            return Err(CliError::Usage {
+                what,
+                hint: "name the service: registryctl deploys SERVICE --wait".to_owned(),
+            });
+        };
+        let deploy = follow(session, deploy.clone()).await?;
+        return conclude(session, &deploy);
+    }
+    if session.output.json {
+        return session.print_while_read(&line(&json!({ "services": services })));
+    }
+    deploys.sort_by_key(|deploy| {
+        std::cmp::Reverse((deploy.phase != DeployPhase::Done, text::began_at_ms(deploy)))
+    });
+    let mut output = table(&text::COLUMNS, deploys.iter().map(|deploy| text::row(deploy)).collect());
+    if let ([service], Some(_)) = (&services[..], &what.service) {
+        output += &text::details(service);
+    }
+    session.print_while_read(&output)
+}
+
+async fn read(session: &Session<'_>, service: Option<&str>) -> Result<Vec<ServiceDeploys>, CliError> {
+    Ok(session
+        .client
+        .deploys(service)
+        .await
+        .map_err(|error| CliError::call("cannot list the deploys", error))?
+        .value)
+}
+
+async fn latest(session: &Session<'_>, service: &str) -> Result<Deploy, CliError> {
+    let mut deploys = read(session, Some(service)).await?.into_iter().flat_map(|service| service.deploys);
+    deploys.next().ok_or_else(|| CliError::NotFound {
+        what: format!("{service} has had no deploy"),
+        hint: "`registryctl deploys` lists the deploys of all services".to_owned(),
+    })
+}
+
+/// Converts the result of a change. The registry's refusals name their own remedy.
+fn accepted(result: Result<Answer<DeployChange>, Error>, failure: String) -> Result<DeployChange, CliError> {
+    result.map(|answer| answer.value).map_err(|error| match error.code() {
+        _ if error.is_for_lost_balancers() => {
+            CliError::TimedOut { what: format!("{failure}: {error}"), hint: String::new() }
+        }
+        Code::Precondition => CliError::Refused { what: format!("{failure}: {error}"), hint: String::new() },
+        _ => CliError::call(failure, error),
+    })
+}
+
+/// Shows the progress of a deploy until it has ended or waits for a promotion.
+async fn follow(session: &Session<'_>, deploy: Deploy) -> Result<Deploy, CliError> {
+    if deploy.phase == DeployPhase::Done {
+        return Ok(deploy);
+    }
+    let (service, id, mut shown) = (&deploy.service, deploy.id, deploy.stages.len().saturating_sub(1));
+    let mut announce = |deploy: &Deploy| {
+        let stages = deploy.stages.iter().skip(std::mem::replace(&mut shown, deploy.stages.len()));
+        stages.filter_map(|stage| text::announcement(deploy, stage)).for_each(|text| session.log(&text));
+    };
+    announce(&deploy);
+    let show = |deploy: &Deploy| {
+        announce(deploy);
+        text::progress(deploy).inspect(|text| session.console.progress(&format!("{service}: {text}")));
+    };
+    let _reminder = Reminder { session, service, id };
+    let result = session.client.wait_for_deploy(service, id, show).await;
+    session.console.end_progress();
+    result.inspect(announce).map_err(|error| CliError::Call {
+        what: format!("cannot follow deploy {id} of {service}"),
+        error,
+        hint: format!(
+            "the deploy continues without this command; attach with `registryctl deploys {service} --wait`"
+        ),
+    })
+}
+
+/// Tells a user who interrupts the command that this does not stop the deploy.
+struct Reminder<'a, 's> {
+    session: &'a Session<'s>,
+    service: &'a str,
+    id: u64,
+}
+
+impl Drop for Reminder<'_, '_> {
+    fn drop(&mut self) {
+        let Reminder { session, service, id } = self;
+        if session.stop.is_cancelled() {
+            session.log(&format!(
+                "deploy {id} of {service} continues: follow it with `registryctl deploys {service} --wait`, or end it \
+                 with `registryctl rollback {service}`"
+            ));
+        }
+    }
+}
+
+/// Prints the result of a deploy that has ended or waits, and returns its exit code.
+fn conclude(session: &mut Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
+    let output = if session.output.json {
+        let mut result = json!(deploy);
+        if deploy.unchanged {
+            result["outcome"] = json!("unchanged");
+        }
+        line(&result)
+    } else {
+        text::result(deploy).iter().map(|text| format!("{}\n", printable(text))).collect()
+    };
+    session.print(&output)?;
+    match deploy.outcome {
+        Some(DeployOutcome::Promoted) => Ok(()),
+        Some(_) => Err(CliError::Exit(ROLLED_BACK)),
+        None => Err(CliError::Exit(AWAITS_PROMOTION)),
+    }
+}
+
+fn detach(session: &mut Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
+    let Deploy { service, id, .. } = deploy;
+    let text =
+        format!("{service}: deploy {id} is running; attach with `registryctl deploys {service} --wait`");
+    session.print(&if session.output.json { line(&json!(deploy)) } else { format!("{}\n", printable(&text)) })
+}
+
+/// Reports that the service already has the version.
+async fn unchanged(session: &mut Session<'_>, service: &str, change: &DeployChange) -> Result<(), CliError> {
+    let version = &change.current_version;
+    let listed = Box::pin(session.client.list(Some(service))).await;
+    let is_down = listed
+        .is_ok_and(|list| list.value.iter().all(|it| it.status != Status::Up || it.version != *version));
+    let text = match is_down {
+        true => format!("{service}: {version} is already recorded, but no instance of it is up"),
+        false => format!("{service}: already runs {version}"),
+    };
+    session.print(&match session.output.json {
+        true => line(
+            &json!({ "service": service, "to_version": version, "phase": "done", "outcome": "unchanged" }),
+        ),
+        false => format!("{}\n", printable(&text)),
+    })
+}

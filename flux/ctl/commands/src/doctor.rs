@@ -1,0 +1,219 @@
+//! The `doctor` command, which examines a live cluster and prints its findings. `checks` judges what this module reads.
+
+mod acme;
+mod backups;
+mod checks;
+mod copies;
+mod entry;
+mod history;
+mod instances;
+mod key_store;
+mod policies;
+mod routes;
+mod seal_keys;
+mod tcp_ports;
+mod traffic;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use clap::Args;
+use flux_client::internal;
+use flux_client::{Client, Code, Error, ErrorKind, Member, TrafficQuery};
+use flux_session::output::console::printable;
+use flux_session::output::{line, unix_ms};
+use flux_session::{CliError, Session};
+use futures_util::future::join_all;
+use proto::registry::v1 as wire;
+use serde_json::json;
+
+use self::checks::{Finding, NodeFacts, Observations, Severity};
+use crate::certs::overview::Overview;
+use crate::peer_view::PeerViews;
+use crate::{availability, expired};
+
+pub(crate) const HELP: &str = "Examples:
+  registryctl doctor
+  registryctl doctor --strict -o json
+
+The command changes nothing.";
+
+/// A node that does not respond within this time counts as unreachable. A slow node gets longer once its first bytes have
+/// arrived.
+const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(4);
+
+#[derive(Debug, Args)]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub struct Doctor {
+    /// Also exit with 1 on a warning.
+    #[arg(long)]
+    strict: bool,
+}
+
+/// A finding about the files and services of the host on which the command runs.
+pub struct HostFinding(Finding);
+
+impl HostFinding {
+    /// Creates a finding that does not make `doctor` fail.
+    pub fn warning(message: String, remedy: String) -> HostFinding {
+        HostFinding(Finding { check: "host", severity: Severity::Warning, message, remedy })
+    }
+
+    /// Creates a finding that makes `doctor` exit with 1.
+    pub fn problem(message: String, remedy: String) -> HostFinding {
+        HostFinding(Finding { check: "host", severity: Severity::Problem, message, remedy })
+    }
+}
+
+/// Checks the cluster, and prints its findings together with those `of_host`.
+pub async fn run(
+    session: &mut Session<'_>,
+    what: &Doctor,
+    of_host: Vec<HostFinding>,
+) -> Result<(), CliError> {
+    let mut findings = match session.client.members().await {
+        Ok(members) => {
+            // This may wait after an election, which would outdate the other observations.
+            let services = Box::pin(availability::read(session)).await;
+            let (cluster, counted, notes, certificates, expired) = tokio::join!(
+                Box::pin(observe(session, members.cluster_id, members.value)),
+                Box::pin(session.client.traffic(TrafficQuery::default())),
+                Box::pin(crate::traffic::notes(session, "")),
+                // Reading them needs the grant `certificates` and a current registry.
+                Box::pin(Overview::read(&session.client)),
+                Box::pin(expired::read(&session.client, None)),
+            );
+            let mut findings = checks::judge(&cluster);
+            findings.extend(history::judge(&cluster));
+            findings.extend(backups::judge(&cluster));
+            findings.extend(key_store::judge(&cluster));
+            findings.extend(copies::judge(&services, &expired));
+            findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
+            // If the leader cannot be asked, the check of the balancers says so.
+            findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
+            findings.extend(Box::pin(traffic::examine_overloads(&session.client)).await);
+            findings.extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
+            findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
+            findings.extend(Box::pin(routes::examine(&session.client)).await);
+            findings.extend(Box::pin(policies::examine(&session.client)).await);
+            findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
+            findings.extend(Box::pin(entry::examine(&session.client)).await);
+            findings.extend(Box::pin(history::examine(&session.client)).await);
+            findings
+        }
+        Err(error) => {
+            let is_silent =
+                matches!(error.code(), Code::Unavailable | Code::Timeout) && error.kind() == ErrorKind::Other;
+            let (_, message, mut remedy) =
+                CliError::call("cannot list the nodes", error).explain(session.endpoints);
+            if is_silent {
+                remedy += ". On a node from `init` or `join`, see `systemctl status flux-registry`";
+            }
+            vec![Finding { check: "reachability", severity: Severity::Problem, message, remedy }]
+        }
+    };
+    findings.extend(of_host.into_iter().map(|finding| finding.0));
+    let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
+    let (problems, warnings) = (count(Severity::Problem), count(Severity::Warning));
+    if session.output.json {
+        session.print(&line(&json!({"problems": problems, "warnings": warnings, "findings": findings})))?;
+    } else {
+        let report: String = findings.iter().map(describe).collect();
+        let (problems, warnings) = (checks::count(problems, "problem"), checks::count(warnings, "warning"));
+        session.print(&format!("{report}\n{problems}, {warnings}\n"))?;
+    }
+    if problems > 0 || (what.strict && warnings > 0) { Err(CliError::Exit(1)) } else { Ok(()) }
+}
+
+fn describe(Finding { check, severity, message, remedy }: &Finding) -> String {
+    let severity = match severity {
+        Severity::Ok => "ok",
+        Severity::Warning => "WARNING",
+        Severity::Problem => "PROBLEM",
+    };
+    let remedy =
+        if remedy.is_empty() { String::new() } else { format!("{:23}Remedy: {}\n", "", printable(remedy)) };
+    format!("{severity:9}{check:14}{}\n{remedy}", printable(message))
+}
+
+async fn observe(session: &Session<'_>, cluster_id: String, members: Vec<Member>) -> Observations {
+    let (client, timeout) = (&session.client, session.timeout.min(NODE_TIMEOUT_MAX));
+    let is_member = |url: &str| members.iter().any(|member| url == member.rest || url == member.grpc);
+    let endpoints = session.endpoints.iter().filter(|url| !url.trim().is_empty() && !is_member(url));
+    let endpoints = endpoints.map(|url| async move {
+        let cluster_id = async { Ok(session.client_at(url, timeout)?.status().await?.cluster_id) };
+        (url.clone(), cluster_id.await)
+    });
+    let nodes = members.iter().map(|member| observe_node(client, member.clone(), timeout));
+    let (mut nodes, endpoints, balancers, tokens, hosts) = tokio::join!(
+        join_all(nodes),
+        join_all(endpoints),
+        Box::pin(client.participants()),
+        Box::pin(client.tokens()),
+        Box::pin(session.call(wire::ListHostsRequest::default())),
+    );
+    let responding: Vec<_> = nodes.iter().map(|(member, facts)| (member, facts.is_ok())).collect();
+    let views = Box::pin(PeerViews::read(session, &cluster_id, &responding, timeout)).await;
+    for (member, facts) in &mut nodes {
+        if let Err(error) = facts
+            && !error.is_denial()
+            && let Some((status, _)) = views.status_of(member.id)
+        {
+            *facts = Ok(NodeFacts::relayed(status, cluster_id.clone(), error.clone()));
+        }
+    }
+    let tls = internal::tls(client).into_iter();
+    let own_certificates = tls.flat_map(|tls| tls.expiries());
+    Observations {
+        now_ms: unix_ms(SystemTime::now()),
+        cluster_id,
+        nodes,
+        asked_peers: views.has_any(),
+        endpoints,
+        balancers: balancers.map(|answer| answer.value),
+        // Only an administrator may list them.
+        tokens: tokens.map(|answer| answer.value).unwrap_or_default(),
+        has_hosts: hosts.ok().map(|answer| !answer.value.hosts.is_empty()),
+        own_certificates: own_certificates
+            .map(|expiry| (expiry.path.display().to_string(), unix_ms(expiry.not_after)))
+            .collect(),
+    }
+}
+
+async fn observe_node(
+    client: &Client,
+    member: Member,
+    timeout: Duration,
+) -> (Member, Result<NodeFacts, Error>) {
+    let facts = async {
+        let client = client.for_member(&member, timeout)?;
+        let status = Box::pin(client.status()).await?;
+        let (identity, metrics, anonymous) = tokio::join!(
+            Box::pin(client.whoami()),
+            Box::pin(internal::fetch(&client, "/metrics")),
+            Box::pin(internal::fetch_anonymously(&client, "/v1/whoami")),
+        );
+        let anonymous =
+            anonymous.ok().and_then(|body| serde_json::from_slice::<wire::WhoAmIResponse>(&body).ok());
+        Ok(NodeFacts {
+            unreachable: None,
+            age: status.age,
+            cluster_id: status.cluster_id,
+            status: status.value,
+            identity: identity.map(|answer| answer.value),
+            anonymous_grants: anonymous.map(|reply| reply.grants).unwrap_or_default(),
+            metrics: metrics.map(|body| samples(&String::from_utf8_lossy(&body))),
+        })
+    };
+    let facts = facts.await;
+    (member, facts)
+}
+
+/// Returns the node's own samples in the Prometheus text format, by name and labels.
+fn samples(text: &str) -> BTreeMap<String, f64> {
+    let sample = |line: &str| {
+        let (series, value) = line.rsplit_once(' ')?;
+        Some((series.to_owned(), value.parse().ok()?))
+    };
+    text.lines().filter(|line| line.starts_with("registry_")).filter_map(sample).collect()
+}

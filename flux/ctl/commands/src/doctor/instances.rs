@@ -1,0 +1,60 @@
+//! Finds the instances that are served although they have expired, those that are in maintenance, and the
+//! hosts that are drained.
+
+use std::collections::BTreeMap;
+
+use flux_client::{Client, Status};
+use flux_session::flags::instance::TURN_SERVICE;
+use flux_session::output::time;
+
+use super::checks::{Finding, Severity, count};
+use crate::drains;
+use crate::expired::Served;
+
+/// The number of instances that a finding names.
+const NAMED_MAX: usize = 5;
+
+/// Returns no finding if the registry cannot be read, which other checks report.
+pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding> {
+    let listed = Box::pin(client.list(None)).await.map(|answer| answer.value).unwrap_or_default();
+    let mut findings = Vec::new();
+    for (service, ids) in by_service(expired.iter().map(|it| (&it.instance.service, &it.instance.id))) {
+        findings.push(Finding {
+            check: "instances",
+            severity: Severity::Problem,
+            message: format!("{service} has {} expired and still serving: {}", count(ids.len(), "instance"), name(&ids)),
+            remedy: "the balancers drop them once `keepExpired` has passed, so check that their supervisors run, reach the \
+                     registry and have a valid token; `registryctl deregister ID` takes one out of service now"
+                .to_owned(),
+        });
+    }
+    let drained = Box::pin(drains::drained(client)).await;
+    findings.extend(drained.iter().map(|(host, drain)| Finding {
+        check: "instances",
+        severity: Severity::Warning,
+        message: format!("{host} has been drained since {}, by {}", time(drain.at_ms), drain.by),
+        remedy: format!("it gets no requests until you run `registryctl hosts resume {host}`"),
+    }));
+    let resting = listed.iter().filter(|it| it.status == Status::Maintenance && it.service != TURN_SERVICE);
+    let resting = resting.filter(|it| !drained.values().any(|drain| drain.covers(&it.service, &it.host)));
+    for (service, ids) in by_service(resting.map(|it| (&it.service, &it.id))) {
+        findings.push(Finding {
+            check: "instances",
+            severity: Severity::Warning,
+            message: format!("{service} has {} in maintenance: {}", count(ids.len(), "instance"), name(&ids)),
+            remedy: "they get no requests until you run `registryctl up ID`".to_owned(),
+        });
+    }
+    findings
+}
+
+fn by_service<'a>(all: impl Iterator<Item = (&'a String, &'a String)>) -> BTreeMap<&'a str, Vec<&'a str>> {
+    let mut services = BTreeMap::<_, Vec<_>>::new();
+    all.for_each(|(service, id)| services.entry(service.as_str()).or_default().push(id.as_str()));
+    services
+}
+
+fn name(ids: &[&str]) -> String {
+    let rest = if ids.len() > NAMED_MAX { ", ..." } else { "" };
+    format!("{}{rest}", ids[..ids.len().min(NAMED_MAX)].join(", "))
+}

@@ -1,0 +1,34 @@
+//! Which hosts can hold each floating address, and which do, as their balancers report it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use flux_client::{Client, Error};
+use flux_records::FloatingAddress;
+use proto::registry::v1::participant::State;
+
+/// The names of the balancers that have one floating address.
+#[derive(Default)]
+pub struct Holders {
+    /// Those that are connected to the registry, and whose keepalived runs.
+    pub candidates: BTreeSet<String>,
+    /// Those that are connected, and whose host has the address.
+    pub holding: BTreeSet<String>,
+}
+
+/// Returns what the balancers report about each floating address.
+pub async fn read(client: &Client) -> Result<BTreeMap<IpAddr, Holders>, Error> {
+    let mut all = BTreeMap::<IpAddr, Holders>::new();
+    for report in Box::pin(client.reports(Some(FloatingAddress::TABLE), FloatingAddress::PREFIX)).await? {
+        let Some(balancer) = &report.participant else { continue };
+        for state in report.problems.iter().filter_map(|it| FloatingAddress::from_notice(&it.key, &it.reason))
+        {
+            let holders = all.entry(state.address).or_default();
+            if balancer.state() == State::Connected {
+                holders.candidates.extend(state.is_watched.then(|| balancer.name.clone()));
+                holders.holding.extend(state.is_held.then(|| balancer.name.clone()));
+            }
+        }
+    }
+    Ok(all)
+}

@@ -1,0 +1,234 @@
+//! The `hosts drain` command. It writes the host's row, and waits until the leader and the balancers have acted on it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::Args;
+use flux_client::tables::{RowWrite, Table};
+use flux_client::{Client, Code, Error, Instance, Role, Status};
+use flux_records::drain::HostDrain;
+use flux_records::{KEY_SEPARATOR, PlacementRow};
+use flux_session::flags::instance::Reason;
+use flux_session::flags::values::duration;
+use flux_session::output::{self, line, unix_ms};
+use flux_session::registry::host_list::find;
+use flux_session::{CliError, Session};
+use proto::registry::v1 as wire;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::{call_failed, fetch, member, safety};
+use crate::drains::Rows;
+use crate::{barriers, floating};
+
+pub(super) const HELP: &str = "Example:
+  registryctl hosts drain host-2 && ssh host-2 reboot
+  registryctl hosts resume host-2
+
+The host stays drained through reboots, until `hosts resume`. Its programs keep running.
+
+Exit codes: 0 the host can be stopped, 6 refused, 4 the host is drained, but still in use at the deadline.";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The most rows of other hosts that one write can depend on.
+const CHECKED_ROWS_MAX: usize = 255;
+
+#[derive(Debug, Args)]
+pub struct Drain {
+    /// The host's name or address.
+    name: String,
+    /// Go ahead although a service loses its last copy, the site its last balancer, or the registry its majority.
+    #[arg(long)]
+    force: bool,
+    /// How long to wait before exiting with 4.
+    #[arg(long, default_value = "3m", value_parser = duration)]
+    deadline: Duration,
+    #[command(flatten)]
+    reason: Reason,
+}
+
+pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), CliError> {
+    let hosts = fetch(session).await?.hosts;
+    let host = find(&hosts, &flags.name)?;
+    let (drain, revision) = Box::pin(record(session, flags, &hosts, host)).await?;
+    let wait = Wait {
+        session,
+        state: format!("{} is drained, but still in use", host.name),
+        end: Instant::now() + flags.deadline,
+    };
+    Box::pin(wait.for_balancers(&host.name, revision)).await?;
+    let own = wait.until(async || resting_instances(wait.session, &drain).await).await?;
+    for instance in own {
+        let barrier = wait.session.client.drain(&instance.id).reg_rev(instance.reg_rev).force();
+        match Box::pin(barriers::follow(wait.session, &instance.id, barrier.deadline(wait.left()))).await {
+            Ok(report) => barriers::require_confirmed(wait.session, &wait.state, flags.deadline, &report)?,
+            // A copy that has replaced it has never been in service.
+            Err(CliError::NoInstance { .. }) => {}
+            Err(CliError::Call { error, .. }) if error.code() == Code::Superseded => {}
+            Err(error) => return Err(error),
+        }
+    }
+    wait.until(async || Box::pin(duties(wait.session, host, flags.force)).await).await?;
+    let text = format!(
+        "{0} is drained, and can be stopped; `registryctl hosts resume {0}` undoes that\n",
+        host.name
+    );
+    session.print(&if session.output.json {
+        line(&json!({"name": host.name, "state": "drained"}))
+    } else {
+        text
+    })
+}
+
+/// Writes the row unless it exists. Returns it with a revision of the table that has it.
+async fn record(
+    session: &Session<'_>,
+    flags: &Drain,
+    hosts: &[wire::Host],
+    host: &wire::Host,
+) -> Result<(HostDrain, u64), CliError> {
+    let failed = |error| call_failed(&format!("cannot drain {}", host.name), error);
+    let rows = Rows::read(&session.client).await.map_err(failed)?;
+    let mut drained = rows.drained();
+    let earlier = drained.remove(&host.name);
+    let mut drain = match &earlier {
+        Some(drain) => drain.clone(),
+        None => HostDrain {
+            addresses: addresses(&session.client, host).await.map_err(failed)?,
+            by: session.actor(),
+            at_ms: unix_ms(std::time::SystemTime::now()),
+            ..HostDrain::default()
+        },
+    };
+    // An earlier drain may have put some instances in maintenance.
+    let row = rows.by_host.get(&host.name).map(|it| &it.0);
+    let is_operators =
+        |it: &Instance| row.is_none_or(|row| !row.holds(&it.service) || row.spared.contains(&it.id));
+    let all = Box::pin(session.client.list(None)).await.map_err(failed)?.value.into_iter();
+    let resting = all.filter(|it| it.status == Status::Maintenance && drain.covers(&it.service, &it.host));
+    drain.spared = resting.filter(is_operators).map(|it| it.id).collect();
+    // A repetition checks again, because its caller is about to stop the host.
+    let losses = Box::pin(safety::losses(session, hosts, host, &drain, &drained)).await?;
+    if !losses.is_empty() && !flags.force {
+        return Err(CliError::Refused {
+            what: format!("cannot drain {}: {}", host.name, losses.join("; ")),
+            hint: "first resume, repair or add another host, or accept the outage with --force, as a single database needs".to_owned(),
+        });
+    }
+    losses.iter().for_each(|loss| session.log(&format!("warning: {loss}")));
+    if earlier.is_some() {
+        return Ok((drain, rows.revision));
+    }
+    // Two drains at once must not each count on the other's host.
+    let others = hosts.iter().filter(|other| other.name != host.name).take(CHECKED_ROWS_MAX);
+    let checks = others.map(|other| RowWrite::check(HostDrain::key(&other.name), rows.mod_rev(&other.name)));
+    let own = RowWrite::put(HostDrain::key(&host.name), drain.encode()).expecting(rows.mod_rev(&host.name));
+    let client = flags.reason.apply(&session.client);
+    let written = Box::pin(client.write_rows(Table::Pauses, checks.chain([own]).collect())).await;
+    let written = written.map_err(|error| match error.code() {
+        Code::Precondition => CliError::Refused {
+            what: format!("cannot drain {}: {error}", host.name),
+            hint: "if a host was drained or resumed meanwhile, repeat the command".to_owned(),
+        },
+        _ => failed(error),
+    })?;
+    Ok((drain, written.revision))
+}
+
+/// Returns the host's own address, and those that its services have from `--host` or `--url`.
+async fn addresses(client: &Client, host: &wire::Host) -> Result<BTreeSet<String>, Error> {
+    let placements = Box::pin(client.read_table(Table::Placements, "")).await?.rows;
+    let own = placements.iter().filter_map(|(key, row)| {
+        let (service, address) = key.split_once(KEY_SEPARATOR)?;
+        let owner = PlacementRow::decode(&row.as_ref()?.value).owner;
+        (owner.rsplit_once('.')?.0 == format!("{service}.{}", host.name)).then(|| address.to_owned())
+    });
+    Ok(own.chain([host.address.clone()]).collect())
+}
+
+/// The result of one look at the cluster. The text of `Err` completes "waiting for".
+pub(super) type Look<T> = Result<Result<T, String>, Error>;
+
+/// Returns the host's instances, once none is up.
+async fn resting_instances(session: &Session<'_>, drain: &HostDrain) -> Look<Vec<Instance>> {
+    let mut own = Box::pin(session.client.list(None)).await?.value;
+    own.retain(|it| drain.covers(&it.service, &it.host));
+    Ok(match own.iter().find(|it| it.status == Status::Up) {
+        Some(instance) => Err(format!("the leader to put {} in maintenance", instance.id)),
+        None => Ok(own),
+    })
+}
+
+/// Looks whether the host has given up the leadership and its floating address. With `is_forced`, there may be no other
+/// host to take them.
+async fn duties(session: &Session<'_>, host: &wire::Host, is_forced: bool) -> Look<()> {
+    let members = Box::pin(session.client.members()).await?.value;
+    if !is_forced && member(host, &members).is_some_and(|node| node.role == Role::Leader) {
+        return Ok(Err("another node to become the leader".to_owned()));
+    }
+    for (address, holders) in floating::read(&session.client).await? {
+        let is_vacant = !is_forced && holders.holding.is_empty() && holders.candidates.contains(&host.name);
+        if holders.holding.contains(&host.name) || is_vacant {
+            return Ok(Err(format!("another host to take the address {address}")));
+        }
+    }
+    Ok(Ok(()))
+}
+
+/// The waits of one command, which share its deadline.
+pub(super) struct Wait<'a, 's> {
+    pub session: &'a Session<'s>,
+    /// Starts the message at the deadline.
+    pub state: String,
+    pub end: Instant,
+}
+
+impl Wait<'_, '_> {
+    pub fn left(&self) -> Duration {
+        self.end.saturating_duration_since(Instant::now())
+    }
+
+    fn late(&self, what: &str) -> CliError {
+        let hint = "see `registryctl doctor`, and repeat the command to keep waiting".to_owned();
+        CliError::TimedOut { what: format!("{}: gave up waiting for {what}", self.state), hint }
+    }
+
+    /// Repeats `look` until it has a value. It outlasts a change of leader.
+    pub async fn until<T>(&self, look: impl AsyncFn() -> Look<T>) -> Result<T, CliError> {
+        loop {
+            let what = match Box::pin(look()).await {
+                Ok(Ok(value)) => return Ok(value),
+                Ok(Err(what)) => what,
+                Err(error) if matches!(error.code(), Code::Unavailable | Code::Timeout) => {
+                    format!("the registry: {error}")
+                }
+                Err(error) => return Err(CliError::call(self.state.clone(), error)),
+            };
+            if self.left().is_zero() {
+                return Err(self.late(&what));
+            }
+            self.session.console.progress(&format!("waiting for {what}"));
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until the balancers have the host's row at `revision`, and until its own has no visitors if it is drained.
+    pub async fn for_balancers(&self, host: &str, revision: u64) -> Result<(), CliError> {
+        let barrier = self.session.client.table_barrier(Table::Pauses, revision).key(HostDrain::key(host));
+        let progress =
+            |report: &flux_client::BarrierReport| self.session.console.progress(&format!("{host}: {report}"));
+        let outcome = barrier.deadline(self.left()).wait_with_progress(progress).await;
+        let outcome = outcome.map_err(|error| CliError::call(self.state.clone(), error))?;
+        output::caveats(&outcome.report).for_each(|caveat| self.session.log(&caveat));
+        if outcome.report.is_confirmed() {
+            return Ok(());
+        }
+        Err(CliError::TimedOut {
+            what: format!("{}: {outcome}", self.state),
+            hint: "take the host out of DNS, or let your load balancer check /.well-known/flux/ready, which needs \
+                   `readinessUrl: true` in balancer.yaml; then repeat the command"
+                .to_owned(),
+        })
+    }
+}

@@ -1,0 +1,209 @@
+//! `service pause`, `service stop` and `service resume`.
+
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use flux_client::tables::{Table, TableOutcome};
+use flux_client::{Code, Error};
+use flux_records::PauseOwner;
+use flux_session::flags::instance::Reason;
+use flux_session::flags::values::duration;
+use flux_session::output::console::printable;
+use flux_session::output::line;
+use flux_session::{CliError, Session};
+use proto::registry::v1 as wire;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use crate::{barriers, expired};
+
+/// The registry's limit for `--max-hold`.
+const MAX_HOLD_MAX: Duration = Duration::from_secs(3_600);
+
+/// How often `resume --wait` looks whether a deploy still holds the requests.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Args)]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub struct Target {
+    /// Service name.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    service: String,
+    /// Wait until every balancer has applied the change and, for `pause` and `stop`, has no request in flight.
+    #[arg(long)]
+    wait: bool,
+    /// With --wait, how long to wait before exiting with 4.
+    #[arg(long, default_value = "30s", value_parser = duration, requires = "wait")]
+    deadline: Duration,
+    #[command(flatten)]
+    reason: Reason,
+}
+
+#[derive(Debug, Args)]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub struct Pause {
+    #[command(flatten)]
+    target: Target,
+    /// How long each request may be held before it gets 503, at most 1h. The service stays paused.
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = max_hold)]
+    max_hold: Duration,
+}
+
+#[derive(Debug, Args)]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub struct Stop {
+    #[command(flatten)]
+    target: Target,
+    /// The text that clients get with the 503.
+    #[arg(long, value_name = "TEXT")]
+    message: Option<String>,
+    /// An address or CIDR range whose requests still reach the service. Repeat it, or separate several with commas.
+    #[arg(long, value_name = "RANGE", value_delimiter = ',')]
+    allow: Vec<String>,
+}
+
+fn max_hold(text: &str) -> Result<Duration, String> {
+    match duration(text)? {
+        time if time.as_millis() == 0 => {
+            Err("must be longer than 0; to refuse requests, use `service stop`".to_owned())
+        }
+        time if time > MAX_HOLD_MAX => Err("the limit is 1h".to_owned()),
+        time => Ok(time),
+    }
+}
+
+pub(crate) async fn pause(session: &mut Session<'_>, what: &Pause) -> Result<(), CliError> {
+    let mut request = wire::SetPauseRequest::default();
+    request.max_hold_ms = Some(what.max_hold.as_millis() as u32);
+    change(session, &what.target, ("pause", "paused"), request).await
+}
+
+pub(crate) async fn stop(session: &mut Session<'_>, what: &Stop) -> Result<(), CliError> {
+    let mut request = wire::SetPauseRequest::default();
+    request.message = what.message.clone().unwrap_or_default();
+    request.allow = what.allow.iter().map(|range| range.trim().to_owned()).collect();
+    change(session, &what.target, ("stop", "stopped"), request).await
+}
+
+pub(crate) async fn resume(session: &mut Session<'_>, target: &Target) -> Result<(), CliError> {
+    change(session, target, ("resume", "running"), wire::SetPauseRequest::default()).await
+}
+
+/// Returns the pause of `service` as it is stored, or `None` if the service is running.
+pub async fn read(session: &Session<'_>, service: &str) -> Result<Option<Value>, Error> {
+    Ok(read_row(session, service).await?.and_then(|row| serde_json::from_slice(&row).ok()))
+}
+
+/// Returns who has paused `service`, or `None` if it is running.
+pub async fn owner(session: &Session<'_>, service: &str) -> Result<Option<PauseOwner>, Error> {
+    Ok(read_row(session, service).await?.map(|row| PauseOwner::of(&row)))
+}
+
+async fn read_row(session: &Session<'_>, service: &str) -> Result<Option<Vec<u8>>, Error> {
+    match session.client.read_table(Table::Pauses, service).await {
+        Ok(mut table) => Ok(table.rows.remove(service).flatten().map(|row| row.value.to_vec())),
+        Err(error) if error.code() == Code::Unimplemented => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+async fn change(
+    session: &mut Session<'_>,
+    Target { service, wait, deadline, reason }: &Target,
+    (verb, state): (&str, &str),
+    mut request: wire::SetPauseRequest,
+) -> Result<(), CliError> {
+    let failed = |error| CliError::call(format!("cannot {verb} {service:?}"), error);
+    require_known(session, service).await?;
+    (request.service, request.state) = (service.clone(), state.to_owned());
+    let mut revision = reason.apply(&session.client).set_pause(request).await.map_err(failed)?;
+    let (mut value, name) = (json!({"service": service, "state": state}), printable(service));
+    if state == "running" {
+        let patience = if *wait { *deadline } else { Duration::ZERO };
+        let what = format!("{name} stays paused until a deploy or restart has replaced its copies");
+        match await_deploy(session, service, patience).await.map_err(failed)? {
+            Some(resumed) => revision = revision.max(resumed),
+            None if *wait => {
+                let hint = format!("it then resumes by itself; see `registryctl deploys {name}`");
+                return Err(CliError::TimedOut { what, hint });
+            }
+            None => {
+                value["state"] = json!("paused");
+                return session.print(&if session.output.json { line(&value) } else { what + "\n" });
+            }
+        }
+    }
+    if !wait {
+        let text = format!("{name} is {state}; add --wait to have the balancers confirm it\n");
+        return session.print(&if session.output.json { line(&value) } else { text });
+    }
+    let mut barrier = session.client.table_barrier(Table::Pauses, revision).key(service).deadline(*deadline);
+    if state != "running" {
+        // The caller is about to rely on there being no requests, so a balancer that cannot say so is a failure.
+        barrier = barrier.strict();
+    }
+    let outcome =
+        barrier.wait_with_progress(|report| session.console.progress(&format!("{service}: {report}"))).await;
+    session.console.end_progress();
+    let failure = format!("{service} is recorded as {state}, but not every balancer has confirmed it");
+    let outcome = outcome.map_err(|error| CliError::call(failure.clone(), error))?;
+    let TableOutcome { report, failed } = &outcome;
+    if session.output.json {
+        (value["barrier"], value["failed"]) = (json!(report), json!(failed));
+        session.print(&line(&value))?;
+    } else if report.is_confirmed() {
+        session.print(&format!("{name} is {state}: {report}\n"))?;
+    }
+    if failed.is_empty() {
+        return barriers::require_confirmed(session, &failure, *deadline, report);
+    }
+    let hint = "that balancer may still send requests: upgrade it, reconnect it, or stop it and remove it with \
+                `registryctl balancers remove`; `registryctl service resume` undoes the change";
+    Err(CliError::Refused { what: format!("{failure}: {outcome}"), hint: hint.to_owned() })
+}
+
+/// Waits until no deploy pauses `service`, and returns the table's revision. Returns `None` after `patience`.
+async fn await_deploy(
+    session: &Session<'_>,
+    service: &str,
+    patience: Duration,
+) -> Result<Option<u64>, Error> {
+    let began = Instant::now();
+    loop {
+        let mut table = session.client.read_table(Table::Pauses, service).await?;
+        if table
+            .rows
+            .remove(service)
+            .flatten()
+            .is_none_or(|row| PauseOwner::of(&row.value) != PauseOwner::Deploy)
+        {
+            return Ok(Some(table.position.revision));
+        }
+        if began.elapsed() >= patience {
+            return Ok(None);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Refuses a name that has neither instances, routes nor a pause. A misspelt name would be confirmed at once, while the
+/// real service kept its traffic.
+async fn require_known(session: &Session<'_>, service: &str) -> Result<(), CliError> {
+    let failed = |error| CliError::call(format!("cannot read {service:?}"), error);
+    let has_instances = !session.client.list(Some(service)).await.map_err(failed)?.value.is_empty();
+    if has_instances
+        || read(session, service).await.map_err(failed)?.is_some()
+        || !expired::read(&session.client, Some(service)).await.is_empty()
+    {
+        return Ok(());
+    }
+    let routes = session.client.read_table(Table::Routes, &format!("{service}\t")).await;
+    match routes.map_err(failed)?.rows.is_empty() {
+        true => Err(CliError::NoService {
+            service: service.to_owned(),
+            what: format!("service {service:?} has no instances or routes, and is not paused"),
+        }),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,77 @@
+//! The `routes` command, and the flags for routes of `service set`.
+
+mod change;
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use flux_client::{Code, RouteAtBalancer, RouteInfo};
+use flux_session::output::{line, some_of, table};
+use flux_session::{CliError, Session};
+use serde_json::{Value, json};
+
+pub(crate) use self::change::ChangeFlags;
+
+#[derive(Debug, Args)]
+pub struct List {
+    /// List only the routes of this service.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    service: Option<String>,
+}
+
+pub(crate) async fn list(session: &mut Session<'_>, what: &List) -> Result<(), CliError> {
+    let answer = session.client.routes(what.service.as_deref()).await;
+    let list = answer.map_err(|error| CliError::call("cannot list the routes", error))?.value;
+    list.warnings.iter().for_each(|warning| session.log(&format!("warning: {warning}")));
+    if session.output.json {
+        return session.print(&line(&json!({ "routes": to_json(&list.routes), "warnings": list.warnings })));
+    }
+    if list.routes.is_empty() {
+        let service = what.service.as_deref().unwrap_or("SERVICE");
+        session.log(&format!(
+            "there are no routes; add one with `registryctl service set {service} --route HOST`"
+        ));
+    }
+    let row = |route: RouteInfo| {
+        vec![route.name, route.service, route.source, route.action, states(&route.balancers)]
+    };
+    session.print(&table(
+        &["ROUTE", "SERVICE", "SOURCE", "ACTION", "STATE"],
+        list.routes.into_iter().map(row).collect(),
+    ))
+}
+
+/// Returns the stored routes of a service. A registry that is too old for routes has none.
+pub(crate) async fn stored(session: &Session<'_>, service: &str) -> Result<Vec<RouteInfo>, CliError> {
+    match session.client.routes(Some(service)).await {
+        Ok(answer) => {
+            Ok(answer.value.routes.into_iter().filter(|route| !route.definition.is_empty()).collect())
+        }
+        Err(error) if error.code() == Code::Unimplemented => Ok(Vec::new()),
+        Err(error) => Err(CliError::call(format!("cannot read the routes of {service:?}"), error)),
+    }
+}
+
+/// Converts routes to JSON in which each definition is an object.
+pub(crate) fn to_json(routes: &[RouteInfo]) -> Value {
+    let convert = |route: &RouteInfo| {
+        let mut value = json!(route);
+        value["definition"] = serde_json::from_str(&route.definition).unwrap_or_default();
+        value
+    };
+    routes.iter().map(convert).collect()
+}
+
+/// Describes a route's states, such as `served at lb-1, lb-2; failed at lb-3: REASON`.
+pub(crate) fn states(balancers: &[RouteAtBalancer]) -> String {
+    let mut groups = BTreeMap::<_, Vec<&String>>::new();
+    for balancer in balancers {
+        groups.entry((balancer.state, &balancer.reason)).or_default().push(&balancer.name);
+    }
+    let described = groups.into_iter().map(|((state, reason), names)| {
+        let colon = if reason.is_empty() { "" } else { ": " };
+        format!("{} at {}{colon}{reason}", state.as_str(), some_of(names.into_iter()))
+    });
+    if balancers.is_empty() { "no balancer".to_owned() } else { described.collect::<Vec<_>>().join("; ") }
+}

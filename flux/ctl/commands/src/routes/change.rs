@@ -1,0 +1,285 @@
+//! The part of `service set` that changes a service's routes and waits for them.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{ArgGroup, Args};
+use flux_client::tables::TableOutcome;
+use flux_client::{Client, Code, RoutesChange, RoutesChanged};
+use flux_input::file::{self, Streams};
+use flux_routes::{RoutesFile, StoredRoute};
+use flux_session::files::out_file::blocking;
+use flux_session::flags::routes::{RouteFlags, refused};
+use flux_session::output::console::printable;
+use flux_session::output::{line, some_of};
+use flux_session::{CliError, Session};
+use serde_json::json;
+
+use super::stored;
+use crate::barriers;
+
+/// The size limit of `--routes-file`.
+const FILE_MEBIBYTES_MAX: u64 = 4;
+
+/// The most that the routes may add to a request, which a node limits to 1 MiB.
+const REQUEST_BYTES_MAX: usize = 1_000_000;
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("routes").args(["route", "routes_file"])))]
+pub(crate) struct ChangeFlags {
+    #[command(flatten)]
+    short: RouteFlags,
+    /// Replace the service's routes with those in this YAML or JSON file, or - for standard input. It has a list of routes
+    /// with the keys of the route reference.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["policy", "strip_prefix"])]
+    routes_file: Option<PathBuf>,
+    /// Keep the service's other routes, which --route and --routes-file would otherwise remove. A route with the same
+    /// match is replaced.
+    #[arg(long, requires = "routes")]
+    add: bool,
+    /// Allow routes on a host that belongs to another service. It needs the grant operate for both services.
+    #[arg(long, requires = "routes")]
+    share_host: bool,
+    /// Allow a route without a policy to make a protected path public. This includes a path that was protected until
+    /// its route was removed.
+    #[arg(long, requires = "routes")]
+    allow_public: bool,
+    /// Check the routes and print what would change.
+    #[arg(long, requires = "routes", conflicts_with_all = ["wait", "min_ready", "min_drain", "traffic", "internal", "max_requests", "tcp_port", "tcp_tag", "response_timeout", "retry", "add_prefix"])]
+    pub(crate) dry_run: bool,
+}
+
+/// The validated routes that a service is to have.
+pub(crate) struct Change<'a> {
+    service: &'a str,
+    request: RoutesChange,
+    /// Whether the request only adds routes. The registry then skips a route instead of refusing it.
+    only_adds: bool,
+    /// Whether the user may have expected the other routes to stay.
+    suggests_add: bool,
+    allow_public: bool,
+    /// Whether one of them has a policy.
+    pub(crate) has_policy: bool,
+    /// The hosts that they name.
+    pub(crate) hosts: BTreeSet<String>,
+}
+
+impl ChangeFlags {
+    /// Reads and validates the routes. Returns `None` if the flags name none.
+    pub(crate) async fn read<'a>(
+        &self,
+        session: &Session<'_>,
+        service: &'a str,
+    ) -> Result<Option<Change<'a>>, CliError> {
+        let routes = match &self.routes_file {
+            Some(path) => read_file(session, service, path).await?,
+            None if self.short.route.is_empty() => return Ok(None),
+            None if self.short.is_none() => Vec::new(),
+            None => self.short.parse(service)?,
+        };
+        if self.add && routes.is_empty() {
+            let hint = "to remove all routes, use `--route none` without --add".to_owned();
+            return Err(CliError::Usage { what: "--add has no route to add".to_owned(), hint });
+        }
+        self.short.warn_of_unused(session, &routes);
+        if self.share_host && routes.iter().all(|route| route.hosts().is_empty()) {
+            session
+                .log("warning: --share-host has no effect, because no --route or --routes-file names a host");
+        }
+        // JSON in a JSON string has a backslash before each quote.
+        let bytes: usize = routes.iter().map(|route| json!(route.json()).to_string().len() + 1).sum();
+        if bytes > REQUEST_BYTES_MAX {
+            return Err(CliError::Usage {
+                what: format!(
+                    "the {} routes have {bytes} bytes as JSON; at most {REQUEST_BYTES_MAX} are allowed",
+                    routes.len()
+                ),
+                hint: "give several hosts in one route, or use a wildcard".to_owned(),
+            });
+        }
+        let others =
+            if self.add { others_to_repeat(session, service, &routes).await? } else { Some(Vec::new()) };
+        let given = routes.iter().map(StoredRoute::json);
+        let request = match &others {
+            Some(others) => RoutesChange::replace(given.chain(others.iter().map(String::as_str))),
+            None => RoutesChange::add_missing(given),
+        };
+        let suggests_add = !self.add && !routes.is_empty() && self.routes_file.is_none();
+        let request = if self.share_host { request.share_host() } else { request };
+        let hosts = routes.iter().flat_map(StoredRoute::hosts).map(ToString::to_string).collect();
+        Ok(Some(Change {
+            service,
+            request,
+            only_adds: others.is_none(),
+            suggests_add,
+            allow_public: self.allow_public,
+            has_policy: routes.iter().any(has_policy),
+            hosts,
+        }))
+    }
+}
+
+fn has_policy(route: &StoredRoute) -> bool {
+    serde_json::from_str::<serde_json::Value>(route.json()).is_ok_and(|route| !route["policy"].is_null())
+}
+
+/// Returns the service's other routes if `given` changes a stored one, which only a replacement of all routes can do.
+async fn others_to_repeat(
+    session: &Session<'_>,
+    service: &str,
+    given: &[StoredRoute],
+) -> Result<Option<Vec<String>>, CliError> {
+    let ids = BTreeSet::from_iter(given.iter().map(StoredRoute::id));
+    let matches = BTreeSet::from_iter(given.iter().flat_map(StoredRoute::matches));
+    let (mut others, mut changes_one) = (Vec::new(), false);
+    for info in stored(session, service).await? {
+        let old = StoredRoute::from_json(service, &info.definition).ok();
+        changes_one |= old
+            .as_ref()
+            .is_some_and(|old| old.matches().iter().any(|one| matches.contains(one)) && !given.contains(old));
+        if old.is_none_or(|old| !ids.contains(&old.id())) {
+            others.push(info.definition);
+        }
+    }
+    Ok(changes_one.then_some(others))
+}
+
+async fn read_file(session: &Session<'_>, service: &str, path: &Path) -> Result<Vec<StoredRoute>, CliError> {
+    let (name, path) = (path.display().to_string(), path.to_owned());
+    let read = move || {
+        file::read(&path, FILE_MEBIBYTES_MAX, Streams::AllowSlow).and_then(|bytes| file::text(&bytes))
+    };
+    let text = blocking(read).await.map_err(|error| {
+        let (what, hint) = (format!("cannot read {name}: {error}"), String::new());
+        match error.kind() {
+            std::io::ErrorKind::NotFound => CliError::NotFound { what, hint },
+            _ => CliError::Usage { what, hint },
+        }
+    })?;
+    let locate = |problem: &flux_routes::Error| match problem.at {
+        Some(at) => format!("{name}:{}:{}: {problem}", at.line, at.column),
+        None => format!("{name}: {problem}"),
+    };
+    let parsed = RoutesFile::parse(service, &text);
+    let parsed = parsed
+        .map_err(|error| CliError::Usage { what: locate(&error), hint: "nothing was changed".to_owned() })?;
+    parsed.warnings.iter().for_each(|warning| session.log(&format!("warning: {}", locate(warning))));
+    Ok(parsed.routes.into_iter().map(|(_, route)| route).collect())
+}
+
+impl Change<'_> {
+    /// Fails if the registry would refuse the routes.
+    pub(crate) async fn check(&self, client: &Client) -> Result<RoutesChanged, CliError> {
+        self.send(client, self.request.clone().dry_run()).await
+    }
+
+    /// Prints what storing the routes would change.
+    pub(crate) async fn dry_run(&self, session: &mut Session<'_>) -> Result<(), CliError> {
+        let result = self.check(&session.client).await?;
+        self.warn(session, &result);
+        let RoutesChanged { added, changed, removed, .. } = result;
+        if session.output.json {
+            let value =
+                json!({ "service": self.service, "added": added, "changed": changed, "removed": removed });
+            return session.print(&line(&value));
+        }
+        let parts = [("add", added), ("change", changed), ("remove", removed)];
+        let lines = parts.iter().flat_map(|(verb, names)| {
+            names.iter().map(move |name| format!("would {verb} {}\n", printable(name)))
+        });
+        let text: String = lines.collect();
+        session.print(if text.is_empty() { "nothing would change\n" } else { &text })
+    }
+
+    /// Stores the routes, and returns the revision to wait for.
+    pub(crate) async fn store(&self, session: &Session<'_>, client: &Client) -> Result<u64, CliError> {
+        let result = self.send(client, self.request.clone()).await?;
+        for (verb, names) in
+            [("added", &result.added), ("changed", &result.changed), ("removed", &result.removed)]
+        {
+            if !names.is_empty() {
+                session.log(&format!("{verb} {}", some_of(names.iter())));
+            }
+        }
+        self.warn(session, &result);
+        Ok(result.revision)
+    }
+
+    /// Waits until the balancers serve `revision`, or one cannot.
+    pub(crate) async fn wait(
+        &self,
+        session: &Session<'_>,
+        revision: u64,
+        deadline: Duration,
+    ) -> Result<TableOutcome, CliError> {
+        let (service, barrier) =
+            (self.service, session.client.routes_barrier(self.service, revision).deadline(deadline));
+        let outcome = barrier
+            .wait_with_progress(|report| session.console.progress(&format!("{service}: {report}")))
+            .await;
+        session.console.end_progress();
+        outcome.map_err(|error| {
+            CliError::call(
+                format!("the routes of {service:?} are stored, but waiting for them failed"),
+                error,
+            )
+        })
+    }
+
+    /// Fails unless the routes are served.
+    pub(crate) fn require_served(
+        &self,
+        session: &Session<'_>,
+        deadline: Duration,
+        outcome: &TableOutcome,
+    ) -> Result<(), CliError> {
+        let failure = format!("the routes of {} are stored, but not served everywhere", self.service);
+        if !outcome.failed.is_empty() {
+            let hint =
+                format!("`registryctl routes {}` shows each route's state at each balancer", self.service);
+            return Err(CliError::Refused { what: format!("{failure}: {outcome}"), hint });
+        }
+        barriers::require_confirmed(session, &failure, deadline, &outcome.report)?;
+        if outcome.report.confirmed > 0 {
+            session.log(&format!("the routes are served: {outcome}"));
+        }
+        Ok(())
+    }
+
+    fn warn(&self, session: &Session<'_>, result: &RoutesChanged) {
+        result.warnings.iter().for_each(|warning| session.log(&format!("warning: {warning}")));
+        if self.suggests_add && !result.removed.is_empty() {
+            session.log(&format!(
+                "--route replaces all routes of {}; with --add, the others stay",
+                self.service
+            ));
+        }
+    }
+
+    /// An older node knows neither `allow_public` nor `add_removed`, so they are sent only to a node that objects.
+    async fn send(&self, client: &Client, mut request: RoutesChange) -> Result<RoutesChanged, CliError> {
+        let failed = |error| refused(self.service, error, "--share-host");
+        let check = async |request: &RoutesChange| {
+            Box::pin(client.set_routes(self.service, request.clone().dry_run())).await.map_err(failed)
+        };
+        if self.only_adds && !check(&request).await?.value.skipped.is_empty() {
+            request =
+                if self.allow_public { request.add_removed().allow_public() } else { request.add_removed() };
+            require_all(check(&request).await?.value)?;
+        }
+        let mut answer = client.set_routes(self.service, request.clone()).await;
+        if self.allow_public && answer.as_ref().is_err_and(|error| error.code() == Code::Precondition) {
+            answer = client.set_routes(self.service, request.allow_public()).await;
+        }
+        require_all(answer.map_err(failed)?.value)
+    }
+}
+
+/// Fails if the registry has skipped a route.
+fn require_all(result: RoutesChanged) -> Result<RoutesChanged, CliError> {
+    let Some(what) = result.skipped.first().cloned() else { return Ok(result) };
+    let hint =
+        "first add the protected path on that host with --policy, or confirm with --allow-public".to_owned();
+    Err(CliError::Refused { what, hint })
+}

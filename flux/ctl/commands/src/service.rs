@@ -1,0 +1,414 @@
+//! The `service` commands, which show and change the settings of a service.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::builder::{BoolishValueParser, NonEmptyStringValueParser};
+use clap::{ArgGroup, Args, Subcommand};
+use flux_client::tables::Table;
+use flux_client::{BarrierReport, Code, Error, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
+use flux_records::history::{KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX};
+use flux_session::flags::calls::{self, CallFlags};
+use flux_session::flags::instance::Reason;
+use flux_session::flags::values::duration;
+use flux_session::output::{self, line, table};
+use flux_session::{CliError, Session};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::routes::{self, ChangeFlags};
+use crate::{barriers, certs, pause, tcp_ports};
+
+/// The registry's limit for `--min-drain`.
+const MIN_DRAIN_MAX: Duration = Duration::from_secs(3_600);
+
+/// The default of `--deadline`.
+const DEADLINE: &str = "30s";
+
+#[derive(Debug, Subcommand)]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub enum Command {
+    /// Show the settings of a service.
+    Get {
+        /// Service name.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        service: String,
+    },
+    /// Change the given settings of a service and keep the others.
+    ///
+    /// --route and --routes-file replace all routes of the service unless you give --add, and `--route none` removes them.
+    /// Exits with 6 if a host belongs to another service, or if with --wait a balancer cannot serve a route.
+    Set(Box<Set>),
+    /// Make the balancers hold the new requests of a service until it resumes.
+    ///
+    /// With --wait, it returns once no request is in flight. It exits with 6 if a balancer is lost or too old to say so.
+    Pause(pause::Pause),
+    /// Make the balancers answer the requests of a service with 503 and a message, until it resumes.
+    Stop(pause::Stop),
+    /// Make the balancers forward the requests of a paused or stopped service again.
+    Resume(pause::Target),
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("settings").args(["route", "routes_file"]).required(true).multiple(true)))]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub struct Set {
+    /// Service name. The service need not have instances yet.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    service: String,
+    /// The number of instances that `run` and `drain --wait` leave ready. 0 turns this off.
+    #[arg(long, value_name = "COUNT", group = "settings")]
+    min_ready: Option<u32>,
+    /// The shortest duration of every drain, for Consul, Eureka and DNS clients that cache the instances. At most 1h.
+    /// 70s covers the defaults of Spring, and 0s turns this off.
+    #[arg(long, value_name = "DURATION", group = "settings", value_parser = min_drain)]
+    min_drain: Option<Duration>,
+    /// The percentage of requests that each version gets, such as v1=90,v2=10. `none` removes the percentages. While
+    /// none of these versions is healthy, the previous percentages apply.
+    #[arg(long, value_name = "SHARES", group = "settings", value_parser = shares)]
+    traffic: Option<BTreeMap<String, u32>>,
+    /// Serve the service on internal listeners, and to the public only by a route that names it. `--internal=false`
+    /// ends that.
+    #[arg(long, value_name = "BOOL", group = "settings", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(value_parser = BoolishValueParser::new(), hide_possible_values = true, require_equals = true)]
+    internal: Option<bool>,
+    /// The most requests that each balancer has in flight at each instance. Further ones wait in its queue, or get
+    /// 503 if it has none. Open streams count. `none` or 0 turns this off.
+    #[arg(long, value_name = "COUNT", group = "settings", value_parser = request_limit)]
+    max_requests: Option<u32>,
+    #[command(flatten)]
+    calls: CallFlags,
+    #[command(flatten)]
+    routes: ChangeFlags,
+    /// Wait until every balancer has applied the change, and serves the automatic certificates of the routes.
+    #[arg(long)]
+    wait: bool,
+    /// With --wait, how long to wait before exiting with 4.
+    #[arg(long, default_value = DEADLINE, value_parser = duration, requires = "wait")]
+    deadline: Duration,
+    #[command(flatten)]
+    reason: Reason,
+}
+
+fn min_drain(text: &str) -> Result<Duration, String> {
+    match duration(text)? {
+        time if time <= MIN_DRAIN_MAX => Ok(time),
+        _ => Err("the limit is 1h".to_owned()),
+    }
+}
+
+fn shares(text: &str) -> Result<BTreeMap<String, u32>, String> {
+    let mut shares = BTreeMap::new();
+    if text.trim().eq_ignore_ascii_case("none") {
+        return Ok(shares);
+    }
+    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        let invalid = || format!("{part:?} is not VERSION=PERCENT with a whole number, as in v1=90,v2=10");
+        let (version, share) =
+            part.rsplit_once('=').filter(|(version, _)| !version.is_empty()).ok_or_else(invalid)?;
+        let share: u32 = share.trim_end_matches('%').trim().parse().map_err(|_| invalid())?;
+        if shares.insert(version.trim().to_owned(), share).is_some() {
+            return Err(format!("version {:?} is given twice", version.trim()));
+        }
+    }
+    match shares.values().copied().map(u64::from).sum::<u64>() {
+        100 => Ok(shares),
+        sum => Err(format!("the percentages add up to {sum}, not 100; use `none` to remove the shares")),
+    }
+}
+
+pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
+    match command {
+        Command::Get { service } => {
+            let answer = session.client.service_settings(service).await;
+            let answer = answer.map_err(|error| CliError::call(format!("cannot read {service:?}"), error))?;
+            let stored = Some(routes::stored(session, service).await?).filter(|stored| !stored.is_empty());
+            let pause = pause::read(session, service).await;
+            let pause = pause.map_err(|error| CliError::call(format!("cannot read {service:?}"), error))?;
+            print(session, service, &answer.value, stored.as_deref(), pause, None)
+        }
+        Command::Set(set) => self::set(session, set).await,
+        Command::Pause(what) => pause::pause(session, what).await,
+        Command::Stop(what) => pause::stop(session, what).await,
+        Command::Resume(target) => pause::resume(session, target).await,
+    }
+}
+
+async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
+    let Set { service, min_ready, min_drain, traffic, routes: route_flags, wait, deadline, reason, .. } =
+        what;
+    let change = SettingsChange {
+        min_ready: *min_ready,
+        min_drain: *min_drain,
+        traffic: traffic.clone(),
+        previous_traffic: None,
+        internal: what.internal,
+        max_requests: what.max_requests,
+        calls: what.calls.change(),
+    };
+    let (client, has_settings) = (reason.apply(&session.client), change != SettingsChange::default());
+    let new_routes = route_flags.read(session, service).await?;
+    match &new_routes {
+        Some(new) if route_flags.dry_run => {
+            if Ok(*deadline) != duration(DEADLINE) {
+                session.log("warning: --deadline has no effect with --dry-run");
+            }
+            return new.dry_run(session).await;
+        }
+        // Routes that are refused must leave the settings unchanged too.
+        Some(new) if has_settings => drop(new.check(&client).await?),
+        _ => {}
+    }
+    let has_calls = !change.calls.is_empty();
+    let answer = match has_settings {
+        true => Box::pin(calls::store(&client, service, change)).await,
+        false => client.service_settings(service).await,
+    };
+    let failed = |error: Error| match error.code() {
+        // The registry's refusals name their own remedy.
+        Code::Precondition => {
+            CliError::Refused { what: format!("cannot change {service:?}: {error}"), hint: String::new() }
+        }
+        _ => CliError::call(format!("cannot change {service:?}"), error),
+    };
+    let settings = answer.map_err(failed)?.value;
+    let (began, mut report, mut served, mut stored) = (Instant::now(), None, None, None);
+    if let Some(new) = &new_routes {
+        let revision = new.store(session, &client).await?;
+        if *wait {
+            served = Some((new, new.wait(session, revision, *deadline).await?));
+        }
+        stored = Some(routes::stored(session, service).await?);
+    }
+    if has_settings {
+        warn_about_instances(session, what, &settings.services.get(service).cloned().unwrap_or_default())
+            .await;
+    }
+    let is_internal = settings.services.get(service).is_some_and(|of| of.internal);
+    if has_calls && !is_internal {
+        session.log(&format!(
+            "warning: {service} is not internal, and these settings apply only to internal calls"
+        ));
+    }
+    if is_internal && (what.internal.is_some() || new_routes.is_some()) {
+        Box::pin(warn_if_public(session, service)).await;
+    }
+    if *wait && has_settings {
+        let barrier = session.client.settings_barrier(settings.revision).deadline(*deadline);
+        report = Some(barriers::follow(session, service, barrier).await?);
+    }
+    let reports = served.iter().map(|(_, outcome)| &outcome.report).chain(&report);
+    print(
+        session,
+        service,
+        &settings,
+        stored.as_deref(),
+        None,
+        reports.min_by_key(|report| report.is_confirmed()),
+    )?;
+    if let Some(report) = &report {
+        let failure = format!("the settings of {service} are stored, but not applied everywhere");
+        barriers::require_confirmed(session, &failure, *deadline, report)?;
+        if what.internal == Some(true) {
+            require_none_lost(report, &format!("{service} is recorded as internal"))?;
+        }
+        if has_calls {
+            tcp_ports::require_applied(&client, &settings, "the settings are stored").await?;
+        }
+        if what.internal == Some(false) {
+            let hint = format!(
+                "run `registryctl service set {service} --internal --wait`, and then repeat this command"
+            );
+            require_none_keeps(&client, KEPT_INTERNAL_NOTICE_PREFIX, service, "the setting `internal`", hint)
+                .await?;
+        }
+        session.log(&format!("the settings are applied: {report}"));
+    }
+    if let Some((new, outcome)) = &served {
+        if new.has_policy && outcome.failed.is_empty() {
+            require_none_lost(&outcome.report, &format!("the routes of {service} are stored"))?;
+        }
+        new.require_served(session, *deadline, outcome)?;
+        let hint =
+            "the balancers serve the registry's routes after their next change, so add the policy again"
+                .to_owned();
+        require_none_keeps(&client, KEPT_ROUTES_NOTICE_PREFIX, service, "the protected routes", hint).await?;
+        Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await?;
+    }
+    Ok(())
+}
+
+/// Fails if a barrier has not waited for a balancer, which may therefore serve what the `stored` change protects.
+fn require_none_lost(report: &BarrierReport, stored: &str) -> Result<(), CliError> {
+    let names = Vec::from_iter(report.lost.iter().map(|it| it.name.as_str()));
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::TimedOut {
+        what: format!("{stored}, but these balancers are lost, and may still let everyone in: {}", names.join(", ")),
+        hint: "a balancer applies the change once it reaches the registry; if it is gone, run `registryctl balancers remove NAME`"
+            .to_owned(),
+    })
+}
+
+/// Fails if a balancer reports under `prefix` that it keeps `what` for the service.
+async fn require_none_keeps(
+    client: &flux_client::Client,
+    prefix: &str,
+    service: &str,
+    what: &str,
+    hint: String,
+) -> Result<(), CliError> {
+    let key = format!("{prefix}{service}");
+    let mut reports = match Box::pin(client.reports(Some(Table::HISTORY_NOTES), &key)).await {
+        Ok(reports) => reports,
+        Err(error) if error.is_retryable() => {
+            return Err(CliError::call(
+                "the change is stored, but the balancers' reports cannot be read",
+                error,
+            ));
+        }
+        // A registry of an earlier release may have no reports.
+        Err(_) => return Ok(()),
+    };
+    reports.retain(|report| report.problems.iter().any(|notice| notice.key == key));
+    let names: Vec<String> =
+        reports.into_iter().filter_map(|report| Some(report.participant?.name)).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let what = format!(
+        "the change is stored, but these balancers keep {what} of {service}, which the registry had lost: {}",
+        names.join(", ")
+    );
+    Err(CliError::TimedOut { what, hint })
+}
+
+/// Names the routes by which the public still reaches an internal service.
+pub async fn warn_if_public(session: &Session<'_>, service: &str) {
+    let mut routes =
+        session.client.routes(Some(service)).await.map(|list| list.value.routes).unwrap_or_default();
+    // A TCP listener is named after its address.
+    let address = |name: &str| name.strip_prefix("tcp://")?.parse::<std::net::SocketAddr>().ok();
+    routes.retain(|route| !address(&route.name).is_some_and(|it| it.ip().is_loopback()));
+    if !routes.is_empty() {
+        let names = output::some_of(routes.iter().map(|route| &route.name));
+        session.log(&format!(
+            "warning: {service} is internal, but the public reaches it by these routes: {names}"
+        ));
+    }
+}
+
+/// Points out settings that do not fit the instances that are up, which usually means a misspelt name.
+async fn warn_about_instances(session: &Session<'_>, what: &Set, stored: &ServiceSettings) {
+    let Ok(mut instances) = session.client.list(Some(&what.service)).await.map(|answer| answer.value) else {
+        return;
+    };
+    instances.retain(|instance| instance.status == Status::Up);
+    if instances.is_empty() {
+        return session.log(&format!("warning: no instance of {:?} is up", what.service));
+    }
+    let tag = &stored.calls.tcp_tag;
+    if what.calls.change().tcp_tag.is_some()
+        && !tag.is_empty()
+        && !instances.iter().any(|it| it.tags.contains(tag))
+    {
+        session.log(&format!(
+            "warning: no instance with the tag {tag:?} is up, so connections to the TCP port are closed"
+        ));
+    }
+    if let Some(min_ready) = what.min_ready.filter(|min_ready| *min_ready as usize >= instances.len()) {
+        let up = instances.len();
+        session.log(&format!("warning: a drain will wait for a new instance, because minReady is {min_ready} and the number up is {up}"));
+    }
+    let is_up = |version: &String| instances.iter().any(|instance| instance.version == *version);
+    let applies =
+        |shares: &BTreeMap<String, u32>| shares.iter().any(|(version, share)| *share > 0 && is_up(version));
+    let effect = match stored.previous_traffic.iter().find(|shares| applies(shares)) {
+        _ if applies(&stored.traffic) => "the other versions with a share get its share".to_owned(),
+        Some(previous) => format!(
+            "the previous shares ({}) decide until a version with a share is healthy",
+            format_shares(previous)
+        ),
+        None => "all versions get traffic until a version with a share is healthy".to_owned(),
+    };
+    for (version, _) in
+        what.traffic.iter().flatten().filter(|(version, share)| **share > 0 && !is_up(version))
+    {
+        session.log(&format!("warning: no instance of version {version:?} is up, so {effect}"));
+    }
+}
+
+fn format_shares(shares: &BTreeMap<String, u32>) -> String {
+    shares.iter().map(|(version, share)| format!("{version}={share}")).collect::<Vec<_>>().join(",")
+}
+
+fn print(
+    session: &mut Session<'_>,
+    service: &str,
+    settings: &Settings,
+    stored: Option<&[RouteInfo]>,
+    pause: Option<Value>,
+    report: Option<&BarrierReport>,
+) -> Result<(), CliError> {
+    let ServiceSettings {
+        min_ready,
+        traffic,
+        min_drain,
+        previous_traffic,
+        internal,
+        max_requests,
+        calls,
+        ..
+    } = settings.services.get(service).cloned().unwrap_or_default();
+    if session.output.json {
+        let mut value = json!({
+            "service": service, "min_ready": min_ready, "traffic": traffic, "settings_revision": settings.revision,
+            "min_drain_ms": min_drain.as_millis() as u64, "previous_traffic": previous_traffic,
+            "internal": internal, "max_requests": max_requests, "response_timeout_ms": calls.response_timeout_ms,
+            "retry": calls.retry.to_string(), "add_prefix": calls.add_prefix == Some(true), "tcp_port": calls.tcp_port,
+            "tcp_tag": calls.tcp_tag,
+        });
+        if let Some(stored) = stored {
+            value["routes"] = routes::to_json(stored);
+        }
+        if let Some(pause) = pause {
+            value["pause"] = pause;
+        }
+        if let Some(report) = report {
+            value["barrier"] = json!(report);
+        }
+        return session.print(&line(&value));
+    }
+    let mut header = vec!["SERVICE", "MIN READY", "TRAFFIC"];
+    let mut row = vec![service.to_owned(), min_ready.to_string(), format_shares(&traffic)];
+    if !min_drain.is_zero() {
+        header.push("MIN DRAIN");
+        row.push(format!("{}s", min_drain.as_secs_f64()));
+    }
+    if internal {
+        header.push("INTERNAL");
+        row.push("yes".to_owned());
+    }
+    if max_requests > 0 {
+        header.push("MAX REQUESTS");
+        row.push(max_requests.to_string());
+    }
+    for (name, value) in calls::describe(&calls) {
+        header.push(name);
+        row.push(value);
+    }
+    if let Some(stored) = stored {
+        header.push("ROUTES");
+        row.push(output::some_of(stored.iter().map(|route| &route.name)));
+    }
+    if let Some(state) = pause.as_ref().and_then(|pause| pause["state"].as_str()) {
+        header.push("STATE");
+        row.push(state.to_owned());
+    }
+    session.print(&table(&header, vec![row]))
+}
+
+fn request_limit(text: &str) -> Result<u32, &'static str> {
+    if text == "none" { Ok(0) } else { text.parse().map_err(|_| "expected a number of requests, or none") }
+}

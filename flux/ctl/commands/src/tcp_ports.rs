@@ -1,0 +1,72 @@
+//! Finds the balancers that do not apply the settings of internal calls.
+
+use flux_client::tables::Table;
+use flux_client::{Client, Error, Settings};
+use flux_records::calls::{CallSettings, FEATURE, PORT_NOTICE_PREFIX};
+use flux_session::CliError;
+use proto::registry::v1::participant::State;
+
+/// A setting that one balancer does not apply.
+pub(crate) struct Unapplied {
+    pub message: String,
+    pub remedy: String,
+}
+
+/// Examines the services of `settings`.
+pub(crate) async fn unapplied(client: &Client, settings: &Settings) -> Result<Vec<Unapplied>, Error> {
+    // An older balancer adds the prefix to most redirects too.
+    let needs_feature =
+        |calls: &CallSettings| !CallSettings { add_prefix: None, ..calls.clone() }.is_default();
+    let Some((first, _)) = settings.services.iter().find(|(_, of)| needs_feature(&of.calls)) else {
+        return Ok(Vec::new());
+    };
+    let mut found = Vec::new();
+    for report in Box::pin(client.reports(Some(Table::PORT_NOTES), PORT_NOTICE_PREFIX)).await? {
+        let is_balancer =
+            |it: &proto::registry::v1::Participant| it.service.is_empty() && it.state() != State::Lost;
+        let Some(name) = report.participant.filter(|it| report.reported && is_balancer(it)).map(|it| it.name)
+        else {
+            continue;
+        };
+        if !report.features.iter().any(|feature| feature == FEATURE) {
+            found.push(Unapplied {
+                message: format!(
+                    "the balancer {name} is too old for the TCP port, response timeout or retries of {first}"
+                ),
+                remedy: "upgrade that balancer".to_owned(),
+            });
+        }
+        for notice in report.problems {
+            let Some((service, of)) = notice
+                .key
+                .strip_prefix(PORT_NOTICE_PREFIX)
+                .and_then(|name| settings.services.get_key_value(name))
+            else {
+                continue;
+            };
+            found.push(Unapplied {
+                message: format!("the TCP port of {service} is closed at the balancer {name}: {}", notice.reason),
+                remedy: format!(
+                    "on that host, stop the program that `ss -ltnp 'sport = {}'` shows, or choose another port with \
+                     `registryctl service set {service} --tcp-port PORT`",
+                    of.calls.tcp_port
+                ),
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// Fails if a balancer that has confirmed `settings` does not apply them. `done` says what has succeeded.
+pub async fn require_applied(client: &Client, settings: &Settings, done: &str) -> Result<(), CliError> {
+    let found = unapplied(client, settings).await;
+    let found = found.map_err(|error| {
+        CliError::call(format!("{done}, but the balancers' reports cannot be read"), error)
+    })?;
+    let Some(first) = found.first() else { return Ok(()) };
+    let messages: Vec<&str> = found.iter().map(|it| it.message.as_str()).collect();
+    Err(CliError::TimedOut {
+        what: format!("{done}, but {}", messages.join("; ")),
+        hint: first.remedy.clone(),
+    })
+}

@@ -1,0 +1,12 @@
+//! The contents of a host's files, and the invitation from which a new host derives them.
+
+pub(crate) mod differences;
+pub(crate) mod files;
+pub(crate) mod invitation;
+pub(crate) mod lines;
+pub(crate) mod new_settings;
+pub(crate) mod record;
+pub(crate) mod service_files;
+pub(crate) mod shared;
+#[cfg(test)]
+mod tests;

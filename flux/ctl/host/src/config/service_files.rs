@@ -1,0 +1,134 @@
+//! The files of the unit `flux-run@NAME`, and the quoting in them.
+//!
+//! A word is quoted twice: for the shell or for systemd's splitting of `$OPTIONS`, and then for the environment file. Double
+//! quotes and backslashes mean the same to all three.
+
+use flux_session::CliError;
+use flux_session::host::layout::{self, Layout};
+use flux_session::host::secret;
+use flux_session::registry::digests::{self, Setup};
+
+use crate::system::unit_syntax::assignments;
+
+const BEGIN: &str = "# `registryctl install` replaces the lines up to the next comment.\n";
+const END: &str = "# Give variables with `install --env-file`. Any that follow here have systemd's syntax, and reach no container.\n";
+const END_OF_0_1_2: &str = "# Variables for the program may follow. `systemctl reload` applies them.\n";
+
+/// The drop-in of a service with `--image`. The words after `--` are the engine's, and the engine needs root.
+pub(crate) const IMAGE_DROP_IN: &str = "# Written by `registryctl install`.
+[Unit]
+After=docker.service
+
+[Service]
+ExecStart=
+ExecStart=/usr/bin/registryctl run %i $OPTIONS -- $COMMAND
+ExecReload=
+ExecReload=/usr/bin/registryctl reload $MAINPID -- %i $OPTIONS -- $COMMAND
+DynamicUser=no
+PrivateDevices=no
+Delegate=yes
+";
+
+/// Returns whether `install` sets the variable in the environment file.
+pub(crate) fn is_own_variable(name: &str) -> bool {
+    matches!(name, "COMMAND" | "OPTIONS" | digests::VARIABLE)
+}
+
+/// Removes the differences between environment files that have no effect.
+pub(crate) fn normalised(text: &str) -> String {
+    text.replace("\r\n", "\n").replace(END_OF_0_1_2, END)
+}
+
+/// Returns the part of an environment file that belongs to the user, or `None` if `install` did not write the file.
+pub(crate) fn user_part(text: &str) -> Option<String> {
+    let text = normalised(text);
+    let (before, rest) = text.split_once(BEGIN)?;
+    rest.split_once(END).map(|(_, after)| format!("{before}{after}"))
+}
+
+/// Returns whether the flags in an environment file have `--follow`.
+pub(crate) fn follows(text: &str) -> bool {
+    let options = text.lines().find_map(|line| line.strip_prefix("OPTIONS="));
+    options.is_some_and(|options| options.trim_matches('"').split(' ').any(|word| word == "--follow"))
+}
+
+/// Adds `flag` to the flags in an environment file. Returns `None` unless they are on one line.
+pub(crate) fn with_option(text: &str, flag: &str) -> Option<String> {
+    let options =
+        assignments(text).into_iter().rfind(|it| it.name == "OPTIONS" && !it.value.contains('\n'))?;
+    let old = text.lines().nth(options.line - 1).filter(|line| !line.ends_with('\\'))?;
+    Some(text.replacen(old, &format!("OPTIONS={}", env_value(&format!("{} {flag}", options.value))), 1))
+}
+
+/// Returns the environment file. With `expands_port`, the shell replaces `$PORT` in the command. It has a checksum of the user's
+/// lines and of the text of the `variables`, by which the next `install` notices an edit.
+pub(crate) fn env_file(
+    command: &[String],
+    expands_port: bool,
+    options: &[String],
+    user_part: &str,
+    variables: &str,
+) -> String {
+    let command = join(command.iter().map(|word| quote(word, expands_port)));
+    let options = join(options.iter().map(|word| quote(word, false)));
+    let checksum = checksum_line(user_part, variables);
+    format!(
+        "{BEGIN}COMMAND={}\nOPTIONS={}\n{checksum}{END}{user_part}",
+        env_value(&command),
+        env_value(&options)
+    )
+}
+
+pub(crate) fn checksum_line(user_part: &str, variables: &str) -> String {
+    let edited = Some([user_part, variables].concat()).filter(|text| !text.is_empty());
+    edited.map(|text| format!("# Checksum of the variables: {}\n", secret::hash(&text))).unwrap_or_default()
+}
+
+/// Adds the supervisor's key to the result of [`env_file`].
+pub(crate) fn with_digests(text: &str, setup: &Setup) -> String {
+    text.replacen(END, &format!("{}={}\n{END}", digests::VARIABLE, env_value(&setup.text())), 1)
+}
+
+/// Returns `text` as a value in an environment file.
+pub(crate) fn env_value(text: &str) -> String {
+    quote(text, false)
+}
+
+fn join(words: impl Iterator<Item = String>) -> String {
+    words.collect::<Vec<_>>().join(" ")
+}
+
+fn quote(word: &str, expands_port: bool) -> String {
+    if !word.is_empty()
+        && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+:,@=".contains(&byte))
+    {
+        return word.to_owned();
+    }
+    let is_port = |rest: &str| {
+        let is_longer = |after: &str| after.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
+        rest.starts_with("${PORT}") || rest.strip_prefix("$PORT").is_some_and(|after| !is_longer(after))
+    };
+    let mut quoted = String::from('"');
+    for (at, c) in word.char_indices() {
+        if "\"\\$`".contains(c) && !(expands_port && is_port(&word[at..])) {
+            quoted.push('\\');
+        }
+        quoted.push(c);
+    }
+    quoted + "\""
+}
+
+/// Returns the names of the services that `install` has set up.
+pub(crate) fn installed(layout: &Layout) -> Result<Vec<String>, CliError> {
+    let mut names = Vec::new();
+    for file in layout.file_names(layout::SERVICES)? {
+        if let Some(name) = file.strip_suffix(".env")
+            && layout
+                .read(&format!("{}/{file}", layout::SERVICES))?
+                .is_some_and(|text| user_part(&text).is_some())
+        {
+            names.push(name.to_owned());
+        }
+    }
+    Ok(names)
+}

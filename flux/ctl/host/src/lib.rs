@@ -1,0 +1,44 @@
+//! The commands of `registryctl` that set up hosts and their services.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `command`, `portable` | The list of commands, on Linux and on other systems |
+//! | `membership` | `init`, `invite`, `join`, `hosts remove`, `recover` and `reset` |
+//! | `service` | `install`, `uninstall` and `exec` |
+//! | `upgrade`, `backup` | Upgrades, backups and restores |
+//! | `network`, `float` | A host's address and ports, and the floating address |
+//! | `remote`, `remote_server` | `--on` and `--upload`, and the command that serves them on a host |
+//! | `servers` | The units of the node and the balancer |
+//! | `config` | The contents of a host's files |
+//! | `system` | Changes that can be undone, and systemd |
+
+// Helpers that only the Linux commands use stay in their modules.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code))]
+
+#[cfg(target_os = "linux")]
+mod backup;
+#[cfg_attr(not(target_os = "linux"), path = "portable.rs")]
+mod command;
+#[cfg(target_os = "linux")]
+mod config;
+#[cfg(target_os = "linux")]
+mod float;
+#[cfg(target_os = "linux")]
+mod membership;
+#[cfg(target_os = "linux")]
+mod network;
+pub mod remote;
+#[cfg(target_os = "linux")]
+mod remote_server;
+#[cfg(target_os = "linux")]
+mod servers;
+#[cfg(target_os = "linux")]
+mod service;
+#[cfg(target_os = "linux")]
+mod system;
+#[cfg(target_os = "linux")]
+mod upgrade;
+
+#[cfg(target_os = "linux")]
+pub use self::command::examine;
+pub use self::command::{Command, HostsCommand, Parser, run};

@@ -1,0 +1,58 @@
+//! The module `command` on systems other than Linux, which has only the commands that work from another machine.
+
+use clap::{Args, Subcommand};
+use flux_commands::hosts;
+use flux_session::{CliError, Session};
+
+use crate::remote::On;
+
+#[derive(Debug, Subcommand)]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub enum Command {
+    /// List the hosts and the unused invitations.
+    Hosts {
+        #[command(subcommand)]
+        command: Option<HostsCommand>,
+    },
+    /// Run a program as a systemd service of the hosts in --on.
+    Install(Afar),
+    /// Drain, stop and remove a service on the hosts in --on.
+    Uninstall(Afar),
+    /// Switch the hosts in --on to their installed package.
+    Upgrade(Afar),
+}
+
+#[derive(Debug, Subcommand)]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub enum HostsCommand {
+    #[command(flatten)]
+    InRegistry(hosts::Command),
+    /// Let the balancers of the hosts in --on take a floating address whenever its holder fails.
+    Float(Afar),
+}
+
+#[derive(Debug, Args)]
+pub struct Afar {
+    #[command(flatten)]
+    _on: On,
+    /// The arguments that the command's --help lists on a host.
+    #[arg(value_name = "ARGUMENTS", trailing_var_arg = true, allow_hyphen_values = true)]
+    _words: Vec<String>,
+}
+
+/// Parses the words that follow `registryctl`, for `over-ssh`. Returns `None` for a command that is not a [`Command`].
+pub type Parser = fn(&[String]) -> Result<Option<Command>, clap::Error>;
+
+/// Runs `command`.
+pub async fn run(session: &mut Session<'_>, command: &Command, _parser: Parser) -> Result<(), CliError> {
+    match command {
+        Command::Hosts { command: None } => hosts::run(session, None).await,
+        Command::Hosts { command: Some(HostsCommand::InRegistry(command)) } => {
+            hosts::run(session, Some(command)).await
+        }
+        _ => Err(CliError::Usage {
+            what: "this command changes a Linux host".to_owned(),
+            hint: "add --on all, or name the hosts in --on".to_owned(),
+        }),
+    }
+}

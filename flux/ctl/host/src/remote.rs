@@ -1,0 +1,239 @@
+//! `--on` and `--upload`, which reach the hosts through the user's `ssh`.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `command_line` | Separating the flags for this machine from the command for the hosts |
+//! | `protocol`, `ssh` | The messages, and the connection to one host |
+//! | `archive`, `upload` | Packing a release, and sending it |
+//! | `originals` | Which files of variables this machine has sent |
+//! | `releases` | The uploaded releases on a host |
+//!
+//! The hosts' side is `remote_server`.
+
+pub(crate) mod archive;
+pub mod command_line;
+mod originals;
+pub(crate) mod protocol;
+#[cfg(target_os = "linux")]
+pub(crate) mod releases;
+mod ssh;
+mod upload;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use flux_commands::Command;
+use flux_session::files::dotenv::{self, Variable};
+use flux_session::output::console::printable;
+use flux_session::output::line;
+use flux_session::registry::host_list::{self, has_role};
+use flux_session::{CliError, Session};
+use proto::registry::v1 as wire;
+use ring::rand::{SecureRandom, SystemRandom};
+use serde_json::{Value, json};
+
+use self::protocol::{Inspection, Request, Sent, VARIABLES_SOURCE};
+use self::ssh::Scope;
+
+// The flag as the help of a command shows it.
+#[derive(Debug, Args)]
+pub(crate) struct On {
+    /// Run the command on these hosts, one after the other, through `ssh`. Give `all`, or names or addresses with commas.
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    pub on: Vec<String>,
+}
+
+// What `command_line::rewrite` makes of a command with `--on`.
+#[derive(Debug, Args)]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub struct OnHosts {
+    #[command(flatten)]
+    hosts: On,
+    #[arg(long)]
+    env: Vec<String>,
+    #[arg(long)]
+    env_file: Vec<PathBuf>,
+    #[arg(long)]
+    upload: Option<PathBuf>,
+    /// The command for the hosts.
+    #[arg(last = true)]
+    words: Vec<String>,
+}
+
+/// The commands that take `--on`.
+#[derive(Clone, Copy)]
+enum Kind<'a> {
+    Install(&'a str),
+    Uninstall(&'a str),
+    Upgrade,
+    Float,
+}
+
+impl<'a> Kind<'a> {
+    fn of(words: &'a [String]) -> Result<Kind<'a>, CliError> {
+        let usage =
+            |what: &str, hint: &str| Err(CliError::Usage { what: what.to_owned(), hint: hint.to_owned() });
+        let words: Vec<&str> = words.iter().map(String::as_str).take_while(|word| *word != "--").collect();
+        match words[..] {
+            _ if words.iter().any(|word| word.split('=').next() == Some("--host")) => usage(
+                "--on cannot be combined with --host",
+                "leave out --host, so that each host uses its own address",
+            ),
+            ["install", service, ..] if !service.starts_with('-') => Ok(Kind::Install(service)),
+            ["uninstall", service, ..] if !service.starts_with('-') => Ok(Kind::Uninstall(service)),
+            ["upgrade", ..] => Ok(Kind::Upgrade),
+            ["hosts", ..] => Ok(Kind::Float),
+            _ => usage(
+                "with --on, the service's name must follow the command",
+                "move the flags behind the name",
+            ),
+        }
+    }
+
+    /// Returns whether `--on all` includes the host.
+    fn applies_to(self, host: &wire::Host) -> bool {
+        let admits = |pattern: &String, service: &str| {
+            pattern.strip_suffix('*').map_or(pattern == service, |prefix| service.starts_with(prefix))
+        };
+        match self {
+            Kind::Install(service) => {
+                has_role(host, "services")
+                    && (host.services.is_empty() || host.services.iter().any(|it| admits(it, service)))
+            }
+            Kind::Uninstall(service) => host.installed.iter().any(|it| it == service),
+            Kind::Upgrade => true,
+            Kind::Float => has_role(host, "balancer"),
+        }
+    }
+}
+
+/// Runs a command on each of the hosts in `--on`, one after the other.
+pub async fn run(session: &mut Session<'_>, flags: &OnHosts) -> Result<(), CliError> {
+    let (kind, mut sent) = (Kind::of(&flags.words)?, flags.variables()?);
+    let all = host_list::fetch_brief(session)
+        .await
+        .map_err(|error| CliError::call("cannot list the hosts", error))?;
+    let chosen = choose(&all, &flags.hosts.on, |host| kind.applies_to(host))?;
+    if chosen.is_empty() {
+        let hint = "`registryctl hosts` shows the hosts' roles and services".to_owned();
+        return Err(CliError::NotFound { what: "--on all matches no host".to_owned(), hint });
+    }
+    let mut connections = Box::pin(ssh::connect_all(session, &chosen, Scope::Everything)).await?;
+    if let Kind::Install(service) = kind {
+        originals::remember(session, service, &flags.env_file, false).await;
+        let mut inspections: Vec<Inspection> = Vec::new();
+        for connection in &mut connections {
+            inspections
+                .push(connection.ask(session, &Request::Inspect { words: flags.words.clone() }).await?);
+        }
+        let offered =
+            inspections.iter().filter_map(|it| it.digest_key.as_ref()).rev().max_by_key(|it| it.is_derived);
+        sent.digest_key = Some(offered.map_or_else(new_key, |it| Ok(it.key.clone()))?);
+        if let Some(directory) = &flags.upload {
+            Box::pin(upload::for_install(session, flags, directory, &mut connections, &inspections)).await?;
+        }
+    }
+    let request = Request::Run { words: flags.words.clone(), is_json: session.output.json, sent };
+    for (position, mut connection) in connections.into_iter().enumerate() {
+        match connection.ask::<String>(session, &request).await {
+            Ok(output) => print(session, &chosen[position].name, &output)?,
+            Err(error) => {
+                name_progress(session, &chosen, position);
+                return Err(error);
+            }
+        }
+        connection.close(session).await;
+    }
+    if let Kind::Install(service) = kind {
+        originals::remember(session, service, &flags.env_file, true).await;
+    }
+    Ok(())
+}
+
+impl OnHosts {
+    /// Reads the variables on this machine.
+    fn variables(&self) -> Result<Sent, CliError> {
+        let invalid = |what| CliError::Usage { what, hint: String::new() };
+        let mut sent = Sent { has_files: !self.env_file.is_empty(), ..Sent::default() };
+        for path in &self.env_file {
+            let found = dotenv::read(path)
+                .map_err(|error| invalid(format!("cannot use --env-file {}: {error}", path.display())))?;
+            sent.variables
+                .extend(found.into_iter().map(|it| Variable { comment: VARIABLES_SOURCE.to_owned(), ..it }));
+        }
+        for (word, number) in self.env.iter().zip(1..) {
+            sent.variables
+                .push(Variable::of_flag(word, number, |name| std::env::var(name).ok()).map_err(invalid)?);
+        }
+        Ok(sent)
+    }
+}
+
+/// Returns the hosts that `--on` names, each once and in its order.
+fn choose(
+    all: &[wire::Host],
+    names: &[String],
+    applies_to: impl Fn(&wire::Host) -> bool,
+) -> Result<Vec<wire::Host>, CliError> {
+    let mut chosen: Vec<wire::Host> = Vec::new();
+    for name in names.iter().map(|name| name.trim()) {
+        let named = match name {
+            "all" => all.iter().filter(|host| applies_to(host)).collect(),
+            _ => vec![host_list::find(all, name)?],
+        };
+        for host in named {
+            if !chosen.contains(host) {
+                chosen.push(host.clone());
+            }
+        }
+    }
+    Ok(chosen)
+}
+
+fn new_key() -> Result<String, CliError> {
+    let mut bytes = [0; 32];
+    let failed = |_| CliError::Other("the system's random number generator failed".to_owned());
+    SystemRandom::new().fill(&mut bytes).map(|()| hex::encode(bytes)).map_err(failed)
+}
+
+fn print(session: &mut Session<'_>, host: &str, output: &str) -> Result<(), CliError> {
+    let lines = output.lines().map(|text| match session.output.json {
+        true => {
+            line(&json!({"host": host, "result": serde_json::from_str::<Value>(text).unwrap_or_default()}))
+        }
+        false => format!("{host} | {}\n", printable(text)),
+    });
+    let text: String = lines.collect();
+    session.print(&text)
+}
+
+/// Says on which hosts the command has run before it failed at `position`.
+fn name_progress(session: &Session<'_>, hosts: &[wire::Host], position: usize) {
+    for (some, what) in [(&hosts[..position], "has succeeded"), (&hosts[position + 1..], "was not tried")] {
+        if !some.is_empty() {
+            let names = Vec::from_iter(some.iter().map(|host| host.name.as_str())).join(", ");
+            session.log(&format!("the command {what} on {names}"));
+        }
+    }
+}
+
+/// Sends the release of `deploy --upload`, or warns before `restart` of edited variables that the hosts lack.
+pub async fn prepare(session: &Session<'_>, command: &Command) -> Result<(), CliError> {
+    // Invalid flags must fail the command before anything is sent or printed.
+    match command {
+        Command::Deploy(what) => {
+            what.options()?;
+            if let Some(directory) = &what.upload {
+                Box::pin(upload::for_deploy(session, &what.service, &what.version, directory, &what.on))
+                    .await?;
+            }
+        }
+        Command::Restart(what) => {
+            what.options()?;
+            Box::pin(originals::warn_of_edits(session, &what.service)).await;
+        }
+        _ => {}
+    }
+    Ok(())
+}

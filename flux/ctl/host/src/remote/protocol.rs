@@ -1,0 +1,80 @@
+//! The messages between `--on` and `registryctl over-ssh`. Each is a line of JSON on standard input or output, so no shell sees an
+//! argument, and no process list a secret. The two sides can be of different releases, so fields may only be added.
+//!
+//! A host that fails writes the error to standard error, and exits with its code.
+
+use flux_session::files::dotenv::Variable;
+use serde::{Deserialize, Serialize};
+
+/// Starts each reply. A login script may print other lines.
+pub(crate) const REPLY_PREFIX: &str = "flux-reply ";
+
+/// The longest message. The variables have at most 1 MiB, which escapes can lengthen.
+pub(crate) const LINE_BYTES_MAX: u64 = 8 << 20;
+
+/// The comment of a variable from `--env-file`. It has no path, because each machine has the file elsewhere.
+pub(crate) const VARIABLES_SOURCE: &str = "from --on";
+
+/// It does not implement `Debug`, because it holds secrets.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Request {
+    /// Fails unless the machine is the host with this address, and with this name unless that is empty. It comes first.
+    Greet { name: String, address: String },
+    /// Checks the words of an `install`. The reply is an [`Inspection`].
+    Inspect { words: Vec<String> },
+    /// Offers a release. If the reply is true, the archive follows, and then the directory as a second reply.
+    Store { place: Place, version: String, archive: Archive },
+    /// Asks for a release. The reply is an [`Archive`], and its bytes follow.
+    Fetch { place: Place, version: String },
+    /// Runs a command, and replies with its output. It comes last, and the end of the input interrupts it.
+    Run { words: Vec<String>, is_json: bool, sent: Sent },
+}
+
+/// What tells a host where a service's releases are.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Place {
+    /// The service is installed.
+    Service(String),
+    /// The words of its `install`.
+    Install(Vec<String>),
+}
+
+/// Describes a tar archive.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Archive {
+    pub bytes: u64,
+    /// Covers the names, modes and contents of its files, but not their times.
+    pub sha256: String,
+}
+
+/// What an `install` gets besides its words.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Sent {
+    /// The last value of a name counts.
+    pub variables: Vec<Variable>,
+    /// Whether `--env-file` was given, so that the variables of its earlier files are deleted.
+    pub has_files: bool,
+    pub digest_key: Option<String>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Inspection {
+    pub digest_key: Option<DigestKey>,
+    /// The value of `--version`.
+    pub given_version: String,
+    /// The version that the service will run: that of its last deploy, or else the given one.
+    pub version: String,
+    /// Whether the host has the directory of `version`. `None` if the flags name no such directory.
+    pub has_release: Option<bool>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DigestKey {
+    /// Whether it comes from the cluster's sealing key.
+    pub is_derived: bool,
+    pub key: String,
+}

@@ -1,0 +1,188 @@
+//! The hidden command `over-ssh`, which serves the [requests](crate::remote::protocol) of `--on` and `--upload` on one host.
+
+use std::io::{self, BufRead, Read};
+use std::os::unix::process::CommandExt;
+
+use clap::Args;
+use flux_session::host::layout::Layout;
+use flux_session::output::Output;
+use flux_session::output::console::Console;
+use flux_session::{CliError, Session};
+use nix::unistd::geteuid;
+use serde::Serialize;
+
+use super::config::record::Record;
+use super::remote::releases::Releases;
+use super::service::install::Install;
+use super::{Command, HostsCommand, Parser, service};
+use crate::remote::archive;
+use crate::remote::protocol::{LINE_BYTES_MAX, Place, REPLY_PREFIX, Request, Sent};
+
+#[derive(Debug, Args)]
+pub struct OverSsh {
+    /// Only store releases of the services that are installed. A rule of sudo can allow just this form.
+    #[arg(long)]
+    uploads_only: bool,
+}
+
+pub(super) async fn run(
+    session: &mut Session<'_>,
+    layout: &Layout,
+    flags: &OverSsh,
+    parser: Parser,
+) -> Result<(), CliError> {
+    if layout.is_system && !geteuid().is_root() {
+        let mut sudo = std::process::Command::new("sudo");
+        sudo.args(["-n", "/usr/bin/registryctl", "over-ssh"])
+            .args(flags.uploads_only.then_some("--uploads-only"));
+        return Err(CliError::Other(format!(
+            "this user is not root, and sudo does not start: {}",
+            sudo.exec()
+        )));
+    }
+    let record = Record::complete(layout)?;
+    layout.connect(session, &layout.endpoints()?)?;
+    while let Some(request) = next_request().await? {
+        match request {
+            Request::Greet { name, address } => reply(session, &greet(&record, &name, &address)?)?,
+            Request::Store { place, version, archive }
+                if !flags.uploads_only || matches!(place, Place::Service(_)) =>
+            {
+                let upload =
+                    Box::pin(releases(layout, &place, parser)?.begin(session, &version, &archive)).await?;
+                reply(session, &upload.is_some())?;
+                if let Some(upload) = upload {
+                    let directory = Box::pin(upload.finish(session, io::stdin())).await?;
+                    reply(session, &directory)?;
+                }
+            }
+            _ if flags.uploads_only => {
+                return Err(CliError::Other("--uploads-only allows only `deploy --upload`".to_owned()));
+            }
+            Request::Inspect { words } => {
+                let inspection =
+                    Box::pin(service::install::inspect(session, layout, &*parse_install(&words, parser)?))
+                        .await?;
+                reply(session, &inspection)?;
+            }
+            Request::Fetch { place, version } => {
+                let directory = releases(layout, &place, parser)?.directory(&version)?;
+                let failed = |error| CliError::Other(format!("cannot send {}: {error}", directory.display()));
+                let mut packed = archive::pack(&directory, &[]).map_err(failed)?;
+                reply(session, &packed.archive)?;
+                io::copy(&mut packed.file, session.out).and_then(|_| session.out.flush()).map_err(failed)?;
+            }
+            Request::Run { words, is_json, sent } => {
+                let output = Box::pin(run_command(session, &words, is_json, sent, parser)).await?;
+                return reply(session, &output);
+            }
+            Request::Store { .. } => unreachable!("the arms above cover it"),
+        }
+    }
+    Ok(())
+}
+
+/// Returns `None` at the end of the input. It waits as long as the SSH connection lasts.
+async fn next_request() -> Result<Option<Request>, CliError> {
+    let read = tokio::task::spawn_blocking(|| {
+        let mut line = Vec::new();
+        io::stdin().lock().take(LINE_BYTES_MAX).read_until(b'\n', &mut line).map(|_| line)
+    });
+    let line = read.await.unwrap_or_else(|error| Err(error.into()));
+    let line = line.map_err(|error| CliError::Other(format!("cannot read standard input: {error}")))?;
+    // The parser's message could quote a secret.
+    let unknown = |_| {
+        CliError::Other("the request is incomplete, or is of a later release than this host's".to_owned())
+    };
+    (!line.is_empty()).then(|| serde_json::from_slice(&line).map_err(unknown)).transpose()
+}
+
+fn reply(session: &mut Session<'_>, value: &impl Serialize) -> Result<(), CliError> {
+    let line = format!("{REPLY_PREFIX}{}\n", serde_json::to_string(value).expect("a reply is valid JSON"));
+    session.write(line.as_bytes()).map_err(|error| CliError::Other(format!("cannot reply: {error}")))
+}
+
+/// The user's SSH configuration may lead to a machine of another cluster.
+fn greet(record: &Record, name: &str, address: &str) -> Result<(), CliError> {
+    if record.address.to_string() == address && [record.name.as_str(), ""].contains(&name) {
+        return Ok(());
+    }
+    Err(CliError::Refused {
+        what: format!(
+            "this machine is {} at {}, and not the cluster's host at {address}",
+            record.name, record.address
+        ),
+        hint: String::new(),
+    })
+}
+
+fn releases<'a>(layout: &'a Layout, place: &Place, parser: Parser) -> Result<Releases<'a>, CliError> {
+    let found = match place {
+        Place::Service(name) => Releases::of_service(layout, name)?,
+        Place::Install(words) => parse_install(words, parser)?.releases(layout),
+    };
+    found.ok_or_else(|| CliError::Refused {
+        what: "the service has no directory with `{version}`, in which a release could go".to_owned(),
+        hint: "install it with a flag such as --directory '/srv/web/{version}'".to_owned(),
+    })
+}
+
+fn parse(words: &[String], parser: Parser) -> Result<Command, CliError> {
+    let usage = |what: String| CliError::Usage { what, hint: String::new() };
+    let first_line =
+        |error: clap::Error| error.to_string().split("\n\n").next().unwrap_or_default().replace('\n', " ");
+    match parser(words).map_err(|error| usage(first_line(error)))? {
+        Some(
+            command @ (Command::Install(_)
+            | Command::Uninstall(_)
+            | Command::Upgrade(_)
+            | Command::Hosts { command: Some(HostsCommand::Float(_)) }),
+        ) => Ok(command),
+        _ => Err(usage("only install, uninstall, upgrade and `hosts float` take --on".to_owned())),
+    }
+}
+
+fn parse_install(words: &[String], parser: Parser) -> Result<Box<Install>, CliError> {
+    match parse(words, parser)? {
+        Command::Install(install) => Ok(install),
+        _ => Err(CliError::Usage {
+            what: "only install and deploy take --upload".to_owned(),
+            hint: String::new(),
+        }),
+    }
+}
+
+/// Runs a command as if it had been given here, and returns its output.
+async fn run_command(
+    session: &Session<'_>,
+    words: &[String],
+    json: bool,
+    sent: Sent,
+    parser: Parser,
+) -> Result<String, CliError> {
+    let mut command = parse(words, parser)?;
+    if let Command::Install(install) = &mut command {
+        install.sent = Some(sent);
+    }
+    let stop = session.stop.clone();
+    std::thread::spawn(move || {
+        let _ = io::copy(&mut io::stdin(), &mut io::sink()); // an error ends the input too
+        stop.cancel();
+    });
+    let (mut out, mut err) = (Vec::new(), io::stderr());
+    let mut inner = Session {
+        client: session.client.clone(),
+        credentials: session.credentials.clone(),
+        output: Output { json },
+        out: &mut out,
+        console: Console::new(&mut err, false),
+        stop: session.stop.clone(),
+        endpoints: session.endpoints,
+        root: session.root,
+        timeout: session.timeout,
+        slow_timeout: session.slow_timeout,
+    };
+    Box::pin(super::run(&mut inner, &command, parser)).await?;
+    drop(inner);
+    Ok(String::from_utf8_lossy(&out).into_owned())
+}

@@ -1,0 +1,46 @@
+//! What `doctor` reports about the services of this host.
+
+use flux_commands::doctor::HostFinding;
+use flux_session::host::layout::Layout;
+use flux_supervisor::{missing, shared_volumes};
+
+use super::Service;
+use super::volumes::CONFLICT_REMEDY;
+use crate::config::service_files::installed;
+
+/// Returns nothing for a user who cannot read the services' files.
+pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
+    let mut found = Vec::new();
+    for name in installed(layout).unwrap_or_default() {
+        let Ok(service) = Service::new(layout, &name) else { continue };
+        let Some(run) = service.flags() else { continue };
+        if let Some(volume) = shared_volumes(&run).first().filter(|_| run.overlaps()) {
+            found.push(HostFinding::warning(
+                format!("during a deploy or restart of {name}, two copies write to {volume}"),
+                format!("repeat `registryctl install {name}`, which adds --stop-first, or add --overlap if that is safe"),
+            ));
+        }
+        found.extend(
+            service.volume_conflict(&run).map(|it| HostFinding::warning(it, CONFLICT_REMEDY.to_owned())),
+        );
+        let remedy = format!("repeat `registryctl install {name}`, or undo the edit");
+        found.extend(
+            service.edited_originals().into_iter().map(|it| HostFinding::warning(it, remedy.clone())),
+        );
+        if !layout.is_system {
+            continue;
+        }
+        if let Some(port) = Box::pin(service.exposed_port(&run)).await {
+            found.push(HostFinding::problem(
+                format!("port {port} of {name} is published on all of this host's addresses, where no policy protects it"),
+                format!("run `systemctl restart {}`", service.unit),
+            ));
+        } else if let Some(address) = Box::pin(missing(&run)).await.filter(|_| !run.is_worker()) {
+            found.push(HostFinding::problem(
+                format!("{name} needs the address {address}, which this host does not have"),
+                format!("bring that address up, or repeat `registryctl install {name}` with another --host or with --nat"),
+            ));
+        }
+    }
+    found
+}

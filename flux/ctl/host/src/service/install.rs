@@ -1,0 +1,404 @@
+//! The `install` command.
+
+use std::time::Duration;
+
+use clap::Args;
+use flux_client::Client;
+use flux_commands::service::warn_if_public;
+use flux_commands::{barriers, drains, pause, tcp_ports};
+use flux_routes::StoredRoute;
+use flux_session::files::dotenv;
+use flux_session::host::layout::{Layout, failed};
+use flux_session::host::secret;
+use flux_session::registry::digests::{self, Setup};
+use flux_session::{CliError, Session};
+use flux_supervisor::{Run, UnitStatus, Variables, Words};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::sandbox::{Sandbox, SandboxFlags};
+use super::unit::Files;
+use super::{Service, hints, interruptible, volumes};
+use crate::config::record::{Record, is_name};
+use crate::config::service_files::{env_file, follows, with_digests};
+use crate::remote::On;
+use crate::remote::protocol::{Inspection, Sent, VARIABLES_SOURCE};
+use crate::remote::releases::Releases;
+use crate::servers::internal;
+use crate::service::routes::{self, Routes};
+use crate::service::run_flags::RunFlags;
+use crate::system::changes::Changes;
+
+pub(crate) const HELP: &str = "Examples:
+  registryctl install web --route shop.example.com --version v1 -- '/srv/web/{version}/server'
+  registryctl install blog --directory /srv/blog --writable /srv/blog/uploads -- npm start
+  registryctl install shop --version v1 --image 'shop:{version}' --env-file shop.env
+  registryctl install api --on all --upload build --version v1 --directory '/srv/api/{version}' -- ./api
+  registryctl install docs --health-path / -- python3 -m http.server '$PORT'
+
+The command creates a token and a systemd unit for the service. The unit starts `registryctl run` with these flags.
+It adds --port auto unless you give a port, and --follow if you give --version.
+The program gets its port in the variable PORT, and $PORT in an argument is replaced by it.
+The variables of --env and --env-file are copied, and stay until --unset-env deletes them or their file no longer has them.
+Repeat the command to change the service. The old copy serves until the new one is ready.";
+
+/// The longest name without `--image`. systemd adds 73 bytes to name the unit's private `/tmp`.
+const SANDBOXED_NAME_BYTES_MAX: usize = 182;
+
+/// How long the balancers may take to open a TCP port.
+const PORT_WAIT: Duration = Duration::from_secs(30);
+
+/// The state of a service that the command has started or replaced.
+const READY: &str = "ready";
+
+#[derive(Args)]
+pub struct Install {
+    #[command(flatten)]
+    run: RunFlags,
+    /// Delete a variable that an earlier `install` has stored. May be repeated.
+    #[arg(long, value_name = "NAME")]
+    unset_env: Vec<String>,
+    /// Add the grant read:SERVICE or balance:SERVICE to the service's token, for a program that finds other services
+    /// with the SDK. It implies --pass-credentials. May be repeated.
+    #[arg(long, value_name = "GRANT", value_delimiter = ',', value_parser = grant, conflicts_with = "image")]
+    grant: Vec<String>,
+    /// Replace the copies although no balancer is connected, or although they cannot keep running for a lost balancer.
+    #[arg(long)]
+    ignore_lost_balancers: bool,
+    #[command(flatten)]
+    sandbox: SandboxFlags,
+    /// Allow --route on a host name that belongs to another service. It works only on a host that has a node.
+    #[arg(long, requires = "route")]
+    share_host: bool,
+    #[command(flatten)]
+    _on: On,
+    /// With --on, give the current release to the hosts that lack it. The first release comes from this directory, and
+    /// a later one from a host that has it.
+    #[arg(long = "upload", value_name = "DIR", requires = "on")]
+    _upload: Option<std::path::PathBuf>,
+    /// What `--on` has sent.
+    #[arg(skip)]
+    pub(crate) sent: Option<Sent>,
+}
+
+/// It leaves out the secrets.
+impl std::fmt::Debug for Install {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Install").field("service", &self.run.service).finish_non_exhaustive()
+    }
+}
+
+impl Install {
+    pub(crate) fn releases<'a>(&self, layout: &'a Layout) -> Option<Releases<'a>> {
+        Releases::of_words(layout, &self.run.options(), &self.run.command)
+    }
+
+    async fn variables(&self, run: &Run) -> Result<Variables, CliError> {
+        let Some(sent) = &self.sent else { return Variables::given(run).await };
+        let mut all = Variables::default();
+        all.extend(sent.variables.iter().cloned());
+        all.sources.extend(sent.has_files.then(|| VARIABLES_SOURCE.to_owned()));
+        Ok(all)
+    }
+}
+
+/// Checks a command line from `--on`, and tells what the host has for it.
+pub(crate) async fn inspect(
+    session: &mut Session<'_>,
+    layout: &Layout,
+    given: &Install,
+) -> Result<Inspection, CliError> {
+    let service = Service::new(layout, &given.run.service)?;
+    service.connect(session)?;
+    if let Some(path) = given.run.relative_path().or(given.sandbox.relative_path()) {
+        let hint = "give the absolute path that it has on the hosts".to_owned();
+        return Err(CliError::Usage {
+            what: format!("with --on, the path {path:?} cannot be relative"),
+            hint,
+        });
+    }
+    let follows = given.run.completed(true)?.has("follow");
+    let deploys = Box::pin(session.client.deploys(Some(service.name))).await;
+    let deploys = deploys.map_err(|error| failed("cannot read the service's version", &error))?.value;
+    let recorded = deploys.into_iter().map(|it| it.current_version).find(|it| follows && !it.is_empty());
+    let given_version = given.run.values("version").last().unwrap_or_default().to_owned();
+    let version = recorded.unwrap_or_else(|| given_version.clone());
+    let has_release = given.releases(layout).map(|it| it.directory(&version).is_ok_and(|path| path.is_dir()));
+    Ok(Inspection { digest_key: service.digest_key(), given_version, version, has_release })
+}
+
+/// The registry checks it too, but only after the first node has started.
+fn grant(text: &str) -> Result<String, &'static str> {
+    match text.split_once(':').unwrap_or((text, "*")) {
+        ("read", scope) if scope == "*" || is_name(scope.strip_suffix('*').unwrap_or(scope)) => {
+            Ok(text.to_owned())
+        }
+        ("balance", service) if is_name(service) => Ok(text.to_owned()),
+        _ => Err("a host can give only read, or balance for one service, as in read:pay"),
+    }
+}
+
+pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout, given: &Install) -> Result<(), CliError> {
+    let service = Service::new(layout, &given.run.service)?;
+    service.connect(session)?;
+    let has_followed = layout.read(&service.env)?.is_some_and(|text| follows(&text));
+    let mut flags = given.run.completed(has_followed)?;
+    if !given.grant.is_empty() {
+        flags.set("pass-credentials");
+    }
+    let old = service.flags();
+    volumes::decide_overlap(session, &mut flags, old.as_deref())?;
+    Box::pin(service.decide_nat(session, &mut flags, old.as_deref())).await?;
+    if has_followed && !flags.has("follow") {
+        session.log("warning: the service will no longer follow deploys or get FLUX_VERSION; to keep that, add --follow");
+    }
+    if layout.is_system && !flags.has("image") && service.name.len() > SANDBOXED_NAME_BYTES_MAX {
+        let hint = format!("use up to {SANDBOXED_NAME_BYTES_MAX} characters");
+        return Err(CliError::Usage { what: "the service's name is too long for systemd".to_owned(), hint });
+    }
+    if flags.has("version") && !flags.has("follow") {
+        session.log(
+            "warning: with a fixed port, `registryctl deploy` cannot replace this service; see --stop-first",
+        );
+    }
+    if !flags.has("image") && flags.values("state-dir").any(|path| !path.starts_with("/var/lib/flux-run/")) {
+        session.log("warning: --state-dir has no effect unless the unit's ReadWritePaths= has it; `install` needs no --state-dir");
+    }
+    if !given.unset_env.iter().all(|name| dotenv::is_name(name)) {
+        let hint = "give one name in each flag, without a value".to_owned();
+        return Err(CliError::Usage { what: "--unset-env has an invalid name".to_owned(), hint });
+    }
+    let (wanted, mut changes) = (flags.check()?.routes.parse(service.name)?, Changes::new(layout));
+    interruptible(session, changes.lock(session)).await?;
+    let files = interruptible(session, Box::pin(service.files(session, given, flags))).await?;
+    // A closed terminal must not leave files that were never tried.
+    let _hangups = layout.is_system.then(|| signal(SignalKind::hangup()));
+    let mut kept_token = None;
+    let result = Box::pin(service.install(session, &mut changes, &files, &wanted, &mut kept_token)).await;
+    if result.is_err()
+        && let Some(kept) = kept_token
+        && service.revoke_unused(session, &mut changes, &kept).await.is_err()
+    {
+        session.log(&format!(
+            "warning: an unused token remains; `registryctl uninstall {}` revokes it",
+            service.name
+        ));
+    }
+    let was_reloading = layout.read(&service.marker).is_ok_and(|verb| verb.as_deref() == Some("reload"));
+    let is_undone = result.is_err() && !changes.are_kept && layout.has(&service.marker);
+    let result = changes.end(session, result).await;
+    if is_undone && layout.has(&service.token) {
+        session.log(&format!("restored the previous command, flags and variables of {}", service.name));
+        if was_reloading && matches!(result, Err(CliError::Interrupted)) {
+            Box::pin(service.undo_reload(session)).await?;
+        }
+    }
+    let state = result?;
+    if state == READY && given.run.has("env-file") {
+        session.log("the service has a copy of --env-file; after you edit the original, repeat this command");
+    }
+    if state == READY && !wanted.is_empty() {
+        session.client = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
+        let routes = Routes { client: session.client.clone(), service: service.name, wanted: &wanted };
+        if let Err(error) = interruptible(session, Box::pin(routes.await_certificates(session))).await {
+            let (_, what, _) = error.explain(&[]);
+            session.log(&format!("warning: {what}; `registryctl certs` on a node shows the attempts"));
+        }
+    }
+    service.print(session, state)
+}
+
+impl Service<'_> {
+    /// Checks the command line, and returns the files that it stands for.
+    async fn files<'a>(
+        &self,
+        session: &Session<'_>,
+        given: &'a Install,
+        mut flags: RunFlags,
+    ) -> Result<Files<'a>, CliError> {
+        let (run, has_image, layout) = (Box::new(flags.check()?), flags.has("image"), self.layout);
+        let own_lines = self.own_lines()?;
+        let (all, variables) =
+            self.next_variables(session, given.variables(&run).await?, &given.unset_env)?;
+        self.check_variables(session, &flags, &all)?;
+        Box::pin(flux_supervisor::preview(session, &run, &all, &layout.endpoints()?)).await?;
+        hints::before_start(layout, &flags).iter().for_each(|text| session.log(&format!("warning: {text}")));
+        let mut sandbox =
+            Sandbox::new(&given.sandbox, &layout.path(&self.state), has_image, layout.is_system)?;
+        sandbox.own_user = self.user_to_declare().await;
+        let key =
+            given.sent.as_ref().and_then(|it| it.digest_key.clone()).or_else(|| Some(self.digest_key()?.key));
+        let words = [
+            flags.common_words(),
+            given.sandbox.common_words(),
+            given.grant.clone(),
+            vec![own_lines.clone()],
+        ]
+        .concat();
+        let setup = key.map(|key| Setup {
+            flags: digests::digest(&key, "flags", words.iter().map(String::as_str)),
+            key,
+        });
+        if has_image {
+            let added = sandbox.engine_flags(&Words::of(&run, &run.instance.version)?)?;
+            flags.command = [added, flags.command].concat();
+        }
+        flags.take_variables_from(variables.as_ref().map(|_| layout.shown(&self.variables)));
+        let copy = variables.as_deref().unwrap_or_default();
+        let env = env_file(&flags.command, !has_image, &flags.options(), &own_lines, copy);
+        Ok(Files {
+            shares_host: given.share_host,
+            grants: &given.grant,
+            ignores_lost: given.ignore_lost_balancers,
+            env: setup.map(|setup| with_digests(&env, &setup)).unwrap_or(env),
+            host: self.host_for(&run.instance).await,
+            flags,
+            variables,
+            sandbox,
+        })
+    }
+
+    /// Once a token has been requested, `kept_token` has the hash of the one to keep after a failure, or is empty.
+    async fn install(
+        &self,
+        session: &Session<'_>,
+        changes: &mut Changes<'_>,
+        files: &Files<'_>,
+        wanted: &[StoredRoute],
+        kept_token: &mut Option<String>,
+    ) -> Result<&'static str, CliError> {
+        let (flags, hosts) = (&files.flags, routes::hosts(wanted));
+        let run = Box::new(flags.check()?);
+        let grants = Vec::from_iter(
+            files.grants.iter().cloned().chain(run.tcp_port.map(|port| format!("tcp-port:{port}"))),
+        );
+        if flags.has("uses") {
+            Box::pin(internal::provide(session, self.layout, changes, &run, flags.has("image"))).await?;
+        }
+        let old_token = self.layout.read(&self.token)?.map(|text| text.trim().to_owned());
+        let token = match &old_token {
+            Some(old) if self.add_token(session, changes, old, &hosts, &grants).await?.is_ok() => old.clone(),
+            _ => {
+                let new = secret::token()?;
+                self.add_token(session, changes, &new, &hosts, &grants).await??;
+                *kept_token = Some(old_token.as_deref().map(secret::hash).unwrap_or_default());
+                new
+            }
+        };
+        let routes = Routes { client: self.layout.client(session, &token)?, service: self.name, wanted };
+        if self.seed()?.is_none() {
+            if files.shares_host {
+                Box::pin(routes.share(session, self.layout)).await?;
+            }
+            routes.check(session, flags.has("policy") || flags.has("strip-prefix")).await?;
+            if flags.has("internal") {
+                let stored = Box::pin(flux_supervisor::make_internal(&routes.client, &run, false)).await;
+                stored.map_err(|error| failed("cannot use --internal", &error))?;
+                if wanted.is_empty() {
+                    Box::pin(warn_if_public(session, self.name)).await;
+                }
+            }
+        }
+
+        let old_host = self.host().await.filter(|old| files.host.as_ref().is_some_and(|new| new != old));
+        let is_new = Box::pin(self.apply(session, changes, files, &token, old_host.is_some())).await?;
+        if let Some(host) = old_host {
+            self.end_placement(session, &host).await?;
+        }
+        (*kept_token, changes.are_kept) = (None, true);
+        if self.layout.is_system {
+            routes.add(session).await?;
+            self.compare_version(session, flags).await;
+            self.mention_pause(session).await;
+            Box::pin(self.mention_drain(session)).await;
+            Box::pin(self.mention_volumes(session)).await;
+        }
+        if !self.revoke_unused(session, changes, &secret::hash(&token)).await? {
+            session.log(&format!(
+                "{} uses its previous token until it restarts; the next `install` after that revokes it",
+                self.unit
+            ));
+        }
+        changes.remove(&self.marker)?;
+        if let UnitStatus::NotReady(reason) = self.status().await {
+            return Err(CliError::TimedOut {
+                what: format!("{} is installed and keeps trying, but is not ready: {reason}", self.name),
+                hint: "check that this host has the service's address, that the registry is available, and that every \
+                       balancer reaches this host"
+                    .to_owned(),
+            });
+        }
+        if run.tcp_port.is_some() && self.seed()?.is_none() {
+            Box::pin(self.open_tcp_port(session, &routes.client, &run)).await?;
+        }
+        Ok(match (self.layout.is_system, is_new) {
+            (false, _) => "written, not started",
+            (true, false) => "unchanged",
+            (true, true) => READY,
+        })
+    }
+
+    /// Stores the port with the service's `client`, and waits until the balancers have opened it. The callers of an earlier
+    /// port keep that until the new flags have proved to work.
+    async fn open_tcp_port(&self, session: &Session<'_>, client: &Client, run: &Run) -> Result<(), CliError> {
+        let done = format!("{} is installed", self.name);
+        let failure = |error| failed(&format!("{done}, but its TCP port is not open"), &error);
+        let before = Box::pin(client.service_settings(self.name))
+            .await
+            .map_err(failure)?
+            .value
+            .services
+            .remove(self.name);
+        let mark = Box::pin(flux_supervisor::make_internal(client, run, true)).await.map_err(failure)?;
+        if let Some(old) =
+            before.map(|it| it.calls.tcp_port).filter(|old| *old > 0 && Some(*old) != run.tcp_port)
+        {
+            session.log(&format!(
+                "warning: the TCP port {old} is now closed; restart the programs that use {}",
+                self.name
+            ));
+        }
+        if !self.layout.is_system {
+            return Ok(());
+        }
+        let barrier = client.settings_barrier(mark.revision).deadline(PORT_WAIT);
+        let report = barriers::follow(session, self.name, barrier).await?;
+        barriers::require_confirmed(
+            session,
+            &format!("{done}, but its TCP port is not open everywhere"),
+            PORT_WAIT,
+            &report,
+        )?;
+        let settings = Box::pin(client.service_settings(self.name)).await.map_err(failure)?.value;
+        tcp_ports::require_applied(&session.client, &settings, &done).await
+    }
+
+    async fn mention_pause(&self, session: &Session<'_>) {
+        if let Ok(Some(pause)) = Box::pin(pause::read(session, self.name)).await {
+            let (name, state) = (self.name, pause["state"].as_str().unwrap_or("paused"));
+            session.log(&format!(
+                "warning: {name} is {state} at the balancers; `registryctl service resume {name}` ends that"
+            ));
+        }
+    }
+
+    async fn mention_drain(&self, session: &Session<'_>) {
+        let Ok(Record { name, .. }) = Record::complete(self.layout) else { return };
+        if drains::drained(&session.client).await.contains_key(&name) {
+            session.log(&format!("warning: this host is drained, so {} gets no requests until `registryctl hosts resume {name}`", self.name));
+        }
+    }
+
+    /// Says so if the service runs another version than that of `--version`.
+    async fn compare_version(&self, session: &Session<'_>, flags: &RunFlags) {
+        let Some(given) = flags.values("version").last().filter(|_| flags.has("follow")) else { return };
+        let list = Box::pin(session.client.deploys(Some(self.name))).await.map(|answer| answer.value);
+        for current in list.iter().flatten().map(|one| one.current_version.as_str()) {
+            if !["", given].contains(&current) {
+                session.log(&format!(
+                    "{0} runs {current}, the version of its last deploy; to change that, run `registryctl deploy {0} {given}`",
+                    self.name
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The routes of `install`. A unit adds them only when it starts, and only its log would have a refusal.
+
+use std::time::Duration;
+
+use flux_client::{Client, RoutesChange, RoutesChanged};
+use flux_commands::certs;
+use flux_routes::StoredRoute;
+use flux_session::flags::routes::is_host_taken;
+use flux_session::host::layout::{Layout, ROOT_TOKEN, failed};
+use flux_session::{CliError, Session};
+use tokio::time::Instant;
+
+/// How long `install` waits for the certificates of its routes. The balancers keep trying afterwards.
+const CERTIFICATE_WAIT: Duration = Duration::from_secs(20);
+
+const SHARE_HINT: &str = "use another host name, or add --share-host on a host that has a node, or first store the route with \
+                          `registryctl service set SERVICE --add --share-host --route HOST/PATH`";
+
+/// The routes in a service's flags, and a client with that service's token.
+pub(super) struct Routes<'a> {
+    pub(super) client: Client,
+    pub(super) service: &'a str,
+    pub(super) wanted: &'a [StoredRoute],
+}
+
+/// Returns the hosts that a token must be able to route. `*` stands for a route without a host.
+pub(super) fn hosts(routes: &[StoredRoute]) -> Vec<String> {
+    let of = |route: &StoredRoute| match route.hosts() {
+        [] => vec!["*".to_owned()],
+        hosts => hosts.iter().map(ToString::to_string).collect(),
+    };
+    let mut hosts: Vec<String> = routes.iter().flat_map(of).collect();
+    hosts.sort();
+    hosts.dedup();
+    hosts
+}
+
+impl Routes<'_> {
+    /// Fails if the registry would refuse the routes. With `has_options`, also if it would keep one with other options.
+    pub(super) async fn check(&self, session: &Session<'_>, has_options: bool) -> Result<(), CliError> {
+        let Some(mut result) = self.send(self.change().dry_run()).await? else { return Ok(()) };
+        if let Some(what) = result.skipped.pop() {
+            let hint = format!(
+                "remove that --route, or first protect the path on its host: `registryctl service set {} --add --route HOST/PATH --policy NAME`",
+                self.service
+            );
+            return Err(CliError::Refused { what, hint });
+        }
+        result.warnings.iter().for_each(|warning| session.log(&format!("warning: {warning}")));
+        if !has_options {
+            return Ok(());
+        }
+        let list = Box::pin(self.client.routes(Some(self.service))).await;
+        let list = list.map_err(|error| failed("cannot list the routes", &error))?.value.routes;
+        let stored = list.iter().filter_map(|one| StoredRoute::from_json(self.service, &one.definition).ok());
+        for old in stored {
+            if self.wanted.iter().any(|new| new.id() == old.id() && new.action() != old.action()) {
+                return Err(CliError::Refused {
+                    what: format!("the route {} exists with other options: {}", old.name(), old.action()),
+                    hint: format!(
+                        "`install` only adds routes; first change it with `registryctl service set {} --add --route`",
+                        self.service
+                    ),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the routes although their hosts belong to other services, which takes the root token of a node.
+    pub(super) async fn share(&self, session: &Session<'_>, layout: &Layout) -> Result<(), CliError> {
+        let Some(token) = layout
+            .read(ROOT_TOKEN)?
+            .as_deref()
+            .and_then(|text| text.split_whitespace().last())
+            .map(str::to_owned)
+        else {
+            return Ok(());
+        };
+        let routes = Routes { client: layout.client(session, &token)?, ..*self };
+        let stored = routes.send(self.change().share_host()).await?;
+        stored
+            .iter()
+            .flat_map(|it| &it.added)
+            .for_each(|name| session.log(&format!("added the route {name}")));
+        Ok(())
+    }
+
+    /// Adds the routes that the service lacks.
+    pub(super) async fn add(&self, session: &Session<'_>) -> Result<(), CliError> {
+        let Some(result) = self.send(self.change()).await? else { return Ok(()) };
+        result.added.iter().for_each(|name| session.log(&format!("added the route {name}")));
+        Ok(())
+    }
+
+    /// Waits briefly until the balancers serve the routes and their certificates. The session needs the service's token.
+    pub(super) async fn await_certificates(&self, session: &Session<'_>) -> Result<(), CliError> {
+        let began = Instant::now();
+        let Some(stored) = self.send(self.change().dry_run()).await? else { return Ok(()) };
+        let served =
+            Box::pin(self.client.wait_for_routes(self.service, stored.revision, CERTIFICATE_WAIT)).await;
+        served.map_err(|error| failed("cannot confirm the routes", &error))?;
+        let names = self.wanted.iter().flat_map(StoredRoute::hosts).map(ToString::to_string).collect();
+        Box::pin(certs::await_hosts(session, &names, began, CERTIFICATE_WAIT)).await
+    }
+
+    fn change(&self) -> RoutesChange {
+        RoutesChange::add_missing(self.wanted.iter().map(StoredRoute::json))
+    }
+
+    /// Returns `None` if there are no routes.
+    async fn send(&self, change: RoutesChange) -> Result<Option<RoutesChanged>, CliError> {
+        if self.wanted.is_empty() {
+            return Ok(None);
+        }
+        let client = self.client.because("added by registryctl install");
+        let mut answer = Box::pin(client.set_routes(self.service, change.clone())).await;
+        // Unlike a restart, this command may bring a route back. An older node skips none, and does not know the field.
+        if answer.as_ref().is_ok_and(|answer| !answer.value.skipped.is_empty()) {
+            answer = Box::pin(client.set_routes(self.service, change.add_removed())).await;
+        }
+        let what = format!("cannot add the routes of {}", self.service);
+        let answer = answer.map_err(|error| match is_host_taken(&error) {
+            true => CliError::Refused { what: format!("{what}: {error}"), hint: SHARE_HINT.to_owned() },
+            false => failed(&what, &error),
+        });
+        Ok(Some(answer?.value))
+    }
+}

@@ -1,0 +1,143 @@
+//! The copy that `install` keeps of a service's variables, and the user's own lines in `NAME.env`.
+
+use std::io;
+use std::path::Path;
+
+use flux_session::files::dotenv::{self, Variable};
+use flux_session::{CliError, Session};
+use flux_supervisor::Variables;
+
+use super::Service;
+use crate::config::service_files::{is_own_variable, user_part};
+use crate::service::run_flags::RunFlags;
+use crate::system::unit_syntax::{assignments, is_variable};
+
+const HEADER: &str = "# The variables of `registryctl install --env` and `--env-file`. Each deploy, restart and reload reads them.\n";
+
+impl Service<'_> {
+    /// Returns the variables after this command, and the text of the copy if there is to be one. A variable is deleted
+    /// only if `unset` names it, or if the file that it came from is given again without it.
+    pub(super) fn next_variables(
+        &self,
+        session: &Session<'_>,
+        given: Variables,
+        unset: &[String],
+    ) -> Result<(Variables, Option<String>), CliError> {
+        let path = self.layout.path(&self.variables);
+        let stored = match dotenv::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            read => read.map_err(|error| CliError::Usage {
+                what: format!("cannot use {}: {error}", path.display()),
+                hint: "correct or delete that file".to_owned(),
+            })?,
+        };
+        let mut all = Variables::default();
+        all.extend(stored);
+        if given.by_name.is_empty() && given.sources.is_empty() && unset.is_empty() {
+            return Ok((all, self.layout.read(&self.variables)?));
+        }
+        let is_deleted = |it: &Variable| unset.contains(&it.name) || given.sources.contains(&it.comment);
+        let (deleted, kept): (Vec<_>, Vec<_>) = all
+            .by_name
+            .into_values()
+            .filter(|it| !given.by_name.contains_key(&it.name))
+            .partition(is_deleted);
+        for (some, what) in [
+            (&deleted, "deleting variables"),
+            (&kept, "keeping earlier variables, which --unset-env deletes"),
+        ] {
+            if !some.is_empty() {
+                session.log(&format!(
+                    "{what}: {}",
+                    some.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ")
+                ));
+            }
+        }
+        let mut all = given;
+        for name in unset {
+            if all.by_name.remove(name).is_none() && deleted.iter().all(|it| it.name != *name) {
+                session.log(&format!(
+                    "warning: --unset-env has no effect, because {} lacks {name}",
+                    path.display()
+                ));
+            }
+        }
+        all.extend(kept);
+        let text = all.by_name.values().fold(HEADER.to_owned(), |text, variable| text + &variable.line());
+        Ok((all, Some(text)))
+    }
+
+    /// Returns the user's lines in `NAME.env`. Fails if the user has set up the whole service.
+    pub(super) fn own_lines(&self) -> Result<String, CliError> {
+        let Some(text) = self.layout.read(&self.env)? else { return Ok(String::new()) };
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let has_own_token = self.layout.has(&self.token) && !self.layout.has(&self.marker);
+        match user_part(&text) {
+            Some(lines) => Ok(lines),
+            None if !has_own_token && !assignments(&text).iter().any(|it| is_own_variable(&it.name)) => {
+                Ok(text)
+            }
+            None => Err(CliError::Refused {
+                what: format!("{} was not written by `registryctl install`", self.layout.shown(&self.env)),
+                hint: format!(
+                    "run `systemctl disable --now {}`, and move that file and the token beside it away",
+                    self.unit
+                ),
+            }),
+        }
+    }
+
+    /// Fails if systemd would drop a line of `NAME.env`, and log its value. Warns of what else will not arrive as written.
+    pub(super) fn check_variables(
+        &self,
+        session: &Session<'_>,
+        flags: &RunFlags,
+        all: &Variables,
+    ) -> Result<(), CliError> {
+        let (file, text) = (self.layout.shown(&self.env), self.layout.read(&self.env)?.unwrap_or_default());
+        let real = |path: &str| Path::new(path).canonicalize().ok();
+        if flags.values("env-file").any(|path| real(path).is_some_and(|path| Some(path) == real(&file))) {
+            let hint = "move your variables to a file in another directory".to_owned();
+            return Err(CliError::Usage {
+                what: format!("--env-file names the unit's own file {file}"),
+                hint,
+            });
+        }
+        for found in
+            assignments(text.trim_start_matches('\u{feff}')).iter().filter(|it| !is_own_variable(&it.name))
+        {
+            let (place, name) = (format!("{file}, line {}", found.line), &found.name);
+            if !is_variable(name) {
+                return Err(CliError::Usage {
+                    what: format!(
+                        "{place}: systemd would drop this line, because it has `export` or an invalid name"
+                    ),
+                    hint: "write NAME=VALUE, or move your variables to another file and give --env-file"
+                        .to_owned(),
+                });
+            }
+            if let Some(surprise) = found.surprise {
+                session
+                    .log(&format!("warning: {place}: systemd {surprise}; --env-file reads dotenv's syntax"));
+            }
+            let is_for_engine =
+                ["DOCKER_", "CONTAINER", "REGISTRY_", "FLUX_"].iter().any(|it| name.starts_with(it));
+            if all.by_name.get(name).is_some_and(|it| it.value != found.value) {
+                session.log(&format!(
+                    "warning: {place}: the program gets {name} from --env or --env-file instead"
+                ));
+            } else if flags.has("image")
+                && !is_for_engine
+                && !flags.command.iter().any(|word| word.ends_with(name.as_str()))
+            {
+                session.log(&format!(
+                    "warning: {place}: {name} reaches the engine, but not the container; use --env-file"
+                ));
+            }
+        }
+        for (name, _) in all.pairs().filter(|(name, _)| !is_variable(name) && !flags.has("image")) {
+            session.log(&format!("warning: the shell that starts the program may drop the variable {name}; use `_` for `.` and `-`"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,162 @@
+//! The volumes of a service with `--image`: who may share them, and keeping them through a stop.
+
+use flux_session::host::layout;
+use flux_session::{CliError, Session};
+use flux_supervisor::{Containers, Run, SharedVolume, shared_volumes, volume_prefix};
+
+use super::Service;
+use crate::servers::running::{self, State};
+use crate::service::run_flags::{RunFlags, of_unit};
+use crate::system::units;
+
+pub(super) const CONFLICT_REMEDY: &str =
+    "mount it with `:ro` in one of them, or add --overlap if that is safe";
+
+/// Adds `--stop-first` if the copies would otherwise share a volume. `old` has the flags of the present installation.
+pub(super) fn decide_overlap(
+    session: &Session<'_>,
+    flags: &mut RunFlags,
+    old: Option<&Run>,
+) -> Result<(), CliError> {
+    let run = Box::new(flags.check()?);
+    let is_dropped = |volume: &SharedVolume| matches!(volume, SharedVolume::Named(name) if !flags.command.iter().any(|word| word.contains(name.as_str())));
+    let written = old.map(shared_volumes).unwrap_or_default();
+    if let Some(volume) = written.into_iter().find(is_dropped) {
+        session.log(&format!(
+            "warning: the service will no longer have the data in {volume}, which the command omits"
+        ));
+    }
+    // A program that is called over plain TCP is usually a database, whose files are not declared.
+    if run.tcp_port.is_some() && !flags.has("image") && run.copies == 1 && run.overlaps() {
+        flags.set("stop-first");
+        session.log("added --stop-first, so that two copies of a database never use its files at once; --overlap turns that off");
+    }
+    let Some(volume) = shared_volumes(&run).into_iter().next() else { return Ok(()) };
+    if run.copies > 1 {
+        let what = format!("the {} copies would all write to {volume}", run.copies);
+        let hint = "if the program allows that, give --overlap; if it only reads there, add `:ro`".to_owned();
+        if !old.is_some_and(|old| old.copies > 1 && shared_volumes(old).contains(&volume)) {
+            return Err(CliError::Usage { what, hint });
+        }
+        session.log(&format!("warning: {what}; {hint}"));
+    }
+    if run.overlaps() {
+        flags.set("stop-first");
+        session.log(&format!(
+            "added --stop-first, so that an old and a new copy never write to {volume} at once; --overlap turns that off"
+        ));
+    }
+    Ok(())
+}
+
+impl Service<'_> {
+    /// Returns the service's containers. `run` has the flags of its unit.
+    pub(super) async fn containers(&self, run: &Run) -> Result<Containers, CliError> {
+        let mut environment = Box::pin(self.environment()).await?;
+        environment.insert("STATE_DIRECTORY".to_owned(), self.layout.shown(&self.state));
+        Containers::new(
+            run,
+            environment.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
+        )
+    }
+
+    /// Describes a volume in which both this service and another of this host can write, unless one has `--overlap`.
+    pub(super) fn volume_conflict(&self, run: &Run) -> Option<String> {
+        let own = shared_volumes(run);
+        let files = self.layout.file_names(layout::SERVICES).ok()?;
+        let mut others =
+            files.iter().filter_map(|file| file.strip_suffix(".env")).filter(|name| *name != self.name);
+        others.find_map(|name| {
+            let other = Service::new(self.layout, name).ok()?.flags().filter(|it| !it.overlap)?;
+            let theirs = shared_volumes(&other);
+            let prefix = volume_prefix(name);
+            let volume = own.iter().find(|it| {
+                theirs.contains(it)
+                    || matches!(it, SharedVolume::Named(volume) if volume.starts_with(&prefix))
+            })?;
+            Some(format!("{} and {name} both write to {volume}", self.name))
+        })
+    }
+
+    /// Adopts the anonymous volumes that the running supervisor would delete, and returns their paths in the container.
+    pub(super) async fn keep_volumes(&self) -> Result<Vec<String>, CliError> {
+        let Some(run) = self.flags().filter(|run| run.image.is_some() && self.layout.is_system) else {
+            return Ok(Vec::new());
+        };
+        if matches!(running::look(&self.unit, "registryctl").await, Ok(State::Current | State::Stopped)) {
+            return Ok(Vec::new());
+        }
+        let adopt = async { self.containers(&run).await?.adopt_volumes().await };
+        Box::pin(adopt).await.map(Vec::from_iter).map_err(|error| CliError::Refused {
+            what: format!(
+                "cannot keep the volumes of {}, which a stop would delete: {}",
+                self.name,
+                error.explain(&[]).1
+            ),
+            hint: format!(
+                "check the container engine, and repeat the command; if the service has no data to keep, first run `systemctl stop {}`",
+                self.unit
+            ),
+        })
+    }
+
+    /// Says so if the service has volumes for the paths that its image declares.
+    pub(super) async fn mention_volumes(&self, session: &Session<'_>) {
+        let Some(run) = self.flags().filter(|run| run.image.is_some()) else { return };
+        if let Some(conflict) = self.volume_conflict(&run) {
+            session.log(&format!("warning: {conflict}; {CONFLICT_REMEDY}"));
+        }
+        let Ok(containers) = self.containers(&run).await else { return };
+        if let Ok(true) = containers.use_volumes().await
+            && let Ok(names) = containers.volumes().await
+        {
+            let order = match run.overlaps() && !run.overlap {
+                true => "; that implies --stop-first, which --overlap or --discard-volumes turns off",
+                false => "",
+            };
+            session.log(&format!("{} keeps its data in the volumes {}{order}", self.name, names.join(", ")));
+            if run.copies > 1 {
+                session.log(
+                    "warning: each copy has its own volumes, so the copies do not see each other's data",
+                );
+            }
+        }
+    }
+
+    /// Says which volumes stay after the service is removed.
+    pub(super) async fn mention_kept_volumes(&self, session: &Session<'_>) {
+        let Some(run) = self.flags().filter(|run| run.image.is_some() && self.layout.is_system) else {
+            return;
+        };
+        let Ok(containers) = self.containers(&run).await else { return };
+        if let Some(names) = containers.volumes().await.ok().filter(|names| !names.is_empty()) {
+            session.log(&format!(
+                "the volumes {} stay, and a later `install` uses them; to delete them, repeat this with --delete-volumes",
+                names.join(", ")
+            ));
+        }
+    }
+
+    /// Deletes the volumes of a service that has stopped.
+    pub(super) async fn delete_volumes(&self, session: &Session<'_>) -> Result<(), CliError> {
+        let mut all = Vec::from_iter(self.flags().filter(|run| run.image.is_some()));
+        // An earlier `uninstall` may have removed the flags, which name the engine.
+        if all.is_empty() {
+            for engine in ["docker", "podman"] {
+                if !units::query(engine, &["--version"]).await.is_empty() {
+                    let options = ("OPTIONS".to_owned(), format!("--image none --engine {engine}"));
+                    all.push(Box::new(of_unit(self.name, &[options].into())?));
+                }
+            }
+        }
+        let mut deleted = Vec::new();
+        for run in all {
+            deleted.extend(self.containers(&run).await?.delete_volumes().await?);
+        }
+        session.log(&match deleted.is_empty() {
+            true => format!("found no volume of {} to delete", self.name),
+            false => format!("deleted the volumes {}", deleted.join(", ")),
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,85 @@
+//! `--route` and its options.
+
+use clap::Args;
+use flux_client::{Code, Error};
+use flux_routes::{Shorthand, StoredRoute};
+
+use crate::{CliError, Session};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub struct RouteFlags {
+    /// Send the requests for this host name and path to the service. Examples are shop.example.com, example.com/shop
+    /// and '*.example.com'. May be repeated.
+    #[arg(long, value_name = "HOST[/PATH]")]
+    pub route: Vec<String>,
+    /// Remove the path of --route from each request.
+    #[arg(long, requires = "route")]
+    strip_prefix: bool,
+    /// Protect --route with this access policy, which the balancers' configuration defines.
+    #[arg(long, value_name = "NAME", requires = "route")]
+    policy: Option<String>,
+}
+
+impl RouteFlags {
+    /// Returns whether no `--route` was given.
+    pub fn is_empty(&self) -> bool {
+        self.route.is_empty()
+    }
+
+    /// Returns whether the only route is `none`, without a policy.
+    pub fn is_none(&self) -> bool {
+        matches!(&self.route[..], [only] if is_none(only)) && self.policy.is_none()
+    }
+
+    /// Names the options that have no effect on `routes`.
+    pub fn warn_of_unused(&self, session: &Session<'_>, routes: &[StoredRoute]) {
+        if self.strip_prefix && routes.iter().all(|route| route.spec().rewrite.prefix.is_none()) {
+            session.log("warning: --strip-prefix has no effect, because no --route has a path");
+        }
+    }
+
+    /// Validates the routes.
+    pub fn parse(&self, service: &str) -> Result<Vec<StoredRoute>, CliError> {
+        let options = Shorthand { strip_prefix: self.strip_prefix, policy: self.policy.clone() };
+        let parse = |text: &String| {
+            // Each message starts with `route "TEXT":`.
+            let invalid = |message: String| CliError::Usage {
+                what: format!("invalid --{message}"),
+                hint: String::new(),
+            };
+            if is_none(text) {
+                let why = "only `service set` takes it, alone and without --policy, to remove all routes";
+                return Err(invalid(format!("route {text:?}: {why}")));
+            }
+            StoredRoute::from_shorthand(service, text, &options).map_err(|error| invalid(error.message))
+        };
+        self.route.iter().map(parse).collect()
+    }
+}
+
+fn is_none(text: &str) -> bool {
+    text.trim().eq_ignore_ascii_case("none")
+}
+
+/// Returns whether the registry has refused a route because its host belongs to another service.
+pub fn is_host_taken(error: &Error) -> bool {
+    error.code() == Code::Precondition && error.to_string().contains("belongs to")
+}
+
+/// Describes the failure to change routes. `share` is the command line that would share a host.
+pub fn refused(service: &str, error: Error, share: &str) -> CliError {
+    let hint = match error.code() {
+        _ if is_host_taken(&error) => {
+            format!("use another host, or {share} with the grant operate for both services")
+        }
+        Code::Precondition if error.to_string().contains("--allow-public") => {
+            format!(
+                "give only the new routes with --add, repeat --policy, or edit the output of `registryctl routes {service} -o json` for --routes-file"
+            )
+        }
+        Code::Precondition => "`registryctl routes` lists the routes and their services".to_owned(),
+        _ => String::new(),
+    };
+    CliError::Call { what: format!("cannot change the routes of {service:?}"), error, hint }
+}

@@ -1,0 +1,65 @@
+//! A service's containers and volumes, for the commands that work beside its supervisor.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::rc::Rc;
+
+use flux_session::CliError;
+
+use super::engine::Engine;
+use super::inspect::Inspected;
+use super::volumes::{self, USER_LABEL};
+use crate::family::Family;
+use crate::flags::Run;
+use crate::launch::Launch;
+use crate::memory;
+
+/// Access to a service's containers and volumes from outside its supervisor.
+pub struct Containers(Engine);
+
+impl Containers {
+    /// The arguments are those of the supervisor.
+    pub fn new(flags: &Run, environment: Vec<(OsString, OsString)>) -> Result<Containers, CliError> {
+        let launch = Launch { environment, ..Launch::first(flags.clone()) };
+        let family =
+            Family::new(None).map_err(|error| CliError::Other(format!("cannot handle signals: {error}")))?;
+        Ok(Containers(Engine::new(&Rc::new(family), &Rc::new(launch))))
+    }
+
+    /// Keeps a supervisor of 0.1.3 or earlier from deleting its containers' anonymous volumes, and returns their paths.
+    pub async fn adopt_volumes(&self) -> Result<BTreeSet<String>, CliError> {
+        let names = self.0.containers().await?;
+        Box::pin(volumes::adopt(
+            &self.0,
+            &names.split_whitespace().map(|name| (name, None)).collect::<Vec<_>>(),
+        ))
+        .await
+    }
+
+    /// Returns the names of the volumes that the service keeps for its image's paths.
+    pub async fn volumes(&self) -> Result<Vec<String>, CliError> {
+        Box::pin(volumes::list(&self.0)).await
+    }
+
+    /// Deletes those volumes, and returns their names.
+    pub async fn delete_volumes(&self) -> Result<Vec<String>, CliError> {
+        Box::pin(volumes::delete(&self.0)).await
+    }
+
+    /// Returns whether a container mounts those volumes.
+    pub async fn use_volumes(&self) -> Result<bool, CliError> {
+        Ok(self.inspect().await?.iter().any(|it| it.label(USER_LABEL).is_some()))
+    }
+
+    /// Returns a port of the service that is published on all of the host's addresses.
+    pub async fn open_port(&self) -> Result<Option<u16>, CliError> {
+        let all = self.inspect().await?;
+        let mut ports = memory::last_ports(&self.0.launch).into_iter().flatten();
+        Ok(ports.find(|port| all.iter().any(|it| it.is_open_at(*port))))
+    }
+
+    async fn inspect(&self) -> Result<Vec<Inspected>, CliError> {
+        let names = self.0.containers().await?;
+        Box::pin(Inspected::all(&self.0, &names.split_whitespace().collect::<Vec<_>>())).await
+    }
+}

@@ -1,0 +1,102 @@
+//! What `container inspect` prints. Docker and Podman agree on these fields.
+
+use std::collections::BTreeMap;
+
+use flux_session::CliError;
+use serde::Deserialize;
+
+use super::engine::{CALL_TIMEOUT, Engine};
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Inspected {
+    name: String,
+    /// The image's id.
+    pub image: String,
+    /// An RFC 3339 time.
+    pub created: String,
+    pub mounts: Vec<Mounted>,
+    pub host_config: HostConfig,
+    config: Config,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Mounted {
+    /// Empty unless it is a volume.
+    pub name: String,
+    pub destination: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct HostConfig {
+    pub auto_remove: bool,
+    port_bindings: Option<BTreeMap<String, Option<Vec<Binding>>>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Binding {
+    host_ip: String,
+    host_port: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Config {
+    labels: Option<BTreeMap<String, String>>,
+    env: Option<Vec<String>>,
+}
+
+impl Inspected {
+    /// Inspects the containers with these `names`, apart from those that no longer exist.
+    pub async fn all(engine: &Engine, names: &[&str]) -> Result<Vec<Inspected>, CliError> {
+        let mut all = Vec::new();
+        for name in names {
+            let failed = |error: &dyn std::fmt::Display| {
+                CliError::Other(format!("cannot inspect the container {name}: {error}"))
+            };
+            match engine.call(["container", "inspect", name], CALL_TIMEOUT).await {
+                Ok(text) if text.trim().is_empty() => {}
+                Ok(text) => {
+                    all.extend(serde_json::from_str::<Vec<Inspected>>(&text).map_err(|it| failed(&it))?)
+                }
+                Err(error) if error.to_string().to_lowercase().contains("no such") => {}
+                Err(error) => return Err(failed(&error)),
+            }
+        }
+        Ok(all)
+    }
+
+    pub fn name(&self) -> &str {
+        self.name.trim_start_matches('/')
+    }
+
+    pub fn label(&self, key: &str) -> Option<&str> {
+        self.config.labels.as_ref()?.get(key).map(String::as_str)
+    }
+
+    /// Returns whether the container serves at `port` of the host.
+    pub fn has_port(&self, port: u16) -> bool {
+        self.bindings().any(|it| it.host_port == port.to_string())
+            || self.config.env.iter().flatten().any(|it| *it == format!("PORT={port}"))
+    }
+
+    /// Returns whether `port` is published on all of the host's addresses.
+    pub fn is_open_at(&self, port: u16) -> bool {
+        self.bindings()
+            .any(|it| it.host_port == port.to_string() && ["", "0.0.0.0"].contains(&it.host_ip.as_str()))
+    }
+
+    fn bindings(&self) -> impl Iterator<Item = &Binding> {
+        self.host_config.port_bindings.iter().flat_map(BTreeMap::values).flatten().flatten()
+    }
+}
+
+impl Mounted {
+    /// The engines give an anonymous volume a random name of 64 hexadecimal digits.
+    pub fn is_anonymous(&self) -> bool {
+        self.name.len() == 64 && self.name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
+}

@@ -1,0 +1,272 @@
+//! The volumes that a service keeps in place of its containers' anonymous ones, which would be deleted with them.
+//!
+//! Each of `--copies` has its own set, named `flux.SERVICE.NUMBER.PATH`. Supervisors up to 0.1.3 have left the volumes
+//! anonymous. Such a volume is *adopted* under its random name, because the engines cannot rename one: the file
+//! `SERVICE.volumes` lists it, and a container that never starts keeps the old supervisor from deleting it.
+
+use std::collections::BTreeSet;
+use std::{fs, io};
+
+use flux_input::file::{self, Streams};
+use flux_input::output::Replacement;
+use flux_session::CliError;
+use serde::{Deserialize, Serialize};
+
+use super::engine::{CALL_TIMEOUT, Engine};
+use super::inspect::Inspected;
+use super::mounts::{Source, normalised};
+use super::words::Words;
+use crate::launch::Launch;
+use crate::memory;
+
+/// Marks the containers that mount the service's volumes, as `copy` or `command`.
+pub(super) const USER_LABEL: &str = "flux.volumes";
+pub(super) const COMMAND: &str = "command";
+
+/// Marks the containers that keep adopted volumes. Its value is the [`prefix`] of the service.
+const KEEPER_LABEL: &str = "flux.keeps";
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Adopted {
+    slot: u32,
+    pub target: String,
+    name: String,
+}
+
+/// Returns the paths that would get anonymous volumes. `declared` has those of the image.
+pub(super) async fn targets(
+    engine: &Engine,
+    words: &Words,
+    declared: Vec<String>,
+) -> Result<Vec<String>, CliError> {
+    if engine.launch.flags.discard_volumes {
+        return Ok(Vec::new());
+    }
+    let mut targets: BTreeSet<String> = declared.iter().map(|path| normalised(path)).collect();
+    for (name, _) in words.volumes_from() {
+        for mount in Inspected::all(engine, &[name]).await?.into_iter().flat_map(|it| it.mounts) {
+            targets.remove(&normalised(&mount.destination));
+        }
+    }
+    for mount in words.mounts() {
+        match mount.source {
+            Source::Anonymous => targets.insert(mount.target),
+            Source::Lasting(_) | Source::Other => targets.remove(&mount.target),
+        };
+    }
+    Ok(targets.into_iter().collect())
+}
+
+/// Returns each of the `targets` with its volume for the copy in `slot`.
+pub(super) fn names(
+    launch: &Launch,
+    targets: &[String],
+    slot: u32,
+) -> Result<Vec<(String, String)>, CliError> {
+    let adopted = if targets.is_empty() { Vec::new() } else { read(launch)? };
+    let name = |target: &String| match adopted.iter().find(|it| it.slot == slot && it.target == *target) {
+        Some(found) => found.name.clone(),
+        None => {
+            let parts: Vec<String> = target.split('/').skip(1).map(escaped).collect();
+            format!("{}{}.{}", prefix(launch), slot + 1, parts.join("."))
+        }
+    };
+    Ok(targets.iter().map(|target| (target.clone(), name(target))).collect())
+}
+
+/// Fails if another copy has the volume `name`, as one of a second `run` of the service does.
+pub(super) async fn require_unused(engine: &Engine, name: &str) -> Result<(), CliError> {
+    let format = "{{.Names}}";
+    let users = engine.require(["ps", "--filter", &format!("volume={name}"), "--format", format]).await?;
+    let users = Inspected::all(engine, &users.split_whitespace().collect::<Vec<_>>()).await?;
+    match users.iter().find(|it| engine.owns(it.label("flux.run")) && it.label(USER_LABEL) != Some(COMMAND)) {
+        Some(user) => Err(CliError::Refused {
+            what: format!("the container {} is using the volume {name}", user.name()),
+            hint: "stop it first, or use --copies; --overlap shares the volume, and --discard-volumes gives each container \
+                   an empty one"
+                .to_owned(),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// Adopts the anonymous volumes of those `containers` that an earlier release has started. Returns their paths.
+/// Each container comes with its slot, if that is known.
+pub(super) async fn adopt(
+    engine: &Engine,
+    containers: &[(&str, Option<u32>)],
+) -> Result<BTreeSet<String>, CliError> {
+    let (launch, mut targets) = (&engine.launch, BTreeSet::new());
+    if launch.flags.discard_volumes {
+        return Ok(targets);
+    }
+    let words = Words::of(&launch.flags, "")?;
+    let is_given = |name: &str| words.mounts().iter().any(|it| it.source == Source::Lasting(name.to_owned()));
+    let mut old = Inspected::all(engine, &Vec::from_iter(containers.iter().map(|(name, _)| *name))).await?;
+    // The container of `exec` has --rm, and the service's own only if the user has given it.
+    let has_rm = words.flags.iter().any(|word| word.to_string_lossy().starts_with("--rm"));
+    old.retain(|it| it.label(USER_LABEL).is_none() && (has_rm || !it.host_config.auto_remove));
+    for container in &mut old {
+        container.mounts.retain(|mount| mount.is_anonymous() && !is_given(&mount.name));
+    }
+    old.retain(|it| !it.mounts.is_empty());
+    if old.is_empty() {
+        return Ok(targets);
+    }
+    let mut adopted = read(launch)?;
+    for (slot, container) in
+        assign_slots(old, containers, &memory::last_ports(launch), &adopted, launch.flags.copies)
+    {
+        Box::pin(keep(engine, &container)).await?;
+        for mount in container.mounts {
+            let target = normalised(&mount.destination);
+            adopted.retain(|it| it.name != mount.name && (it.slot != slot || it.target != target));
+            targets.insert(target.clone());
+            adopted.push(Adopted { slot, target, name: mount.name });
+        }
+    }
+    write(launch, &adopted).map_err(|error| {
+        CliError::Other(format!("cannot record the service's volumes: {error}; see --state-dir"))
+    })?;
+    Ok(targets)
+}
+
+/// Gives each slot the container that is `known` to have it, that has its port, that has its `adopted` volumes, or else
+/// the newest. Any others are on trial or on standby.
+fn assign_slots(
+    mut containers: Vec<Inspected>,
+    known: &[(&str, Option<u32>)],
+    ports: &[Option<u16>],
+    adopted: &[Adopted],
+    copies: u32,
+) -> Vec<(u32, Inspected)> {
+    type Fits<'a> = &'a dyn Fn(u32, &Inspected) -> bool;
+    let evidence: [Fits<'_>; 3] = [
+        &|slot, it| known.contains(&(it.name(), Some(slot))),
+        &|slot, it| ports.get(slot as usize).copied().flatten().is_some_and(|port| it.has_port(port)),
+        &|slot, it| {
+            adopted.iter().any(|one| one.slot == slot && it.mounts.iter().any(|it| it.name == one.name))
+        },
+    ];
+    containers.sort_by(|a, b| a.created.cmp(&b.created));
+    let (mut assigned, mut open) = (Vec::new(), Vec::from_iter(0..copies));
+    for fits in evidence {
+        open.retain(|&slot| {
+            let found = containers.iter().rposition(|it| fits(slot, it));
+            assigned.extend(found.map(|at| (slot, containers.remove(at))));
+            found.is_none()
+        });
+    }
+    let newest = containers.split_off(containers.len().saturating_sub(open.len()));
+    assigned.extend(open.into_iter().zip(newest));
+    assigned
+}
+
+/// Creates a container with the volumes of `container`. The engines delete no volume that a container has.
+async fn keep(engine: &Engine, container: &Inspected) -> Result<(), CliError> {
+    let name = format!("{}-volumes", container.name());
+    if engine.call(["container", "inspect", &name], CALL_TIMEOUT).await.is_ok() {
+        return Ok(());
+    }
+    let label = format!("{KEEPER_LABEL}={}", prefix(&engine.launch));
+    let mut line =
+        ["create", "--name", &name, "--label", &label, "--network", "none"].map(String::from).to_vec();
+    line.extend(container.mounts.iter().map(|it| format!("--volume={}:{}", it.name, it.destination)));
+    line.extend(["--entrypoint", "true", &container.image].map(String::from));
+    engine.require(line).await.map(drop)
+}
+
+/// Returns the names of the service's volumes that exist.
+pub(super) async fn list(engine: &Engine) -> Result<Vec<String>, CliError> {
+    let (adopted, prefix) = (read(&engine.launch)?, prefix(&engine.launch));
+    let is_own = |name: &&str| name.starts_with(&prefix) || adopted.iter().any(|it| it.name == *name);
+    let all = engine.require(["volume", "ls", "--quiet"]).await?;
+    Ok(all.split_whitespace().filter(is_own).map(str::to_owned).collect())
+}
+
+/// Deletes the service's volumes, and returns their names. It fails for one that a running container has.
+pub(super) async fn delete(engine: &Engine) -> Result<Vec<String>, CliError> {
+    let names = list(engine).await?;
+    let filter = format!("label={KEEPER_LABEL}={}", prefix(&engine.launch));
+    for keeper in engine.require(["ps", "--all", "--quiet", "--filter", &filter]).await?.split_whitespace() {
+        engine.require(["rm", keeper]).await?;
+    }
+    for name in &names {
+        engine.require(["volume", "rm", name]).await?;
+    }
+    if let Some(path) = memory::path(&engine.launch, "volumes").filter(|_| !names.is_empty()) {
+        let _ = fs::remove_file(path); // most services have none
+    }
+    Ok(names)
+}
+
+/// A damaged file is an error, because the service would otherwise start with empty volumes.
+pub(super) fn read(launch: &Launch) -> Result<Vec<Adopted>, CliError> {
+    let Some(path) = memory::path(launch, "volumes") else { return Ok(Vec::new()) };
+    match file::read(&path, 1, Streams::Refuse).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        result => result.map_err(|error| {
+            CliError::Other(format!(
+                "cannot read {}, which names the service's volumes: {error}",
+                path.display()
+            ))
+        }),
+    }
+}
+
+fn write(launch: &Launch, adopted: &[Adopted]) -> io::Result<()> {
+    let path =
+        memory::path(launch, "volumes").ok_or_else(|| io::Error::other("there is no state directory"))?;
+    fs::create_dir_all(path.parent().unwrap_or(&path))?;
+    Replacement::prepare(&path, 0o644)?.commit(&serde_json::to_vec(adopted)?)
+}
+
+/// Returns the start of the names of a service's volumes. No other service's names have it.
+pub fn volume_prefix(service: &str) -> String {
+    format!("flux.{}.", escaped(service))
+}
+
+fn prefix(launch: &Launch) -> String {
+    volume_prefix(&launch.flags.instance.service)
+}
+
+/// Returns `text` in the characters that a volume's name may have, without a dot. Different texts stay different.
+fn escaped(text: &str) -> String {
+    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || byte == b'-' {
+        true => char::from(byte).to_string(),
+        false => format!("_{byte:02x}"),
+    };
+    text.bytes().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn container_keeps_its_slot() {
+        // The container `a` is the older. Each has a volume of its own name, and `b` has port 8000.
+        let container = |name: &str| {
+            let ports = json!({"80/tcp": [{"HostPort": if name == "b" { "8000" } else { "9000" }}]});
+            let text = json!({"Name": name, "Created": name, "Mounts": [{"Name": name}], "HostConfig": {"PortBindings": ports}});
+            Inspected::deserialize(text).unwrap()
+        };
+        let recorded = [Adopted { slot: 1, target: "/data".to_owned(), name: "b".to_owned() }];
+        for (names, known, ports, adopted, copies, expected) in [
+            ("a b", None, None, &[][..], 2, "0=a 1=b"),
+            ("a b", None, None, &[], 1, "0=b"),
+            ("a b", None, Some(9000), &[], 1, "0=a"),
+            ("a b", None, Some(8000), &[], 2, "0=b 1=a"),
+            ("b", None, None, &recorded, 2, "1=b"),
+            ("a b", Some(0), None, &recorded, 2, "0=b 1=a"),
+        ] {
+            let containers = names.split(' ').map(container).collect();
+            let assigned = assign_slots(containers, &[("b", known)], &[ports], adopted, copies);
+            let found: BTreeSet<_> =
+                assigned.iter().map(|(slot, it)| format!("{slot}={}", it.name())).collect();
+            assert_eq!(Vec::from_iter(found).join(" "), expected);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! What a copy or a piece of work shares with the supervisor's loop, and the events that it sends there.
+
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::rc::{Rc, Weak};
+
+use flux_plan::Failure;
+use flux_session::{CliError, Session};
+use nix::sys::signal::Signal;
+use tokio::sync::mpsc;
+
+use super::checks::Old;
+use super::family::Family;
+use super::health::Check;
+use super::registration::Record;
+use super::release::Release;
+use super::running::Running;
+
+pub(super) enum Event {
+    Loaded(Rc<Release>),
+    /// Other work has succeeded. It may have noted how the old version responds.
+    Finished(Option<Old>),
+    /// What a starting copy waits for, or nothing in particular.
+    Waiting(String),
+    Healthy(Rc<Identity>),
+    /// A healthy copy is not ready after `--deadline`, for this reason. It keeps trying.
+    Overdue(String),
+    Ready,
+    /// A drained copy waits for lost balancers.
+    Kept(String),
+    /// A sentence for the result of the deploy.
+    Note(String),
+    /// The work has failed, or the copy did not start or has exited without being asked to.
+    Failed {
+        failure: Failure,
+        code: u8,
+        /// The reason that a reload gives.
+        reason: String,
+    },
+    /// The last event of a copy, with an exit code. Nothing of it is left.
+    Ended(u8),
+}
+
+/// A healthy copy. A worker has port 0 and neither a check nor a record.
+pub(super) struct Identity {
+    pub name: String,
+    pub port: u16,
+    pub check: Option<Rc<Check>>,
+    pub record: Option<Record>,
+    pub running: Weak<Running>,
+}
+
+#[derive(Clone)]
+pub(super) struct Context<'a, 's> {
+    pub session: &'a Session<'s>,
+    pub family: Rc<Family>,
+    /// The name under which the supervisor reports.
+    pub host: &'a str,
+    /// The plan's id of the copy or the release.
+    pub id: u64,
+    /// The loop empties this before it lets any sender continue.
+    pub events: mpsc::UnboundedSender<(u64, Event)>,
+}
+
+impl Context<'_, '_> {
+    pub fn send(&self, event: Event) {
+        let _ = self.events.send((self.id, event)); // the receiver outlives every sender
+    }
+
+    /// Logs and reports `error`, and returns its exit code.
+    pub fn fail(&self, error: CliError, output: String) -> u8 {
+        // `deploy` has a flag of the same name.
+        let is_late = matches!(error, CliError::TimedOut { .. });
+        let limit = if is_late { "; the limit is the --start-timeout of `run`" } else { "" };
+        let is_mistake = matches!(error, CliError::Usage { .. } | CliError::Call { .. });
+        let (code, reason) = self.session.log_error(error);
+        let failure = Failure { detail: format!("{reason}{limit}"), output, is_mistake };
+        self.send(Event::Failed { failure, code, reason });
+        code
+    }
+}
+
+pub(super) fn describe(status: ExitStatus) -> String {
+    match (status.code(), status.signal().map(Signal::try_from)) {
+        (Some(code), _) => format!("exited with {code}"),
+        (_, Some(Ok(signal))) => format!("was killed by {signal}"),
+        _ => format!("ended ({status})"),
+    }
+}

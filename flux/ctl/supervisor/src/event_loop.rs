@@ -1,0 +1,322 @@
+//! The supervisor's loop. It feeds the [`HostPlan`] the registry's assignments, the events of the copies and the requests for a
+//! reload, carries out its actions, and publishes its state.
+
+mod actions;
+mod handovers;
+mod reloads;
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use flux_client::internal::lengthen;
+use flux_client::{Assignment, Follower};
+use flux_plan::HostPlan;
+use flux_records::follow::Report;
+use flux_runtime::systemd;
+use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::actions::{Handle, Loaded};
+use self::handovers::Handover;
+use self::reloads::Reload;
+use super::context::{Context, Event};
+use super::control::{Kind, Request};
+use super::family::Family;
+use super::flags::{COPIES_MAX, Run};
+use super::inheritance::{Inheritance, Process};
+use super::launch::Launch;
+use super::memory::{Memory, Remembered};
+use super::readiness::{Readiness, UnitStatus};
+use super::replica::Order;
+use super::slot::Slot;
+use super::startup::{first_version, refusal};
+
+/// The longest pause between two looks at the registry's errors and at the slots.
+const TICK: Duration = Duration::from_secs(1);
+
+/// How long the exit waits for the registry to learn of it. Otherwise a deploy would wait for this host to vanish.
+const LEAVE_WAIT: Duration = Duration::from_secs(2);
+
+type Events = mpsc::UnboundedReceiver<(u64, Event)>;
+
+struct Supervisor<'a, 's> {
+    /// Each copy and each piece of work gets a clone with its own id.
+    context: Context<'a, 's>,
+    follower: Follower,
+    /// With `--follow`, it has `{version}` in it.
+    launch: Launch,
+    plan: HostPlan,
+    /// The last one that the plan has been given.
+    assignment: Option<Assignment>,
+    releases: BTreeMap<u64, Loaded>,
+    /// The copies that have not ended.
+    copies: BTreeMap<u64, Handle>,
+    slots: Vec<Rc<Slot>>,
+    /// The copies' lives and the work.
+    tasks: FuturesUnordered<LocalBoxFuture<'a, ()>>,
+    reload: Option<Reload>,
+    /// When it was asked to ignore lost balancers in the next reload.
+    ignore_lost_asked: Option<Instant>,
+    handover: Option<Handover<'a>>,
+    process: Process,
+    readiness: Readiness,
+    remembered: watch::Sender<Remembered>,
+    /// Asks for the copies to be drained and stopped.
+    stop: CancellationToken,
+    exiting: CancellationToken,
+    /// Stops the `--before-deploy` that is running.
+    abort_command: CancellationToken,
+    /// The exit code of the latest failure. The plan decides on an exit before the next event.
+    failure_code: u8,
+    /// Whether the registry's refusal to be followed has been logged.
+    has_warned: bool,
+}
+
+/// What the loop takes over from the start of the process.
+pub(super) struct Start {
+    pub process: Process,
+    pub inheritance: Option<Box<Inheritance>>,
+    pub readiness: Readiness,
+    pub stop: CancellationToken,
+}
+
+/// Supervises the service until it is asked to stop or the plan gives up. `name` is that of this host.
+///
+/// It adopts the copies of an `inheritance` before it first yields, or they would be reaped as orphans.
+pub(super) async fn run(
+    session: &Session<'_>,
+    family: Rc<Family>,
+    own: &Run,
+    Start { process, inheritance, mut readiness, stop }: Start,
+    name: &str,
+    requests: &mut mpsc::Receiver<Request>,
+) -> Result<(), CliError> {
+    let launch = match &inheritance {
+        Some(inheritance) => Launch::restore(&inheritance.launch, own)?,
+        None => Launch::first(own.clone()),
+    };
+    let (memory, flags) = (Memory::open(session, &launch), &launch.flags);
+    let is_installed = launch.variable("FLUX_INSTALLED").is_some_and(|value| value == "1");
+    let settings = flags.settings(&memory.stored.version, is_installed);
+    let (service, profile) = (&flags.instance.service, settings.profile.clone());
+    let (follower, (version, assignment)) = if let Some(it) = &inheritance {
+        let follower = session.client.supervise_as(service, name, profile, &it.follower, process.generation);
+        (follower, (String::new(), None))
+    } else {
+        let mut follower = session.client.supervise(service, name, profile);
+        let first = Box::pin(first_version(session, flags, &memory.stored, &mut follower, &mut readiness));
+        let first = stop.run_until_cancelled(first).await.transpose()?.unwrap_or_default();
+        (follower, first)
+    };
+    let ((sender, mut events), (remembered, changes)) =
+        (mpsc::unbounded_channel(), watch::channel(memory.stored.clone()));
+    let saved = inheritance.as_ref().map_or(&memory.stored.slots, |it| &it.slots);
+    let saved = saved.iter().cloned().chain(std::iter::repeat_with(Default::default));
+    let mut supervisor = Box::new(Supervisor {
+        context: Context { session, family, host: name, id: 0, events: sender },
+        follower,
+        launch,
+        plan: HostPlan::new(settings, &version),
+        assignment: None,
+        releases: BTreeMap::new(),
+        copies: BTreeMap::new(),
+        slots: saved.take(COPIES_MAX as usize).map(|saved| Rc::new(Slot::new(saved))).collect(),
+        tasks: FuturesUnordered::new(),
+        reload: None,
+        ignore_lost_asked: None,
+        handover: None,
+        process,
+        readiness,
+        remembered,
+        stop,
+        exiting: CancellationToken::new(),
+        abort_command: CancellationToken::new(),
+        failure_code: 0,
+        has_warned: false,
+    });
+    if let Some(assignment) = assignment {
+        supervisor.assign(assignment);
+    }
+    if let Some(inheritance) = inheritance {
+        supervisor.adopt(&inheritance, own)?;
+    }
+    let supervise = async move {
+        let failure = supervisor.supervise(&mut events, requests).await;
+        supervisor.stop_all(&mut events, failure).await
+    };
+    match tokio::join!(Box::pin(supervise), memory.keep(session, changes)).0 {
+        0 => Ok(()),
+        code => Err(CliError::Exit(code)),
+    }
+}
+
+impl Supervisor<'_, '_> {
+    /// Returns when `run` must exit: with an exit code, unless it was asked to.
+    async fn supervise(&mut self, events: &mut Events, requests: &mut mpsc::Receiver<Request>) -> Option<u8> {
+        let (stop, mut extension) = (self.stop.clone(), pin!(systemd::keep_waiting()));
+        while !stop.is_cancelled() {
+            let now = Instant::now();
+            if self.act(now).is_break() {
+                return Some(self.failure_code);
+            }
+            self.publish();
+            self.end_handover();
+            if self.advance_reload() {
+                continue;
+            }
+            let pause = self.plan.wake_at(now).map_or(TICK, |at| TICK.min(at - now));
+            // Each step of a start and of a reload has its own limit.
+            let is_systemd_waiting = self.reload.is_some() || !self.readiness.has_started();
+            let takes_requests = !is_systemd_waiting && self.handover.is_none();
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                Some((id, event)) = events.recv() => self.handle(id, event),
+                assignment = self.follower.next() => self.assign(assignment),
+                Some(()) = self.tasks.next() => {}
+                prepared = handovers::prepared(&mut self.handover) => self.hand_over(prepared, !requests.is_empty()),
+                Some(request) = requests.recv(), if takes_requests => match request.kind {
+                    Kind::Reload => self.accept_reload(request),
+                    Kind::Handover => self.accept_handover(request.reply),
+                    Kind::IgnoreLost => {
+                        self.ignore_lost_asked = Some(Instant::now());
+                        request.reply.send(Ok(String::new()));
+                    }
+                },
+                never = &mut extension, if is_systemd_waiting => match never {},
+                () = sleep(pause) => self.warn_about_refusal(),
+            }
+        }
+        None
+    }
+
+    /// Drains and stops all copies, and returns the exit code: `failure`, or else the highest of the wanted copies.
+    async fn stop_all(&mut self, events: &mut Events, failure: Option<u8>) -> u8 {
+        if failure.is_some() {
+            self.report();
+            self.follower.give_up();
+        } else {
+            self.follower.leave();
+            self.cancel_reload();
+        }
+        self.handover = None;
+        self.exiting.cancel();
+        for copy in self.copies.values() {
+            copy.order(Order::Stop { force: false });
+            copy.order(Order::Release);
+        }
+        let is_unknown =
+            refusal(&self.follower).is_some() || !self.launch.flags.follow && self.assignment.is_none();
+        let wait =
+            if is_unknown { Duration::ZERO } else { lengthen(&self.context.session.client, LEAVE_WAIT) };
+        let ended = async { while self.tasks.next().await.is_some() {} };
+        let _ = tokio::join!(ended, timeout(wait, self.follower.left()));
+        if failure.is_none() {
+            self.slots.iter().for_each(|slot| slot.close(self.plan.profile().installed));
+        }
+        self.remember();
+        let code = |(id, event): (u64, Event)| match (event, self.copies.get(&id)) {
+            (Event::Ended(code), Some(copy)) if self.is_wanted(copy) => Some(code),
+            _ => None,
+        };
+        failure.or_else(|| std::iter::from_fn(|| events.try_recv().ok()).filter_map(code).max()).unwrap_or(0)
+    }
+
+    fn assign(&mut self, new: Assignment) {
+        let (session, old) = (self.context.session, self.assignment.take().unwrap_or_default());
+        if self.launch.flags.follow && ![self.plan.version(), ""].contains(&new.version.as_str()) {
+            session.log(&format!("the service's version is now {}", new.version));
+        }
+        match (&old.candidate, &new.candidate) {
+            (old, Some(candidate)) if *old != new.candidate => {
+                session.log(&format!("deploy {}: trying {candidate}", new.deploy_id));
+            }
+            (Some(candidate), None) if *candidate != new.version => {
+                session.log(&format!("deploy {}: {candidate} is rolled back", old.deploy_id));
+            }
+            _ => {}
+        }
+        let renews = |it: &Assignment| it.orders.as_ref().is_some_and(|orders| orders.renews);
+        if renews(&new) && !renews(&old) {
+            session.log(&format!("deploy {}: trying new copies", new.deploy_id));
+        }
+        let was_delayed = self.plan.is_delayed();
+        self.plan.assign(&new);
+        if self.plan.is_delayed() && !was_delayed {
+            session.log("the first start waits until one host has run --before-deploy");
+        }
+        self.assignment = Some(new);
+    }
+
+    /// Passes the plan's state on to the registry, the slots, the state directory and systemd.
+    fn publish(&mut self) {
+        self.report();
+        self.slots.iter().for_each(|slot| slot.set_wanted(self.plan.wanted()));
+        for copy in self.wanted_copies() {
+            if let Some(identity) = &copy.identity {
+                let mut saved = copy.slot.saved.borrow_mut();
+                (saved.version, saved.port) = (self.plan.version().to_owned(), Some(identity.port));
+            }
+        }
+        self.remember();
+        self.record_release();
+        let overdue = self.wanted_copies().find_map(|copy| copy.overdue.clone());
+        let status = match (self.plan.failure(), overdue) {
+            (_, Some(reason)) => UnitStatus::NotReady(reason),
+            (Some(detail), _) => UnitStatus::Failed(detail.to_owned()),
+            _ if self.plan.serving().is_some() => match self.plan.restarts() {
+                0 => UnitStatus::Ready,
+                count => UnitStatus::Restarted(count),
+            },
+            _ if self.plan.wanted().is_some() => return,
+            _ => {
+                let service = &self.launch.flags.instance.service;
+                let text =
+                    format!("no version is recorded; waiting for `registryctl deploy {service} VERSION`");
+                if !self.readiness.has_started() {
+                    self.context.session.log(&text);
+                }
+                UnitStatus::Remark(text)
+            }
+        };
+        self.readiness.announce(status);
+    }
+
+    fn report(&self) {
+        let digests = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref()?.digests);
+        let report = Report { can_keep: self.launch.flags.is_replaceable(), digests, ..self.plan.report() };
+        self.follower.report_state(self.assignment.as_ref().unwrap_or(&Assignment::default()), report);
+    }
+
+    fn remember(&self) {
+        let used = self.slots.iter().take(self.plan.profile().copies as usize);
+        let slots = used.map(|slot| slot.saved.borrow().clone()).collect();
+        self.remembered.send_if_modified(|last| {
+            let serving = self.plan.serving().filter(|_| self.launch.flags.follow);
+            let next = Remembered { version: serving.unwrap_or(&last.version).to_owned(), slots };
+            std::mem::replace(last, next) != *last
+        });
+    }
+
+    fn is_wanted(&self, copy: &Handle) -> bool {
+        self.plan.wanted() == Some(copy.release) && !copy.has_failed
+    }
+
+    fn wanted_copies(&self) -> impl Iterator<Item = &Handle> {
+        self.copies.values().filter(|copy| self.is_wanted(copy))
+    }
+
+    fn warn_about_refusal(&mut self) {
+        let refusal = refusal(&self.follower).filter(|_| self.launch.flags.follow);
+        if let Some(error) = refusal.as_ref().filter(|_| !self.has_warned) {
+            self.context.session.log(&format!("warning: cannot follow deploys, retrying: {error}"));
+        }
+        self.has_warned = refusal.is_some();
+    }
+}

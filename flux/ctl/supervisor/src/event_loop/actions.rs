@@ -1,0 +1,239 @@
+//! Turns the plan's actions into copies and work, and their events into the plan's inputs.
+
+use std::ops::ControlFlow;
+use std::rc::Rc;
+use std::time::Instant;
+
+use flux_plan::{Action, Cause, Start, Work};
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use tokio::sync::mpsc;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::Supervisor;
+use crate::checks::Old;
+use crate::context::{Context, Event, Identity};
+use crate::release::Release;
+use crate::replica::{Order, Replica};
+use crate::slot::Slot;
+use crate::work;
+
+/// What the supervisor has of one of the plan's releases.
+#[derive(Default)]
+pub(super) struct Loaded {
+    /// `None` during the first load.
+    pub release: Option<Rc<Release>>,
+    /// How the old version responded before it was stopped for this one.
+    baseline: Option<Old>,
+    is_recorded: bool,
+    /// Cancels the work in progress once the release is no longer needed.
+    work: Option<DropGuard>,
+}
+
+impl Loaded {
+    pub fn has_volumes(&self) -> bool {
+        self.release.as_ref().and_then(|it| it.image.as_ref()).is_some_and(|image| image.has_volumes())
+    }
+}
+
+/// A copy that has not ended.
+pub(super) struct Handle {
+    pub release: u64,
+    pub slot: Rc<Slot>,
+    /// `None` until it is healthy.
+    pub identity: Option<Rc<Identity>>,
+    /// Why it is not ready after `--deadline`.
+    pub overdue: Option<String>,
+    pub has_failed: bool,
+    /// The plan gives at most one order for each assignment, and two more.
+    orders: mpsc::UnboundedSender<Order>,
+}
+
+impl Handle {
+    pub fn order(&self, order: Order) {
+        let _ = self.orders.send(order); // fails if the copy has just ended
+    }
+}
+
+impl<'a, 's> Supervisor<'a, 's> {
+    /// Carries out the plan's actions. Breaks if `run` must exit.
+    pub(super) fn act(&mut self, now: Instant) -> ControlFlow<()> {
+        self.protect_volumes();
+        let actions = self.plan.actions(now);
+        self.adopt_reloaded_flags();
+        self.protect_volumes();
+        for action in actions {
+            match action {
+                Action::Work { release, version, work } => self.begin_work(release, &version, work),
+                Action::Start(start) => {
+                    let (replica, orders) = self.add_copy(start);
+                    self.tasks.push(Box::pin(replica.run(orders)));
+                }
+                Action::Stop { id, force } => self.copies[&id].order(Order::Stop { force }),
+                Action::Resume(id) => self.copies[&id].order(Order::Resume),
+                Action::Release(id) => self.copies[&id].order(Order::Release),
+                Action::AbortCommand => self.abort_command.cancel(),
+                Action::Reloaded(result) => self.end_reload(result),
+                Action::Exit(_) => return ControlFlow::Break(()),
+            }
+        }
+        self.releases.retain(|id, _| self.plan.uses(*id));
+        ControlFlow::Continue(())
+    }
+
+    /// Applies `--stop-first` while the service has volumes of its own, which only its image reveals.
+    fn protect_volumes(&mut self) {
+        let was_set = self.plan.profile().stop_first;
+        // A release on trial is the first with these volumes, so it may run beside the wanted one.
+        let is_needed = !self.launch.flags.overlap
+            && match was_set {
+                true => self.releases.values().any(Loaded::has_volumes),
+                false => {
+                    self.plan.wanted().and_then(|id| self.releases.get(&id)).is_some_and(Loaded::has_volumes)
+                }
+            };
+        let stop_first = is_needed || self.launch.flags.stop_first;
+        if stop_first != was_set {
+            if is_needed {
+                self.context
+                    .session
+                    .log("the image has volumes, so each copy stops before its successor starts");
+            }
+            self.plan.set_stop_first(stop_first);
+            self.follower.set_profile(self.plan.profile().clone());
+        }
+    }
+
+    fn begin_work(&mut self, id: u64, version: &str, what: Work) {
+        let context = Context { id, ..self.context.clone() };
+        let task = match what {
+            Work::Load(cause) => {
+                match cause {
+                    Cause::Renewal(_) | Cause::Revert(_) => {
+                        context.session.log("the registry has asked for new copies")
+                    }
+                    Cause::CatchUp => context.session.log("the service has a later release of this version"),
+                    _ => {}
+                }
+                if let Some(text) = self.launch.flags.version_warning().filter(|_| cause == Cause::Deploy) {
+                    self.plan.note(text.to_owned());
+                }
+                let launch = self.launch_for(id);
+                let launch = if launch.flags.follow {
+                    launch.at(version, self.follower.id())
+                } else {
+                    Ok(launch.clone())
+                };
+                work::load(context, launch, cause, self.plan.pinned_image(id).cloned()).boxed_local()
+            }
+            Work::Prepare(comparison) => {
+                work::prepare(context, self.loaded(id), self.old(), comparison).boxed_local()
+            }
+            Work::BeforeDeploy => {
+                self.abort_command = CancellationToken::new();
+                let task = work::before_deploy(
+                    context,
+                    self.loaded(id),
+                    self.exiting.clone(),
+                    self.abort_command.clone(),
+                );
+                return self.tasks.push(task.boxed_local());
+            }
+        };
+        self.run_while_needed(id, task);
+    }
+
+    fn run_while_needed(&mut self, release: u64, task: LocalBoxFuture<'a, ()>) {
+        let cancel = self.exiting.child_token();
+        self.releases.entry(release).or_default().work.replace(cancel.clone().drop_guard());
+        self.tasks.push(Box::pin(async move { _ = cancel.run_until_cancelled(task).await }));
+    }
+
+    pub(super) fn add_copy(&mut self, start: Start) -> (Replica<'a, 's>, mpsc::UnboundedReceiver<Order>) {
+        let (id, release, slot) = (start.id, start.release, self.slots[start.slot as usize].clone());
+        let (orders, inbox) = mpsc::unbounded_channel();
+        let handle =
+            Handle { release, slot: slot.clone(), identity: None, overdue: None, has_failed: false, orders };
+        self.copies.insert(id, handle);
+        let old = match (self.releases[&release].baseline.clone(), self.old()) {
+            (None, Old::Absent) if start.comparison.as_ref().is_some_and(|it| it.needs_baseline) => Old::Lost,
+            (baseline, running) => baseline.unwrap_or(running),
+        };
+        let replica = Replica {
+            context: Context { id, ..self.context.clone() },
+            old,
+            release: self.loaded(release),
+            start,
+            slot,
+        };
+        (replica, inbox)
+    }
+
+    /// Records the wanted release once it serves, and again if a rollback returns to it.
+    pub(super) fn record_release(&mut self) {
+        let Some(wanted) = self.plan.serving().and(self.plan.wanted()) else { return };
+        if !self.releases[&wanted].is_recorded {
+            self.releases.iter_mut().for_each(|(id, loaded)| loaded.is_recorded = *id == wanted);
+            let (session, release) = (self.context.session, self.loaded(wanted));
+            self.run_while_needed(wanted, Box::pin(async move { release.record(session).await }));
+        }
+    }
+
+    fn loaded(&self, release: u64) -> Rc<Release> {
+        self.releases[&release].release.clone().expect("the plan uses a release only once it is loaded")
+    }
+
+    fn old(&self) -> Old {
+        let check = || self.copies[&self.plan.old_copy()?].identity.as_ref()?.check.clone();
+        check().map_or(Old::Absent, Old::Running)
+    }
+
+    pub(super) fn handle(&mut self, id: u64, event: Event) {
+        match (event, self.copies.get_mut(&id)) {
+            (Event::Loaded(release), _) => {
+                let wanted = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref());
+                let dropped = wanted.and_then(|wanted| wanted.volume_dropped_by(&release));
+                for note in release.notes.iter().chain(&dropped) {
+                    self.context.session.log(&format!("warning: {note}"));
+                    self.plan.note(note.clone());
+                }
+                self.plan.set_image(id, release.pinned_image());
+                self.plan.finished(id, wanted.is_some_and(|wanted| release.has_same_image(wanted)));
+                self.releases.entry(id).or_default().release = Some(release);
+            }
+            (Event::Finished(baseline), _) => {
+                self.releases.entry(id).or_default().baseline = baseline;
+                self.plan.finished(id, false);
+            }
+            (Event::Waiting(detail), _) => self.plan.describe(id, detail),
+            (Event::Note(text), _) => self.plan.note(text),
+            (Event::Kept(kept), _) => self.plan.kept(id, kept),
+            (Event::Healthy(identity), Some(copy)) => {
+                copy.identity = Some(identity);
+                self.plan.healthy(id, Instant::now());
+            }
+            (Event::Overdue(reason), Some(copy)) => {
+                copy.overdue = Some(reason.clone());
+                self.plan.describe(id, reason);
+            }
+            (Event::Ready, Some(copy)) => {
+                copy.overdue = None;
+                self.plan.ready(id);
+            }
+            (Event::Failed { failure, code, reason }, copy) => {
+                let release = copy.map_or(id, |copy| {
+                    copy.has_failed = true;
+                    copy.release
+                });
+                self.explain_reload(release, reason);
+                self.failure_code = code;
+                self.plan.failed(id, failure, Instant::now());
+            }
+            (Event::Ended(_), _) => {
+                self.copies.remove(&id);
+                self.plan.ended(id);
+            }
+            (Event::Healthy(_) | Event::Overdue(_) | Event::Ready, None) => {}
+        }
+    }
+}

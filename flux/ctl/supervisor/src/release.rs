@@ -1,0 +1,159 @@
+//! What is read once for a deploy, a restart or a reload. A copy that replaces a crashed one starts from the same.
+
+use std::ffi::{OsStr, OsString};
+use std::rc::Rc;
+
+use flux_plan::Cause;
+use flux_records::{Digests, PinnedImage};
+use flux_session::files::dotenv::Variable;
+use flux_session::registry::digests::{self, Setup};
+use flux_session::{CliError, Session};
+use nix::unistd::geteuid;
+
+use super::container::{self, Image};
+use super::family::Family;
+use super::flags::Run;
+use super::launch::{Launch, VERSION_VARIABLE};
+use super::oom::Rank;
+use super::variables::Variables;
+use super::{calls, inheritance};
+
+#[derive(Clone)]
+pub(super) struct Release {
+    pub launch: Rc<Launch>,
+    pub version: String,
+    /// What the result of a deploy must say.
+    pub notes: Vec<String>,
+    pub variables: Rc<Variables>,
+    /// What the engine's own flags give a container.
+    pub engine_variables: Vec<(String, String)>,
+    pub image: Option<Rc<Image>>,
+    pub digests: Option<Digests>,
+    /// Only an installed program has one.
+    pub rank: Option<Rc<Rank>>,
+}
+
+impl Release {
+    /// Reads the variables and finds the image. It is cancel-safe.
+    pub async fn load(
+        session: &Session<'_>,
+        family: &Rc<Family>,
+        launch: Launch,
+        cause: Cause,
+        pin: Option<&PinnedImage>,
+    ) -> Result<Release, CliError> {
+        let (version, launch, mut notes) = (launch.next_version()?, Rc::new(launch), Vec::new());
+        // A supervisor that restarts waits for a corrected file.
+        let invalid = |what| match launch.flags.restarts() {
+            true => CliError::Other(what),
+            false => CliError::Usage { what, hint: String::new() },
+        };
+        let mut variables = Variables::read(&launch, &version).await.map_err(invalid)?;
+        variables.warnings(&launch.flags).for_each(|text| session.log(&text));
+        // The variables of `--uses`, which follow, depend on the host.
+        let setup = launch.variable(digests::VARIABLE).and_then(|text| Setup::parse(text.to_str()?));
+        let digests = setup.map(|setup| setup.with(variables.pairs()));
+        let (mut engine_variables, mut image) = (Vec::new(), None);
+        if launch.flags.image.is_some() {
+            let mut found = Image::new(family, &launch, &version)?;
+            engine_variables =
+                container::engine_variables(&found.words, &launch, &variables).map_err(invalid)?;
+            notes.extend(Box::pin(found.obtain(session, cause, pin)).await?);
+            image = Some(Rc::new(found));
+        }
+        if !launch.flags.uses.is_empty() {
+            let is_set = |name: &str| {
+                variables.by_name.contains_key(name)
+                    || engine_variables.iter().any(|(own, _)| own == name)
+                    || image.is_none() && launch.variable(name).is_some()
+            };
+            let added = Box::pin(calls::variables(session, &launch, image.as_deref(), is_set)).await;
+            variables.extend(added.map_err(invalid)?);
+        }
+        let rank = (image.is_none() && launch.is_installed()).then(|| Rc::new(Rank::new(family)));
+        Ok(Release {
+            launch,
+            version,
+            notes,
+            variables: Rc::new(variables),
+            engine_variables,
+            image,
+            digests,
+            rank,
+        })
+    }
+
+    pub fn save(&self, is_wanted: bool, copies: Vec<inheritance::Replica>) -> inheritance::Release {
+        inheritance::Release {
+            is_wanted,
+            version: self.version.clone(),
+            launch: self.launch.save(),
+            variables: self.variables.pairs().map(|(name, value)| (name.into(), value.into())).collect(),
+            engine_variables: self.engine_variables.clone(),
+            image: self.image.as_ref().map(|image| image.save()),
+            digests: self.digests,
+            copies,
+        }
+    }
+
+    /// Reads no file again, because one may be half edited. `own` has the flags of this process.
+    pub fn restore(
+        family: &Rc<Family>,
+        saved: &inheritance::Release,
+        own: &Run,
+        follower: &str,
+    ) -> Result<Release, CliError> {
+        let (launch, version) = (Launch::restore(&saved.launch, own)?, saved.version.clone());
+        let launch = Rc::new(if launch.flags.follow { launch.at(&version, follower)? } else { launch });
+        let (mut variables, pairs) = (Variables::default(), saved.variables.clone().into_iter());
+        variables.extend(pairs.map(|(name, value)| Variable { name, value, ..Variable::default() }));
+        let image = match &saved.image {
+            Some(image) => Some(Rc::new(Image::new(family, &launch, &version)?.restore(image)?)),
+            None => None,
+        };
+        Ok(Release {
+            rank: (image.is_none() && launch.is_installed()).then(|| Rc::new(Rank::new(family))),
+            launch,
+            version,
+            notes: Vec::new(),
+            digests: saved.digests,
+            variables: Rc::new(variables),
+            engine_variables: saved.engine_variables.clone(),
+            image,
+        })
+    }
+
+    /// Describes a volume of this release that the `next` would not mount.
+    pub fn volume_dropped_by(&self, next: &Release) -> Option<String> {
+        let target = self.image.as_ref()?.volumes_dropped_by(next.image.as_ref()?).next()?;
+        Some(format!("the new copies do not get the volume at {target}, whose data stays unused"))
+    }
+
+    pub fn pinned_image(&self) -> Option<PinnedImage> {
+        self.image.as_ref()?.pin()
+    }
+
+    pub fn has_same_image(&self, other: &Release) -> bool {
+        self.image.as_ref().map(|image| image.id()) == other.image.as_ref().map(|image| image.id())
+    }
+
+    /// Notes that the release serves.
+    pub async fn record(&self, session: &Session<'_>) {
+        self.rank.iter().for_each(|rank| rank.end_trial());
+        if let Some(image) = &self.image {
+            Box::pin(image.record(session)).await;
+        }
+    }
+
+    /// Returns what a program without an image gets on top of the supervisor's environment. The last value of a name counts.
+    pub fn program_variables(&self) -> Vec<(&str, OsString)> {
+        let launch = &self.launch;
+        // systemd gives a dynamic user no home, or `/`.
+        let lacks_home = launch.variable("HOME").is_none_or(|home| home == OsStr::new("/"));
+        let state = launch.variable("STATE_DIRECTORY").and_then(|all| std::env::split_paths(all).next());
+        let home = state.filter(|_| lacks_home && launch.is_installed() && !geteuid().is_root());
+        let version = launch.flags.follow.then_some((VERSION_VARIABLE, self.version.as_str()));
+        let given = self.variables.pairs().chain(version).map(|(name, value)| (name, value.into()));
+        home.map(|home| ("HOME", home.into_os_string())).into_iter().chain(given).collect()
+    }
+}

@@ -1,0 +1,162 @@
+//! The part of `run` that adds missing routes and finds the service's addresses.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use flux_client::{Error, RoutesChange};
+use flux_routes::StoredRoute;
+use flux_session::flags::routes::{RouteFlags, refused};
+use flux_session::output::some_of;
+use flux_session::{CliError, Session};
+use proto::registry::v1::RouteEntry;
+use proto::registry::v1::route_state::State;
+use tokio::time::{sleep, timeout};
+
+/// The pause between attempts while the registry is unavailable.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The longest that looking up the addresses may delay a start or a replacement.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pause between lookups while a balancer has not applied a route yet.
+const LOOKUP_PAUSE: Duration = Duration::from_millis(50);
+
+/// Adds the routes that the service lacks, and fails if the registry refuses them. A program must also start without a
+/// registry, so the returned future keeps trying if it is unavailable.
+pub(crate) async fn add_missing<'a>(
+    session: &'a Session<'_>,
+    service: &'a str,
+    flags: &RouteFlags,
+) -> Result<impl Future<Output = Infallible> + 'a, CliError> {
+    let routes = flags.parse(service)?;
+    flags.warn_of_unused(session, &routes);
+    let change = RoutesChange::add_missing(routes.iter().map(StoredRoute::json));
+    let mut is_missing = false;
+    if !routes.is_empty() {
+        match session.stop.run_until_cancelled(add(session, service, change.clone())).await {
+            None => {}
+            Some(Ok(())) => require_options(session, service, &routes).await?,
+            Some(Err(error)) if error.is_retryable() => {
+                session.log(&format!("warning: cannot add the routes yet, and will keep trying: {error}"));
+                is_missing = true;
+            }
+            Some(Err(error)) => {
+                return Err(refused(service, error, "`registryctl service set --share-host`"));
+            }
+        }
+    }
+    Ok(async move {
+        while is_missing {
+            sleep(RETRY_PAUSE).await;
+            match add(session, service, change.clone()).await {
+                Ok(()) => {
+                    is_missing = false;
+                    if let Err(CliError::Refused { what, hint }) =
+                        require_options(session, service, &routes).await
+                    {
+                        session.log(&format!("warning: {what}; {hint}"));
+                    }
+                }
+                Err(error) if error.is_retryable() => {}
+                Err(error) => {
+                    session.log(&format!("warning: cannot add the routes: {error}"));
+                    is_missing = false;
+                }
+            }
+        }
+        std::future::pending().await
+    })
+}
+
+/// Applies the route flags of a reload. A refusal is only logged, because the token of the running process may be older
+/// than the flags.
+pub(crate) async fn add_on_reload(
+    session: &Session<'_>,
+    service: &str,
+    flags: &RouteFlags,
+) -> Result<(), CliError> {
+    let routes = flags.parse(service)?;
+    if routes.is_empty() {
+        return Ok(());
+    }
+    let change = RoutesChange::add_missing(routes.iter().map(StoredRoute::json));
+    if let Err(error) = add(session, service, change).await {
+        session.log(&format!("warning: cannot add the routes: {error}"));
+        if error.is_retryable() {
+            return Ok(());
+        }
+    }
+    require_options(session, service, &routes).await
+}
+
+async fn add(session: &Session<'_>, service: &str, change: RoutesChange) -> Result<(), Error> {
+    let result = session.client.because("added by registryctl run").set_routes(service, change).await?.value;
+    if !result.added.is_empty() {
+        session.log(&format!("added the route {}", some_of(result.added.iter())));
+    }
+    result.warnings.iter().for_each(|warning| session.log(&format!("warning: {warning}")));
+    Ok(())
+}
+
+/// Fails if a route that the service already had is public although `wanted` names a policy for it. Warns of the other
+/// options that have no effect.
+async fn require_options(
+    session: &Session<'_>,
+    service: &str,
+    wanted: &[StoredRoute],
+) -> Result<(), CliError> {
+    let policies =
+        |route: &StoredRoute| Vec::from_iter(route.spec().policies.iter().map(|name| name.value.clone()));
+    let strips = |route: &StoredRoute| route.spec().rewrite.prefix.is_some();
+    if !wanted.iter().any(|route| strips(route) || !policies(route).is_empty()) {
+        return Ok(());
+    }
+    let listed = match session.client.routes(Some(service)).await {
+        Ok(answer) => answer.value.routes,
+        Err(error) => {
+            session.log(&format!("warning: cannot check the options of the stored routes: {error}"));
+            return Ok(());
+        }
+    };
+    let hint = format!("change it with `registryctl service set {service} --add`, or remove the flag");
+    for stored in listed.iter().filter_map(|info| StoredRoute::from_json(service, &info.definition).ok()) {
+        let (matches, has) = (stored.matches(), policies(&stored));
+        for route in wanted.iter().filter(|route| route.matches().iter().any(|id| matches.contains(id))) {
+            let (name, asked) = (stored.name(), policies(route));
+            if has.is_empty() && !asked.is_empty() {
+                let what = format!(
+                    "the route {name} is already stored without a policy, so --policy would not protect it"
+                );
+                return Err(CliError::Refused { what, hint });
+            }
+            if (!asked.is_empty() && has != asked) || (strips(route) && !strips(&stored)) {
+                session.log(&format!(
+                    "warning: the route {name} keeps its stored options ({}); {hint}",
+                    stored.action()
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Lists the URLs of the stored routes of `service` that a balancer serves, if there are any. It waits briefly for a
+/// route that has just been added, which no barrier of an instance covers.
+pub(crate) async fn addresses(session: &Session<'_>, service: &str) -> Option<String> {
+    let is =
+        |route: &RouteEntry, state: State| route.balancers.iter().any(|balancer| balancer.state() == state);
+    let mut routes: Vec<RouteEntry> = Vec::new();
+    let look_up = async {
+        while let Ok(page) = session.client.routes_page(Some(service), String::new()).await {
+            routes = page.value.routes;
+            if !routes.iter().any(|route| is(route, State::Pending)) {
+                break;
+            }
+            sleep(LOOKUP_PAUSE).await;
+        }
+    };
+    let _ = timeout(LOOKUP_TIMEOUT, look_up).await;
+    let served = routes.iter().filter(|route| is(route, State::Served));
+    let urls: Vec<&String> = served.flat_map(|route| &route.urls).collect();
+    (!urls.is_empty()).then(|| some_of(urls.into_iter()))
+}
