@@ -7,6 +7,7 @@ use flux_client::{Answer, Code, ParticipantInfo, ParticipantState};
 use flux_records::LostBalancers;
 use flux_session::output::{line, table};
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -77,9 +78,11 @@ pub async fn outwait_silence<T>(
 }
 
 /// Returns the balancers that are not connected.
-pub async fn silent(session: &Session<'_>) -> Option<LostBalancers> {
-    let all = list(session).await;
-    LostBalancers::among(all.iter().map(|it| (it.name.as_str(), it.state != ParticipantState::Connected)))
+pub fn silent<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Option<LostBalancers>> {
+    Box::pin(async move {
+        let all = list(session).await;
+        LostBalancers::among(all.iter().map(|it| (it.name.as_str(), it.state != ParticipantState::Connected)))
+    })
 }
 
 fn row(participant: &ParticipantInfo) -> Vec<String> {

@@ -9,6 +9,7 @@ use flux_session::flags::values::duration;
 use flux_session::output::console::printable;
 use flux_session::output::{self, caveats};
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 use serde_json::json;
 
 use crate::write::{self, Target};
@@ -83,17 +84,20 @@ async fn has_lost_balancer(session: &Session<'_>, report: &BarrierReport) -> boo
 }
 
 /// Waits for a barrier and shows its progress. `subject` is an instance id or a service name.
-pub async fn follow(
-    session: &Session<'_>,
-    subject: &str,
+pub fn follow<'a>(
+    session: &'a Session<'_>,
+    subject: &'a str,
     barrier: Barrier,
-) -> Result<BarrierReport, CliError> {
-    let result =
-        barrier.wait_with_progress(|report| session.console.progress(&format!("{subject}: {report}"))).await;
-    session.console.end_progress();
-    result.map_err(|error| match error.code() {
-        Code::NotFound => write::not_registered(subject),
-        _ => CliError::call(format!("cannot wait for {subject:?}"), error),
+) -> LocalBoxFuture<'a, Result<BarrierReport, CliError>> {
+    Box::pin(async move {
+        let result = barrier
+            .wait_with_progress(|report| session.console.progress(&format!("{subject}: {report}")))
+            .await;
+        session.console.end_progress();
+        result.map_err(|error| match error.code() {
+            Code::NotFound => write::not_registered(subject),
+            _ => CliError::call(format!("cannot wait for {subject:?}"), error),
+        })
     })
 }
 

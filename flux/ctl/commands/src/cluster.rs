@@ -9,7 +9,7 @@ use flux_client::{Answer, Client, Code, Error, Member, NodeStatus, Role};
 use flux_session::flags::values::seconds;
 use flux_session::output::{FromPeers, MemberStatus, line};
 use flux_session::{CliError, Session};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use proto::registry::v1 as wire;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -230,20 +230,22 @@ async fn retry_change(
 }
 
 /// Promotes a learner, waiting up to `limit` for it to catch up.
-pub async fn promote(
-    session: &mut Session<'_>,
+pub fn promote<'a>(
+    session: &'a mut Session<'_>,
     id: u64,
     limit: Duration,
-) -> Result<Answer<Vec<Member>>, CliError> {
-    let promoted = retry_change(session, limit, async |client| client.promote(id).await).await;
-    promoted.map_err(|error| match error {
-        RetryError::Refused(error) => CliError::call(format!("cannot promote node {id}"), error),
-        RetryError::TimedOut(error) => CliError::TimedOut {
-            what: format!("node {id} was not promoted within {}: {error}", humantime::format_duration(limit)),
-            hint:
-                "the node remains a learner and keeps catching up; check its log, then run the command again with a larger --wait-timeout"
-                    .to_owned(),
-        },
+) -> LocalBoxFuture<'a, Result<Answer<Vec<Member>>, CliError>> {
+    Box::pin(async move {
+        let promoted = retry_change(session, limit, async |client| client.promote(id).await).await;
+        promoted.map_err(|error| match error {
+            RetryError::Refused(error) => CliError::call(format!("cannot promote node {id}"), error),
+            RetryError::TimedOut(error) => CliError::TimedOut {
+                what: format!("node {id} was not promoted within {}: {error}", humantime::format_duration(limit)),
+                hint:
+                    "the node remains a learner and keeps catching up; check its log, then run the command again with a larger --wait-timeout"
+                        .to_owned(),
+            },
+        })
     })
 }
 
@@ -258,55 +260,63 @@ async fn host_reminder(session: &Session<'_>, node: &Member) -> Option<String> {
 }
 
 /// Removes a member, first transferring leadership if it is the leader.
-pub async fn remove(
-    session: &mut Session<'_>,
-    node: &Member,
+pub fn remove<'a>(
+    session: &'a mut Session<'_>,
+    node: &'a Member,
     force: bool,
-) -> Result<Answer<Vec<Member>>, CliError> {
-    if !force {
-        check_majority_without(session, node).await?;
-    }
-    if leader(session).await == Some(node.id) {
-        transfer(session, None).await?;
-    }
-    // A failed attempt may have taken effect during a leader change, so check whether the node is already gone.
-    let attempt = async |client: &Client| match client.remove_member(node.id).await {
-        Ok(members) => Ok(members),
-        Err(error) => match client.members().await {
-            Ok(now) if now.value.iter().all(|member| member.id != node.id) => Ok(now),
-            _ => Err(error),
-        },
-    };
-    let removed = retry_change(session, session.timeout, attempt).await;
-    removed.map_err(|(RetryError::Refused(error) | RetryError::TimedOut(error))| CliError::Call {
-        what: format!("cannot remove node {}", node.id),
-        error,
-        hint: "check the members with `registryctl cluster status`; the command can be run again".to_owned(),
+) -> LocalBoxFuture<'a, Result<Answer<Vec<Member>>, CliError>> {
+    Box::pin(async move {
+        if !force {
+            check_majority_without(session, node).await?;
+        }
+        if leader(session).await == Some(node.id) {
+            transfer(session, None).await?;
+        }
+        // A failed attempt may have taken effect during a leader change, so check whether the node is already gone.
+        let attempt = async |client: &Client| match client.remove_member(node.id).await {
+            Ok(members) => Ok(members),
+            Err(error) => match client.members().await {
+                Ok(now) if now.value.iter().all(|member| member.id != node.id) => Ok(now),
+                _ => Err(error),
+            },
+        };
+        let removed = retry_change(session, session.timeout, attempt).await;
+        removed.map_err(|(RetryError::Refused(error) | RetryError::TimedOut(error))| CliError::Call {
+            what: format!("cannot remove node {}", node.id),
+            error,
+            hint: "check the members with `registryctl cluster status`; the command can be run again"
+                .to_owned(),
+        })
     })
 }
 
 /// Fails if too few of the other voters respond to go on without `node`.
-pub async fn check_majority_without(session: &mut Session<'_>, node: &Member) -> Result<(), CliError> {
-    let others: Vec<Member> =
-        members(session).await?.value.into_iter().filter(|other| other.id != node.id).collect();
-    let voters: Vec<Member> = others.into_iter().filter(|other| other.role != Role::Learner).collect();
-    if node.role != Role::Learner {
-        let names: Vec<String> = voters.iter().map(|voter| voter.id.to_string()).collect();
-        let answering =
-            fetch_statuses(session, voters).await.iter().filter(|voter| voter.status.is_ok()).count();
-        if answering * 2 <= names.len() {
-            return Err(CliError::Refused {
-                what: format!(
-                    "removing node {} would leave no majority: of the remaining voters [{}], only {answering} are reachable",
-                    node.id,
-                    names.join(", ")
-                ),
-                hint: "start the unreachable nodes first (see `registryctl cluster status`). If they are unreachable only from this machine, use --force to leave the check to the leader"
-                    .to_owned(),
-            });
+pub fn check_majority_without<'a>(
+    session: &'a mut Session<'_>,
+    node: &'a Member,
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let others: Vec<Member> =
+            members(session).await?.value.into_iter().filter(|other| other.id != node.id).collect();
+        let voters: Vec<Member> = others.into_iter().filter(|other| other.role != Role::Learner).collect();
+        if node.role != Role::Learner {
+            let names: Vec<String> = voters.iter().map(|voter| voter.id.to_string()).collect();
+            let answering =
+                fetch_statuses(session, voters).await.iter().filter(|voter| voter.status.is_ok()).count();
+            if answering * 2 <= names.len() {
+                return Err(CliError::Refused {
+                    what: format!(
+                        "removing node {} would leave no majority: of the remaining voters [{}], only {answering} are reachable",
+                        node.id,
+                        names.join(", ")
+                    ),
+                    hint: "start the unreachable nodes first (see `registryctl cluster status`). If they are unreachable only from this machine, use --force to leave the check to the leader"
+                        .to_owned(),
+                });
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 async fn transfer(session: &mut Session<'_>, to: Option<&str>) -> Result<Answer<Vec<Member>>, CliError> {
@@ -456,8 +466,12 @@ async fn identify_new_node(session: &mut Session<'_>, url: &str) -> Result<Membe
 }
 
 /// Lists the registry's nodes.
-pub async fn members(session: &mut Session<'_>) -> Result<Answer<Vec<Member>>, CliError> {
-    session.client.members().await.map_err(|error| CliError::call("cannot list the nodes", error))
+pub fn members<'a>(
+    session: &'a mut Session<'_>,
+) -> LocalBoxFuture<'a, Result<Answer<Vec<Member>>, CliError>> {
+    Box::pin(async move {
+        session.client.members().await.map_err(|error| CliError::call("cannot list the nodes", error))
+    })
 }
 
 /// Finds a member by id or name. Ids take precedence, because one node's name may equal another's id.

@@ -23,7 +23,7 @@ use flux_client::{Client, Code, Error, ErrorKind, Member, TrafficQuery};
 use flux_session::output::console::printable;
 use flux_session::output::{line, unix_ms};
 use flux_session::{CliError, Session};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use proto::registry::v1 as wire;
 use serde_json::json;
 
@@ -66,63 +66,68 @@ impl HostFinding {
 }
 
 /// Checks the cluster, and prints its findings together with those `of_host`.
-pub async fn run(
-    session: &mut Session<'_>,
-    what: &Doctor,
+pub fn run<'a>(
+    session: &'a mut Session<'_>,
+    what: &'a Doctor,
     of_host: Vec<HostFinding>,
-) -> Result<(), CliError> {
-    let mut findings = match session.client.members().await {
-        Ok(members) => {
-            // This may wait after an election, which would outdate the other observations.
-            let services = Box::pin(availability::read(session)).await;
-            let (cluster, counted, notes, certificates, expired) = tokio::join!(
-                Box::pin(observe(session, members.cluster_id, members.value)),
-                Box::pin(session.client.traffic(TrafficQuery::default())),
-                Box::pin(crate::traffic::notes(session, "")),
-                // Reading them needs the grant `certificates` and a current registry.
-                Box::pin(Overview::read(&session.client)),
-                Box::pin(expired::read(&session.client, None)),
-            );
-            let mut findings = checks::judge(&cluster);
-            findings.extend(history::judge(&cluster));
-            findings.extend(backups::judge(&cluster));
-            findings.extend(key_store::judge(&cluster));
-            findings.extend(copies::judge(&services, &expired));
-            findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
-            // If the leader cannot be asked, the check of the balancers says so.
-            findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
-            findings.extend(Box::pin(traffic::examine_overloads(&session.client)).await);
-            findings.extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
-            findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
-            findings.extend(Box::pin(routes::examine(&session.client)).await);
-            findings.extend(Box::pin(policies::examine(&session.client)).await);
-            findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
-            findings.extend(Box::pin(entry::examine(&session.client)).await);
-            findings.extend(Box::pin(history::examine(&session.client)).await);
-            findings
-        }
-        Err(error) => {
-            let is_silent =
-                matches!(error.code(), Code::Unavailable | Code::Timeout) && error.kind() == ErrorKind::Other;
-            let (_, message, mut remedy) =
-                CliError::call("cannot list the nodes", error).explain(session.endpoints);
-            if is_silent {
-                remedy += ". On a node from `init` or `join`, see `systemctl status flux-registry`";
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let mut findings = match session.client.members().await {
+            Ok(members) => {
+                // This may wait after an election, which would outdate the other observations.
+                let services = Box::pin(availability::read(session)).await;
+                let (cluster, counted, notes, certificates, expired) = tokio::join!(
+                    Box::pin(observe(session, members.cluster_id, members.value)),
+                    Box::pin(session.client.traffic(TrafficQuery::default())),
+                    Box::pin(crate::traffic::notes(session, "")),
+                    // Reading them needs the grant `certificates` and a current registry.
+                    Box::pin(Overview::read(&session.client)),
+                    Box::pin(expired::read(&session.client, None)),
+                );
+                let mut findings = checks::judge(&cluster);
+                findings.extend(history::judge(&cluster));
+                findings.extend(backups::judge(&cluster));
+                findings.extend(key_store::judge(&cluster));
+                findings.extend(copies::judge(&services, &expired));
+                findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
+                // If the leader cannot be asked, the check of the balancers says so.
+                findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
+                findings.extend(Box::pin(traffic::examine_overloads(&session.client)).await);
+                findings
+                    .extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
+                findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
+                findings.extend(Box::pin(routes::examine(&session.client)).await);
+                findings.extend(Box::pin(policies::examine(&session.client)).await);
+                findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
+                findings.extend(Box::pin(entry::examine(&session.client)).await);
+                findings.extend(Box::pin(history::examine(&session.client)).await);
+                findings
             }
-            vec![Finding { check: "reachability", severity: Severity::Problem, message, remedy }]
+            Err(error) => {
+                let is_silent = matches!(error.code(), Code::Unavailable | Code::Timeout)
+                    && error.kind() == ErrorKind::Other;
+                let (_, message, mut remedy) =
+                    CliError::call("cannot list the nodes", error).explain(session.endpoints);
+                if is_silent {
+                    remedy += ". On a node from `init` or `join`, see `systemctl status flux-registry`";
+                }
+                vec![Finding { check: "reachability", severity: Severity::Problem, message, remedy }]
+            }
+        };
+        findings.extend(of_host.into_iter().map(|finding| finding.0));
+        let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
+        let (problems, warnings) = (count(Severity::Problem), count(Severity::Warning));
+        if session.output.json {
+            session
+                .print(&line(&json!({"problems": problems, "warnings": warnings, "findings": findings})))?;
+        } else {
+            let report: String = findings.iter().map(describe).collect();
+            let (problems, warnings) =
+                (checks::count(problems, "problem"), checks::count(warnings, "warning"));
+            session.print(&format!("{report}\n{problems}, {warnings}\n"))?;
         }
-    };
-    findings.extend(of_host.into_iter().map(|finding| finding.0));
-    let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
-    let (problems, warnings) = (count(Severity::Problem), count(Severity::Warning));
-    if session.output.json {
-        session.print(&line(&json!({"problems": problems, "warnings": warnings, "findings": findings})))?;
-    } else {
-        let report: String = findings.iter().map(describe).collect();
-        let (problems, warnings) = (checks::count(problems, "problem"), checks::count(warnings, "warning"));
-        session.print(&format!("{report}\n{problems}, {warnings}\n"))?;
-    }
-    if problems > 0 || (what.strict && warnings > 0) { Err(CliError::Exit(1)) } else { Ok(()) }
+        if problems > 0 || (what.strict && warnings > 0) { Err(CliError::Exit(1)) } else { Ok(()) }
+    })
 }
 
 fn describe(Finding { check, severity, message, remedy }: &Finding) -> String {

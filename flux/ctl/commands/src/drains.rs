@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use flux_client::tables::Table;
 use flux_client::{Client, Error};
 use flux_records::drain::{HostDrain, KEY_PREFIX};
+use futures_util::future::LocalBoxFuture;
 
 /// The rows of all hosts with their `mod_rev`, by name, and the revision of their table.
 pub(super) struct Rows {
@@ -35,6 +36,6 @@ impl Rows {
 }
 
 /// Returns the drained hosts by name, or none if they cannot be read.
-pub async fn drained(client: &Client) -> BTreeMap<String, HostDrain> {
-    Rows::read(client).await.map(|rows| rows.drained()).unwrap_or_default()
+pub fn drained(client: &Client) -> LocalBoxFuture<'_, BTreeMap<String, HostDrain>> {
+    Box::pin(async move { Rows::read(client).await.map(|rows| rows.drained()).unwrap_or_default() })
 }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use flux_client::{Client, Error};
 use flux_records::FloatingAddress;
+use futures_util::future::LocalBoxFuture;
 use proto::registry::v1::participant::State;
 
 /// The names of the balancers that have one floating address.
@@ -17,18 +18,21 @@ pub struct Holders {
 }
 
 /// Returns what the balancers report about each floating address.
-pub async fn read(client: &Client) -> Result<BTreeMap<IpAddr, Holders>, Error> {
-    let mut all = BTreeMap::<IpAddr, Holders>::new();
-    for report in Box::pin(client.reports(Some(FloatingAddress::TABLE), FloatingAddress::PREFIX)).await? {
-        let Some(balancer) = &report.participant else { continue };
-        for state in report.problems.iter().filter_map(|it| FloatingAddress::from_notice(&it.key, &it.reason))
-        {
-            let holders = all.entry(state.address).or_default();
-            if balancer.state() == State::Connected {
-                holders.candidates.extend(state.is_watched.then(|| balancer.name.clone()));
-                holders.holding.extend(state.is_held.then(|| balancer.name.clone()));
+pub fn read(client: &Client) -> LocalBoxFuture<'_, Result<BTreeMap<IpAddr, Holders>, Error>> {
+    Box::pin(async move {
+        let mut all = BTreeMap::<IpAddr, Holders>::new();
+        for report in Box::pin(client.reports(Some(FloatingAddress::TABLE), FloatingAddress::PREFIX)).await? {
+            let Some(balancer) = &report.participant else { continue };
+            for state in
+                report.problems.iter().filter_map(|it| FloatingAddress::from_notice(&it.key, &it.reason))
+            {
+                let holders = all.entry(state.address).or_default();
+                if balancer.state() == State::Connected {
+                    holders.candidates.extend(state.is_watched.then(|| balancer.name.clone()));
+                    holders.holding.extend(state.is_held.then(|| balancer.name.clone()));
+                }
             }
         }
-    }
-    Ok(all)
+        Ok(all)
+    })
 }

@@ -8,6 +8,7 @@ use clap::Subcommand;
 use flux_client::{Code, Error, Member, Role};
 use flux_session::output::{line, table, time};
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 use proto::registry::v1 as wire;
 use serde_json::{Value, json};
 
@@ -25,12 +26,17 @@ pub enum Command {
 }
 
 /// Runs a subcommand of `hosts`, or lists the hosts if there is none.
-pub async fn run(session: &mut Session<'_>, command: Option<&Command>) -> Result<(), CliError> {
-    match command {
-        None => Box::pin(list(session)).await,
-        Some(Command::Drain(flags)) => Box::pin(drain::run(session, flags)).await,
-        Some(Command::Resume(flags)) => Box::pin(resume::run(session, flags)).await,
-    }
+pub fn run<'a>(
+    session: &'a mut Session<'_>,
+    command: Option<&'a Command>,
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        match command {
+            None => Box::pin(list(session)).await,
+            Some(Command::Drain(flags)) => Box::pin(drain::run(session, flags)).await,
+            Some(Command::Resume(flags)) => Box::pin(resume::run(session, flags)).await,
+        }
+    })
 }
 
 async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
@@ -99,9 +105,11 @@ async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
 }
 
 /// Returns the hosts and the invitations.
-pub async fn fetch(session: &Session<'_>) -> Result<wire::ListHostsResponse, CliError> {
-    let answer = session.call(wire::ListHostsRequest::default()).await;
-    Ok(answer.map_err(|error| call_failed("cannot list the hosts", error))?.value)
+pub fn fetch<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<wire::ListHostsResponse, CliError>> {
+    Box::pin(async move {
+        let answer = session.call(wire::ListHostsRequest::default()).await;
+        Ok(answer.map_err(|error| call_failed("cannot list the hosts", error))?.value)
+    })
 }
 
 /// Returns the host's node. The name tells it from a node with the same id in a cluster that a backup was restored to.

@@ -33,6 +33,7 @@ use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::Status;
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 
 #[derive(Debug, Subcommand)]
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]
@@ -150,46 +151,51 @@ impl Command {
 }
 
 /// Runs `command`. For `deploy --upload`, the caller must first send the release to the hosts.
-pub async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
-    let stop = session.stop.clone();
-    match command {
-        Command::Logs(what) if what.follow => {
-            stop.run_until_cancelled(Box::pin(logs::run(session, what))).await.unwrap_or(Ok(()))
+pub fn run<'a>(
+    session: &'a mut Session<'_>,
+    command: &'a Command,
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let stop = session.stop.clone();
+        match command {
+            Command::Logs(what) if what.follow => {
+                stop.run_until_cancelled(Box::pin(logs::run(session, what))).await.unwrap_or(Ok(()))
+            }
+            Command::Kv(command @ kv::Command::Watch(_)) => {
+                stop.run_until_cancelled(Box::pin(kv::run(session, command))).await.unwrap_or(Ok(()))
+            }
+            Command::Register(register) if register.keeps() => write::keep(session, register).await,
+            Command::Services => read::services(session).await,
+            Command::Instances(what) => read::instances(session, what).await,
+            Command::Watch { service } => read::watch(session, service).await,
+            Command::Get { id } => read::get(session, id).await,
+            Command::History(what) => read::history(session, what).await,
+            Command::Register(register) => write::register(session, register).await,
+            Command::Deregister(what) => write::deregister(session, what).await,
+            Command::SetStatus(what) => write::set_status(session, &what.target, what.status.into()).await,
+            Command::Deploy(what) => deploys::start(session, what).await,
+            Command::Deploys(what) => deploys::list(session, what).await,
+            Command::Promote(what) => deploys::promote(session, what).await,
+            Command::Rollback(what) => deploys::roll_back(session, what).await,
+            Command::Restart(what) => deploys::restart(session, what).await,
+            Command::Logs(what) => Box::pin(logs::run(session, what)).await,
+            Command::Wait(what) => barriers::wait(session, what).await,
+            Command::Drain(what) => barriers::drain(session, what).await,
+            Command::Service(command) => service::run(session, command).await,
+            Command::Routes(what) => routes::list(session, what).await,
+            Command::Balancers(what) => balancers::run(session, what).await,
+            Command::Certs(what) => certs::run(session, what).await,
+            Command::Maintenance(target) => write::set_status(session, target, Status::Maintenance).await,
+            Command::Up(target) => write::set_status(session, target, Status::Up).await,
+            Command::Kv(command) => Box::pin(kv::run(session, command)).await,
+            Command::Leases(command) => leases::run(session, command).await,
+            Command::Cluster(command) => cluster::run(session, command).await,
+            Command::Snapshot(command) => snapshot::run(session, command).await,
+            Command::Doctor(what) => doctor::run(session, what, Vec::new()).await,
+            Command::Token(command) => tokens::run(session, command).await,
+            Command::Prometheus(flags) => Box::pin(prometheus::run(session, flags)).await,
+            Command::Whoami => tokens::whoami(session).await,
+            Command::Tls(command) => tls::run(session, command),
         }
-        Command::Kv(command @ kv::Command::Watch(_)) => {
-            stop.run_until_cancelled(Box::pin(kv::run(session, command))).await.unwrap_or(Ok(()))
-        }
-        Command::Register(register) if register.keeps() => write::keep(session, register).await,
-        Command::Services => read::services(session).await,
-        Command::Instances(what) => read::instances(session, what).await,
-        Command::Watch { service } => read::watch(session, service).await,
-        Command::Get { id } => read::get(session, id).await,
-        Command::History(what) => read::history(session, what).await,
-        Command::Register(register) => write::register(session, register).await,
-        Command::Deregister(what) => write::deregister(session, what).await,
-        Command::SetStatus(what) => write::set_status(session, &what.target, what.status.into()).await,
-        Command::Deploy(what) => deploys::start(session, what).await,
-        Command::Deploys(what) => deploys::list(session, what).await,
-        Command::Promote(what) => deploys::promote(session, what).await,
-        Command::Rollback(what) => deploys::roll_back(session, what).await,
-        Command::Restart(what) => deploys::restart(session, what).await,
-        Command::Logs(what) => Box::pin(logs::run(session, what)).await,
-        Command::Wait(what) => barriers::wait(session, what).await,
-        Command::Drain(what) => barriers::drain(session, what).await,
-        Command::Service(command) => service::run(session, command).await,
-        Command::Routes(what) => routes::list(session, what).await,
-        Command::Balancers(what) => balancers::run(session, what).await,
-        Command::Certs(what) => certs::run(session, what).await,
-        Command::Maintenance(target) => write::set_status(session, target, Status::Maintenance).await,
-        Command::Up(target) => write::set_status(session, target, Status::Up).await,
-        Command::Kv(command) => Box::pin(kv::run(session, command)).await,
-        Command::Leases(command) => leases::run(session, command).await,
-        Command::Cluster(command) => cluster::run(session, command).await,
-        Command::Snapshot(command) => snapshot::run(session, command).await,
-        Command::Doctor(what) => doctor::run(session, what, Vec::new()).await,
-        Command::Token(command) => tokens::run(session, command).await,
-        Command::Prometheus(flags) => Box::pin(prometheus::run(session, flags)).await,
-        Command::Whoami => tokens::whoami(session).await,
-        Command::Tls(command) => tls::run(session, command),
-    }
+    })
 }

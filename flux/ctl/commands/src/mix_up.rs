@@ -1,31 +1,34 @@
 //! Explains a name that was not found because it is a service instead of an instance, or the reverse.
 
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 
 /// The maximum number of ids in a hint.
 const IDS_MAX: usize = 5;
 
 /// Returns a better error, if `error` is about a name that the registry has as the other kind.
-pub async fn explain(session: &Session<'_>, error: &CliError) -> Option<CliError> {
-    match error {
-        CliError::NoInstance { id, .. } if !id.is_empty() => {
-            let instances = session.client.list(Some(id)).await.ok()?.value;
-            let ids: Vec<&str> = instances.iter().take(IDS_MAX).map(|instance| &*instance.id).collect();
-            (!ids.is_empty()).then(|| CliError::NotFound {
-                what: format!("{id:?} is a service, and this command takes the id of an instance"),
-                hint: format!(
-                    "use an id such as {}; `registryctl instances {id}` lists them",
-                    ids.join(", ")
-                ),
-            })
+pub fn explain<'a>(session: &'a Session<'_>, error: &'a CliError) -> LocalBoxFuture<'a, Option<CliError>> {
+    Box::pin(async move {
+        match error {
+            CliError::NoInstance { id, .. } if !id.is_empty() => {
+                let instances = session.client.list(Some(id)).await.ok()?.value;
+                let ids: Vec<&str> = instances.iter().take(IDS_MAX).map(|instance| &*instance.id).collect();
+                (!ids.is_empty()).then(|| CliError::NotFound {
+                    what: format!("{id:?} is a service, and this command takes the id of an instance"),
+                    hint: format!(
+                        "use an id such as {}; `registryctl instances {id}` lists them",
+                        ids.join(", ")
+                    ),
+                })
+            }
+            CliError::NoService { service, what } => {
+                let instance = session.client.get(service).await.ok()?.value;
+                (instance.service != *service).then(|| CliError::NotFound {
+                    what: format!("{what}; that is the id of an instance of {:?}", instance.service),
+                    hint: format!("`registryctl get {service}` shows it"),
+                })
+            }
+            _ => None,
         }
-        CliError::NoService { service, what } => {
-            let instance = session.client.get(service).await.ok()?.value;
-            (instance.service != *service).then(|| CliError::NotFound {
-                what: format!("{what}; that is the id of an instance of {:?}", instance.service),
-                hint: format!("`registryctl get {service}` shows it"),
-            })
-        }
-        _ => None,
-    }
+    })
 }

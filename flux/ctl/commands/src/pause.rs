@@ -12,6 +12,7 @@ use flux_session::flags::values::duration;
 use flux_session::output::console::printable;
 use flux_session::output::line;
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 use proto::registry::v1 as wire;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -91,13 +92,21 @@ pub(crate) async fn resume(session: &mut Session<'_>, target: &Target) -> Result
 }
 
 /// Returns the pause of `service` as it is stored, or `None` if the service is running.
-pub async fn read(session: &Session<'_>, service: &str) -> Result<Option<Value>, Error> {
-    Ok(read_row(session, service).await?.and_then(|row| serde_json::from_slice(&row).ok()))
+pub fn read<'a>(
+    session: &'a Session<'_>,
+    service: &'a str,
+) -> LocalBoxFuture<'a, Result<Option<Value>, Error>> {
+    Box::pin(async move {
+        Ok(read_row(session, service).await?.and_then(|row| serde_json::from_slice(&row).ok()))
+    })
 }
 
 /// Returns who has paused `service`, or `None` if it is running.
-pub async fn owner(session: &Session<'_>, service: &str) -> Result<Option<PauseOwner>, Error> {
-    Ok(read_row(session, service).await?.map(|row| PauseOwner::of(&row)))
+pub fn owner<'a>(
+    session: &'a Session<'_>,
+    service: &'a str,
+) -> LocalBoxFuture<'a, Result<Option<PauseOwner>, Error>> {
+    Box::pin(async move { Ok(read_row(session, service).await?.map(|row| PauseOwner::of(&row))) })
 }
 
 async fn read_row(session: &Session<'_>, service: &str) -> Result<Option<Vec<u8>>, Error> {

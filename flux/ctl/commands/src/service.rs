@@ -13,6 +13,7 @@ use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
 use flux_session::output::{self, line, table};
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -285,18 +286,20 @@ async fn require_none_keeps(
 }
 
 /// Names the routes by which the public still reaches an internal service.
-pub async fn warn_if_public(session: &Session<'_>, service: &str) {
-    let mut routes =
-        session.client.routes(Some(service)).await.map(|list| list.value.routes).unwrap_or_default();
-    // A TCP listener is named after its address.
-    let address = |name: &str| name.strip_prefix("tcp://")?.parse::<std::net::SocketAddr>().ok();
-    routes.retain(|route| !address(&route.name).is_some_and(|it| it.ip().is_loopback()));
-    if !routes.is_empty() {
-        let names = output::some_of(routes.iter().map(|route| &route.name));
-        session.log(&format!(
-            "warning: {service} is internal, but the public reaches it by these routes: {names}"
-        ));
-    }
+pub fn warn_if_public<'a>(session: &'a Session<'_>, service: &'a str) -> LocalBoxFuture<'a, ()> {
+    Box::pin(async move {
+        let mut routes =
+            session.client.routes(Some(service)).await.map(|list| list.value.routes).unwrap_or_default();
+        // A TCP listener is named after its address.
+        let address = |name: &str| name.strip_prefix("tcp://")?.parse::<std::net::SocketAddr>().ok();
+        routes.retain(|route| !address(&route.name).is_some_and(|it| it.ip().is_loopback()));
+        if !routes.is_empty() {
+            let names = output::some_of(routes.iter().map(|route| &route.name));
+            session.log(&format!(
+                "warning: {service} is internal, but the public reaches it by these routes: {names}"
+            ));
+        }
+    })
 }
 
 /// Points out settings that do not fit the instances that are up, which usually means a misspelt name.

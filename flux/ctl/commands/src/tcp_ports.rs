@@ -4,6 +4,7 @@ use flux_client::tables::Table;
 use flux_client::{Client, Error, Settings};
 use flux_records::calls::{CallSettings, FEATURE, PORT_NOTICE_PREFIX};
 use flux_session::CliError;
+use futures_util::future::LocalBoxFuture;
 use proto::registry::v1::participant::State;
 
 /// A setting that one balancer does not apply.
@@ -58,15 +59,21 @@ pub(crate) async fn unapplied(client: &Client, settings: &Settings) -> Result<Ve
 }
 
 /// Fails if a balancer that has confirmed `settings` does not apply them. `done` says what has succeeded.
-pub async fn require_applied(client: &Client, settings: &Settings, done: &str) -> Result<(), CliError> {
-    let found = unapplied(client, settings).await;
-    let found = found.map_err(|error| {
-        CliError::call(format!("{done}, but the balancers' reports cannot be read"), error)
-    })?;
-    let Some(first) = found.first() else { return Ok(()) };
-    let messages: Vec<&str> = found.iter().map(|it| it.message.as_str()).collect();
-    Err(CliError::TimedOut {
-        what: format!("{done}, but {}", messages.join("; ")),
-        hint: first.remedy.clone(),
+pub fn require_applied<'a>(
+    client: &'a Client,
+    settings: &'a Settings,
+    done: &'a str,
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let found = unapplied(client, settings).await;
+        let found = found.map_err(|error| {
+            CliError::call(format!("{done}, but the balancers' reports cannot be read"), error)
+        })?;
+        let Some(first) = found.first() else { return Ok(()) };
+        let messages: Vec<&str> = found.iter().map(|it| it.message.as_str()).collect();
+        Err(CliError::TimedOut {
+            what: format!("{done}, but {}", messages.join("; ")),
+            hint: first.remedy.clone(),
+        })
     })
 }

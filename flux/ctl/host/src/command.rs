@@ -5,6 +5,7 @@ use flux_commands::doctor::HostFinding;
 use flux_commands::hosts;
 use flux_session::host::layout::Layout;
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 
 use crate::config::differences;
 use crate::membership::{init, invite, join, recover, remove, reset};
@@ -113,60 +114,68 @@ impl Command {
 }
 
 /// Returns what `doctor` reports about this host.
-pub async fn examine(session: &Session<'_>) -> Result<Vec<HostFinding>, CliError> {
-    let layout = &Layout::new(session.root)?;
-    let outdated = differences::outdated(layout).await.into_iter();
-    let of_host = outdated.map(|(message, remedy)| HostFinding::warning(message, remedy));
-    let of_host = of_host.chain(Box::pin(float::examine(layout)).await);
-    Ok(of_host.chain(Box::pin(service::findings::examine(layout)).await).collect())
+pub fn examine<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<Vec<HostFinding>, CliError>> {
+    Box::pin(async move {
+        let layout = &Layout::new(session.root)?;
+        let outdated = differences::outdated(layout).await.into_iter();
+        let of_host = outdated.map(|(message, remedy)| HostFinding::warning(message, remedy));
+        let of_host = of_host.chain(Box::pin(float::examine(layout)).await);
+        Ok(of_host.chain(Box::pin(service::findings::examine(layout)).await).collect())
+    })
 }
 
 /// Parses the words that follow `registryctl`, for `over-ssh`. Returns `None` for a command that is not a [`Command`].
 pub type Parser = fn(&[String]) -> Result<Option<Command>, clap::Error>;
 
 /// Runs `command`.
-pub async fn run(session: &mut Session<'_>, command: &Command, parser: Parser) -> Result<(), CliError> {
-    let layout = &Layout::new(session.root)?;
-    match command {
-        Command::Init(flags) => Box::pin(init::run(session, layout, flags)).await,
-        Command::Invite(flags) => Box::pin(invite::run(session, layout, flags)).await,
-        Command::Backup(flags) => Box::pin(backup::run(session, layout, flags)).await,
-        Command::Join(flags) => Box::pin(join::run(session, layout, flags)).await,
-        Command::Recover(flags) => Box::pin(recover::run(session, layout, flags)).await,
-        Command::Reset(flags) => Box::pin(reset::run(session, layout, flags)).await,
-        Command::Hosts { command: Some(HostsCommand::Address(flags)) } => {
-            Box::pin(address::run(session, layout, flags)).await
+pub fn run<'a>(
+    session: &'a mut Session<'_>,
+    command: &'a Command,
+    parser: Parser,
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let layout = &Layout::new(session.root)?;
+        match command {
+            Command::Init(flags) => Box::pin(init::run(session, layout, flags)).await,
+            Command::Invite(flags) => Box::pin(invite::run(session, layout, flags)).await,
+            Command::Backup(flags) => Box::pin(backup::run(session, layout, flags)).await,
+            Command::Join(flags) => Box::pin(join::run(session, layout, flags)).await,
+            Command::Recover(flags) => Box::pin(recover::run(session, layout, flags)).await,
+            Command::Reset(flags) => Box::pin(reset::run(session, layout, flags)).await,
+            Command::Hosts { command: Some(HostsCommand::Address(flags)) } => {
+                Box::pin(address::run(session, layout, flags)).await
+            }
+            Command::Hosts { command: None } => hosts::run(session, None).await,
+            Command::Hosts { command: Some(HostsCommand::InRegistry(command)) } => {
+                hosts::run(session, Some(command)).await
+            }
+            Command::Hosts { command: Some(HostsCommand::Float(flags)) } => {
+                Box::pin(float::run(session, layout, flags)).await
+            }
+            Command::OverSsh(flags) => Box::pin(remote_server::run(session, layout, flags, parser)).await,
+            Command::Hosts { command: Some(HostsCommand::Remove(flags)) } => {
+                Box::pin(remove::run(session, flags)).await
+            }
+            Command::Hosts { command: Some(HostsCommand::Revoke { id }) } => {
+                Box::pin(invite::revoke(session, id)).await
+            }
+            Command::Hosts { command: Some(HostsCommand::Refresh) } => {
+                Box::pin(refresh::run(session, layout)).await
+            }
+            Command::Hosts { command: Some(HostsCommand::Ports(flags)) } => {
+                Box::pin(ports::run(session, layout, flags)).await
+            }
+            Command::Hosts { command: Some(HostsCommand::Prepare) } => {
+                Box::pin(service::prepare::run(layout)).await
+            }
+            Command::Hosts { command: Some(HostsCommand::Internal(flags)) } => {
+                Box::pin(internal::run(session, layout, flags)).await
+            }
+            Command::Hosts { command: Some(HostsCommand::Reloaded { pid }) } => reloaded::run(*pid).await,
+            Command::Install(flags) => Box::pin(service::install::run(session, layout, flags)).await,
+            Command::Uninstall(flags) => Box::pin(service::uninstall::run(session, layout, flags)).await,
+            Command::Upgrade(flags) => Box::pin(upgrade::run(session, layout, flags)).await,
+            Command::Exec(flags) => Box::pin(service::exec::run(session, layout, flags)).await,
         }
-        Command::Hosts { command: None } => hosts::run(session, None).await,
-        Command::Hosts { command: Some(HostsCommand::InRegistry(command)) } => {
-            hosts::run(session, Some(command)).await
-        }
-        Command::Hosts { command: Some(HostsCommand::Float(flags)) } => {
-            Box::pin(float::run(session, layout, flags)).await
-        }
-        Command::OverSsh(flags) => Box::pin(remote_server::run(session, layout, flags, parser)).await,
-        Command::Hosts { command: Some(HostsCommand::Remove(flags)) } => {
-            Box::pin(remove::run(session, flags)).await
-        }
-        Command::Hosts { command: Some(HostsCommand::Revoke { id }) } => {
-            Box::pin(invite::revoke(session, id)).await
-        }
-        Command::Hosts { command: Some(HostsCommand::Refresh) } => {
-            Box::pin(refresh::run(session, layout)).await
-        }
-        Command::Hosts { command: Some(HostsCommand::Ports(flags)) } => {
-            Box::pin(ports::run(session, layout, flags)).await
-        }
-        Command::Hosts { command: Some(HostsCommand::Prepare) } => {
-            Box::pin(service::prepare::run(layout)).await
-        }
-        Command::Hosts { command: Some(HostsCommand::Internal(flags)) } => {
-            Box::pin(internal::run(session, layout, flags)).await
-        }
-        Command::Hosts { command: Some(HostsCommand::Reloaded { pid }) } => reloaded::run(*pid).await,
-        Command::Install(flags) => Box::pin(service::install::run(session, layout, flags)).await,
-        Command::Uninstall(flags) => Box::pin(service::uninstall::run(session, layout, flags)).await,
-        Command::Upgrade(flags) => Box::pin(upgrade::run(session, layout, flags)).await,
-        Command::Exec(flags) => Box::pin(service::exec::run(session, layout, flags)).await,
-    }
+    })
 }

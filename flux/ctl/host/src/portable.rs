@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use flux_commands::hosts;
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 
 use crate::remote::On;
 
@@ -44,15 +45,21 @@ pub struct Afar {
 pub type Parser = fn(&[String]) -> Result<Option<Command>, clap::Error>;
 
 /// Runs `command`.
-pub async fn run(session: &mut Session<'_>, command: &Command, _parser: Parser) -> Result<(), CliError> {
-    match command {
-        Command::Hosts { command: None } => hosts::run(session, None).await,
-        Command::Hosts { command: Some(HostsCommand::InRegistry(command)) } => {
-            hosts::run(session, Some(command)).await
+pub fn run<'a>(
+    session: &'a mut Session<'_>,
+    command: &'a Command,
+    _parser: Parser,
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        match command {
+            Command::Hosts { command: None } => hosts::run(session, None).await,
+            Command::Hosts { command: Some(HostsCommand::InRegistry(command)) } => {
+                hosts::run(session, Some(command)).await
+            }
+            _ => Err(CliError::Usage {
+                what: "this command changes a Linux host".to_owned(),
+                hint: "add --on all, or name the hosts in --on".to_owned(),
+            }),
         }
-        _ => Err(CliError::Usage {
-            what: "this command changes a Linux host".to_owned(),
-            hint: "add --on all, or name the hosts in --on".to_owned(),
-        }),
-    }
+    })
 }

@@ -29,6 +29,7 @@ use flux_session::output::console::printable;
 use flux_session::output::line;
 use flux_session::registry::host_list::{self, has_role};
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 use proto::registry::v1 as wire;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Value, json};
@@ -109,46 +110,52 @@ impl<'a> Kind<'a> {
 }
 
 /// Runs a command on each of the hosts in `--on`, one after the other.
-pub async fn run(session: &mut Session<'_>, flags: &OnHosts) -> Result<(), CliError> {
-    let (kind, mut sent) = (Kind::of(&flags.words)?, flags.variables()?);
-    let all = host_list::fetch_brief(session)
-        .await
-        .map_err(|error| CliError::call("cannot list the hosts", error))?;
-    let chosen = choose(&all, &flags.hosts.on, |host| kind.applies_to(host))?;
-    if chosen.is_empty() {
-        let hint = "`registryctl hosts` shows the hosts' roles and services".to_owned();
-        return Err(CliError::NotFound { what: "--on all matches no host".to_owned(), hint });
-    }
-    let mut connections = Box::pin(ssh::connect_all(session, &chosen, Scope::Everything)).await?;
-    if let Kind::Install(service) = kind {
-        originals::remember(session, service, &flags.env_file, false).await;
-        let mut inspections: Vec<Inspection> = Vec::new();
-        for connection in &mut connections {
-            inspections
-                .push(connection.ask(session, &Request::Inspect { words: flags.words.clone() }).await?);
+pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let (kind, mut sent) = (Kind::of(&flags.words)?, flags.variables()?);
+        let all = host_list::fetch_brief(session)
+            .await
+            .map_err(|error| CliError::call("cannot list the hosts", error))?;
+        let chosen = choose(&all, &flags.hosts.on, |host| kind.applies_to(host))?;
+        if chosen.is_empty() {
+            let hint = "`registryctl hosts` shows the hosts' roles and services".to_owned();
+            return Err(CliError::NotFound { what: "--on all matches no host".to_owned(), hint });
         }
-        let offered =
-            inspections.iter().filter_map(|it| it.digest_key.as_ref()).rev().max_by_key(|it| it.is_derived);
-        sent.digest_key = Some(offered.map_or_else(new_key, |it| Ok(it.key.clone()))?);
-        if let Some(directory) = &flags.upload {
-            Box::pin(upload::for_install(session, flags, directory, &mut connections, &inspections)).await?;
-        }
-    }
-    let request = Request::Run { words: flags.words.clone(), is_json: session.output.json, sent };
-    for (position, mut connection) in connections.into_iter().enumerate() {
-        match connection.ask::<String>(session, &request).await {
-            Ok(output) => print(session, &chosen[position].name, &output)?,
-            Err(error) => {
-                name_progress(session, &chosen, position);
-                return Err(error);
+        let mut connections = Box::pin(ssh::connect_all(session, &chosen, Scope::Everything)).await?;
+        if let Kind::Install(service) = kind {
+            originals::remember(session, service, &flags.env_file, false).await;
+            let mut inspections: Vec<Inspection> = Vec::new();
+            for connection in &mut connections {
+                inspections
+                    .push(connection.ask(session, &Request::Inspect { words: flags.words.clone() }).await?);
+            }
+            let offered = inspections
+                .iter()
+                .filter_map(|it| it.digest_key.as_ref())
+                .rev()
+                .max_by_key(|it| it.is_derived);
+            sent.digest_key = Some(offered.map_or_else(new_key, |it| Ok(it.key.clone()))?);
+            if let Some(directory) = &flags.upload {
+                Box::pin(upload::for_install(session, flags, directory, &mut connections, &inspections))
+                    .await?;
             }
         }
-        connection.close(session).await;
-    }
-    if let Kind::Install(service) = kind {
-        originals::remember(session, service, &flags.env_file, true).await;
-    }
-    Ok(())
+        let request = Request::Run { words: flags.words.clone(), is_json: session.output.json, sent };
+        for (position, mut connection) in connections.into_iter().enumerate() {
+            match connection.ask::<String>(session, &request).await {
+                Ok(output) => print(session, &chosen[position].name, &output)?,
+                Err(error) => {
+                    name_progress(session, &chosen, position);
+                    return Err(error);
+                }
+            }
+            connection.close(session).await;
+        }
+        if let Kind::Install(service) = kind {
+            originals::remember(session, service, &flags.env_file, true).await;
+        }
+        Ok(())
+    })
 }
 
 impl OnHosts {
@@ -219,21 +226,26 @@ fn name_progress(session: &Session<'_>, hosts: &[wire::Host], position: usize) {
 }
 
 /// Sends the release of `deploy --upload`, or warns before `restart` of edited variables that the hosts lack.
-pub async fn prepare(session: &Session<'_>, command: &Command) -> Result<(), CliError> {
-    // Invalid flags must fail the command before anything is sent or printed.
-    match command {
-        Command::Deploy(what) => {
-            what.options()?;
-            if let Some(directory) = &what.upload {
-                Box::pin(upload::for_deploy(session, &what.service, &what.version, directory, &what.on))
-                    .await?;
+pub fn prepare<'a>(
+    session: &'a Session<'_>,
+    command: &'a Command,
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        // Invalid flags must fail the command before anything is sent or printed.
+        match command {
+            Command::Deploy(what) => {
+                what.options()?;
+                if let Some(directory) = &what.upload {
+                    Box::pin(upload::for_deploy(session, &what.service, &what.version, directory, &what.on))
+                        .await?;
+                }
             }
+            Command::Restart(what) => {
+                what.options()?;
+                Box::pin(originals::warn_of_edits(session, &what.service)).await;
+            }
+            _ => {}
         }
-        Command::Restart(what) => {
-            what.options()?;
-            Box::pin(originals::warn_of_edits(session, &what.service)).await;
-        }
-        _ => {}
-    }
-    Ok(())
+        Ok(())
+    })
 }

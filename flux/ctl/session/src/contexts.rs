@@ -7,6 +7,7 @@ mod target;
 use std::fs;
 
 use clap::Subcommand;
+use futures_util::future::LocalBoxFuture;
 use serde_json::json;
 
 pub use self::members::refresh;
@@ -68,25 +69,31 @@ impl Command {
 }
 
 /// Runs `login`, `logout` or `contexts`.
-pub async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
-    let store = Store::find()?;
-    match command {
-        Command::Login { name, ca_hash } => {
-            login(session, &store, name.as_deref().unwrap_or(DEFAULT_NAME), *ca_hash).await
-        }
-        Command::Logout { name } => {
-            let name = name.clone().or_else(|| store.current()).unwrap_or_else(|| DEFAULT_NAME.to_owned());
-            if !store.directory(&name).exists() {
-                return Err(no_context(&name));
+pub fn run<'a>(
+    session: &'a mut Session<'_>,
+    command: &'a Command,
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let store = Store::find()?;
+        match command {
+            Command::Login { name, ca_hash } => {
+                login(session, &store, name.as_deref().unwrap_or(DEFAULT_NAME), *ca_hash).await
             }
-            store.remove(&name).map_err(|error| store.failed(&error))?;
-            session.log(&format!(
-                "deleted the context {name}; its token stays valid until `registryctl token revoke`"
-            ));
-            Ok(())
+            Command::Logout { name } => {
+                let name =
+                    name.clone().or_else(|| store.current()).unwrap_or_else(|| DEFAULT_NAME.to_owned());
+                if !store.directory(&name).exists() {
+                    return Err(no_context(&name));
+                }
+                store.remove(&name).map_err(|error| store.failed(&error))?;
+                session.log(&format!(
+                    "deleted the context {name}; its token stays valid until `registryctl token revoke`"
+                ));
+                Ok(())
+            }
+            Command::Contexts => list(session, &store),
         }
-        Command::Contexts => list(session, &store),
-    }
+    })
 }
 
 async fn login(

@@ -13,7 +13,7 @@ use flux_session::Session;
 use flux_session::files::dotenv::Variable;
 use flux_session::flags::calls;
 use flux_session::host::internal_listener::{self, URL_VARIABLE};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use proto::registry::v1 as wire;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -35,26 +35,32 @@ const REPLY_BYTES_MAX: u64 = 16 << 10;
 
 /// Makes the service of `flags` internal unless it is, and returns the mark for its instances. Without `replaces_port`, a
 /// TCP port that the service has already stays as it is.
-pub async fn make_internal(client: &Client, flags: &Run, replaces_port: bool) -> Result<Mark, Error> {
-    let service = &flags.instance.service;
-    let mut answer = client.service_settings(service).await?;
-    let (stored, mut change) =
-        (answer.value.services.remove(service).unwrap_or_default(), SettingsChange::default());
-    change.internal = (!stored.internal).then_some(true);
-    let is_other = |port: &u16| {
-        *port != stored.calls.tcp_port
-            || flags.tcp_tag.as_ref().is_some_and(|tag| *tag != stored.calls.tcp_tag)
-    };
-    if let Some(port) =
-        flags.tcp_port.filter(|port| is_other(port) && (replaces_port || stored.calls.tcp_port == 0))
-    {
-        change.calls.tcp_port = Some(port);
-        change.calls.tcp_tag.clone_from(&flags.tcp_tag);
-    }
-    if change != SettingsChange::default() {
-        answer = Box::pin(calls::store(client, service, change)).await?;
-    }
-    Ok(Mark { cluster_id: answer.cluster_id, revision: answer.value.revision })
+pub fn make_internal<'a>(
+    client: &'a Client,
+    flags: &'a Run,
+    replaces_port: bool,
+) -> LocalBoxFuture<'a, Result<Mark, Error>> {
+    Box::pin(async move {
+        let service = &flags.instance.service;
+        let mut answer = client.service_settings(service).await?;
+        let (stored, mut change) =
+            (answer.value.services.remove(service).unwrap_or_default(), SettingsChange::default());
+        change.internal = (!stored.internal).then_some(true);
+        let is_other = |port: &u16| {
+            *port != stored.calls.tcp_port
+                || flags.tcp_tag.as_ref().is_some_and(|tag| *tag != stored.calls.tcp_tag)
+        };
+        if let Some(port) =
+            flags.tcp_port.filter(|port| is_other(port) && (replaces_port || stored.calls.tcp_port == 0))
+        {
+            change.calls.tcp_port = Some(port);
+            change.calls.tcp_tag.clone_from(&flags.tcp_tag);
+        }
+        if change != SettingsChange::default() {
+            answer = Box::pin(calls::store(client, service, change)).await?;
+        }
+        Ok(Mark { cluster_id: answer.cluster_id, revision: answer.value.revision })
+    })
 }
 
 /// Makes the service internal, and returns the metadata that keeps its instances private if the registry loses the setting.

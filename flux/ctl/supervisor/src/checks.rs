@@ -11,7 +11,7 @@ use flux_client::{Client, Instance};
 use flux_plan::Comparison;
 use flux_probe::Failure;
 use flux_records::follow::Checks;
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 use http::{HeaderMap, HeaderValue, header};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -105,16 +105,25 @@ pub struct Responses(Old);
 
 impl Responses {
     /// Records how `instance` responds now, for a later comparison.
-    pub async fn of(client: &Client, instance: &Instance) -> Responses {
-        let old = check_of(client, instance).await.map_or(Old::Absent, |check| Old::Running(Rc::new(check)));
-        Responses(Box::pin(old.measure(client, &Checks::Default)).await)
+    pub fn of<'a>(client: &'a Client, instance: &'a Instance) -> LocalBoxFuture<'a, Responses> {
+        Box::pin(async move {
+            let old =
+                check_of(client, instance).await.map_or(Old::Absent, |check| Old::Running(Rc::new(check)));
+            Responses(Box::pin(old.measure(client, &Checks::Default)).await)
+        })
     }
 
     /// Fails with the evidence if `instance` does not serve a page that the earlier one did. As in a reload, a 4xx passes.
-    pub async fn compare(&self, client: &Client, instance: &Instance) -> Result<(), String> {
-        let Some(new) = check_of(client, instance).await else { return Ok(()) };
-        let comparison = Comparison { allow_status_change: true, ..Comparison::default() };
-        Box::pin(compare(client, &new, &self.0, &comparison, None)).await.map(drop)
+    pub fn compare<'a>(
+        &'a self,
+        client: &'a Client,
+        instance: &'a Instance,
+    ) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let Some(new) = check_of(client, instance).await else { return Ok(()) };
+            let comparison = Comparison { allow_status_change: true, ..Comparison::default() };
+            Box::pin(compare(client, &new, &self.0, &comparison, None)).await.map(drop)
+        })
     }
 }
 

@@ -12,6 +12,7 @@ use std::os::unix::net;
 use std::time::Duration;
 
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -189,13 +190,15 @@ async fn add_routes(session: &Session<'_>, first: &Run, order: &Order) -> Result
 }
 
 /// Asks the process `pid` to replace itself with the file that it was started from, and waits for the result.
-pub async fn ask_for_handover(pid: u32) -> io::Result<Result<String, Refusal>> {
-    Ok(call(pid, HANDOVER).await?.map_err(Refusal::parse))
+pub fn ask_for_handover(pid: u32) -> LocalBoxFuture<'static, io::Result<Result<String, Refusal>>> {
+    Box::pin(async move { Ok(call(pid, HANDOVER).await?.map_err(Refusal::parse)) })
 }
 
 /// Lets the next reload of the process `pid` go ahead although balancers are lost. If this fails, the reload says why.
-pub async fn ignore_lost_balancers(pid: u32) {
-    let _ = call(pid, IGNORE_LOST).await;
+pub fn ignore_lost_balancers(pid: u32) -> LocalBoxFuture<'static, ()> {
+    Box::pin(async move {
+        let _ = call(pid, IGNORE_LOST).await;
+    })
 }
 
 /// Asks the process `pid` for a replacement, and waits for its end. Each step of a replacement has a time limit.

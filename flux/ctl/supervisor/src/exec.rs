@@ -9,6 +9,7 @@ use std::rc::Rc;
 use flux_plan::Cause;
 use flux_session::flags::credentials::IDENTITY_VARIABLES;
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 
 use super::child::{exit_code, is_private};
 use super::container::{Container, Job};
@@ -20,35 +21,38 @@ use super::release::Release;
 
 /// This process must have the user and the directory of the service's supervisor, whose `flags` and `environment` these are.
 /// Without an image, `words` replace this process.
-pub async fn exec(
-    session: &Session<'_>,
+pub fn exec<'a>(
+    session: &'a Session<'_>,
     flags: Run,
     environment: Vec<(OsString, OsString)>,
-    version: Option<&str>,
-    words: &[OsString],
-) -> Result<(), CliError> {
-    let launch = at_version(Launch { environment, ..Launch::first(flags) }, version)?;
-    let family = Rc::new(
-        Family::new(None).map_err(|error| CliError::Other(format!("cannot handle signals: {error}")))?,
-    );
-    let load = Box::pin(Release::load(session, &family, launch, Cause::Start, None));
-    let release = session.stop.run_until_cancelled(load).await.ok_or(CliError::Interrupted)??;
-    release.notes.iter().for_each(|note| session.log(&format!("warning: {note}")));
-    let version = if release.version.is_empty() { "{version}" } else { &release.version };
-    let words: Vec<_> = words.iter().map(|word| with_version(word, version)).collect();
-    let not_started = |error: io::Error| CliError::NotStarted {
-        what: format!("cannot start {:?}: {error}; check the command after `--`", words[0]),
-        is_missing: error.kind() == io::ErrorKind::NotFound,
-    };
-    let Some(image) = &release.image else {
-        return Err(not_started(command(&release.launch, &words, release.program_variables()).exec()));
-    };
-    let container = Box::pin(Container::prepare(session, image, &release.variables)).await?;
-    let line = Box::pin(container.command(session, Job::Interactive(&words))).await?;
-    let mut engine = tokio::process::Command::from(command(&release.launch, &line, container.variables()));
-    let status = session.stop.run_until_cancelled(engine.kill_on_drop(true).status()).await;
-    Box::pin(container.remove()).await;
-    Err(CliError::Exit(exit_code(status.ok_or(CliError::Interrupted)?.map_err(not_started)?)))
+    version: Option<&'a str>,
+    words: &'a [OsString],
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let launch = at_version(Launch { environment, ..Launch::first(flags) }, version)?;
+        let family = Rc::new(
+            Family::new(None).map_err(|error| CliError::Other(format!("cannot handle signals: {error}")))?,
+        );
+        let load = Box::pin(Release::load(session, &family, launch, Cause::Start, None));
+        let release = session.stop.run_until_cancelled(load).await.ok_or(CliError::Interrupted)??;
+        release.notes.iter().for_each(|note| session.log(&format!("warning: {note}")));
+        let version = if release.version.is_empty() { "{version}" } else { &release.version };
+        let words: Vec<_> = words.iter().map(|word| with_version(word, version)).collect();
+        let not_started = |error: io::Error| CliError::NotStarted {
+            what: format!("cannot start {:?}: {error}; check the command after `--`", words[0]),
+            is_missing: error.kind() == io::ErrorKind::NotFound,
+        };
+        let Some(image) = &release.image else {
+            return Err(not_started(command(&release.launch, &words, release.program_variables()).exec()));
+        };
+        let container = Box::pin(Container::prepare(session, image, &release.variables)).await?;
+        let line = Box::pin(container.command(session, Job::Interactive(&words))).await?;
+        let mut engine =
+            tokio::process::Command::from(command(&release.launch, &line, container.variables()));
+        let status = session.stop.run_until_cancelled(engine.kill_on_drop(true).status()).await;
+        Box::pin(container.remove()).await;
+        Err(CliError::Exit(exit_code(status.ok_or(CliError::Interrupted)?.map_err(not_started)?)))
+    })
 }
 
 /// Prefers the `given` version to the last that has served here, and that to the first.

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use flux_client::{Code, ErrorKind};
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::unistd::execvpe;
 use tokio::process::Command;
@@ -114,34 +115,36 @@ async fn try_new_program(family: &Family, inheritance: &Inheritance) -> Result<(
 }
 
 /// Reads an inheritance from standard input, and prints its follower's id if this program can continue with it.
-pub async fn check(session: &mut Session<'_>, flags: &Run) -> Result<(), CliError> {
-    let inheritance = read(io::stdin()).map_err(failed)?;
-    let family = Rc::new(Family::new(None).map_err(failed)?);
-    flags.check()?;
-    Launch::restore(&inheritance.launch, flags)?;
-    for saved in &inheritance.releases {
-        let release = Release::restore(&family, saved, flags, &inheritance.follower)?;
-        let is_anonymous =
-            saved.is_wanted && saved.image.as_ref().is_some_and(|it| it.volume_targets.is_none());
-        if let Some(image) = release.image.as_ref().filter(|_| is_anonymous) {
-            let containers = saved
-                .copies
-                .iter()
-                .filter_map(|copy| Some((copy.container.as_ref()?.name.as_str(), Some(copy.slot))));
-            container::adopt_volumes(image, &containers.collect::<Vec<_>>()).await?;
+pub fn check<'a>(session: &'a mut Session<'_>, flags: &'a Run) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let inheritance = read(io::stdin()).map_err(failed)?;
+        let family = Rc::new(Family::new(None).map_err(failed)?);
+        flags.check()?;
+        Launch::restore(&inheritance.launch, flags)?;
+        for saved in &inheritance.releases {
+            let release = Release::restore(&family, saved, flags, &inheritance.follower)?;
+            let is_anonymous =
+                saved.is_wanted && saved.image.as_ref().is_some_and(|it| it.volume_targets.is_none());
+            if let Some(image) = release.image.as_ref().filter(|_| is_anonymous) {
+                let containers = saved
+                    .copies
+                    .iter()
+                    .filter_map(|copy| Some((copy.container.as_ref()?.name.as_str(), Some(copy.slot))));
+                container::adopt_volumes(image, &containers.collect::<Vec<_>>()).await?;
+            }
         }
-    }
-    // The old program may know nodes that have replaced all those of the command line.
-    let end = Instant::now() + REGISTRY_WAIT;
-    while let Err(error) = Box::pin(session.client.service_settings(&flags.instance.service)).await {
-        if error.code() == Code::Unimplemented {
-            break;
-        } else if Instant::now() >= end || error.kind() != ErrorKind::Other {
-            return Err(CliError::call("cannot reach the registry", error));
+        // The old program may know nodes that have replaced all those of the command line.
+        let end = Instant::now() + REGISTRY_WAIT;
+        while let Err(error) = Box::pin(session.client.service_settings(&flags.instance.service)).await {
+            if error.code() == Code::Unimplemented {
+                break;
+            } else if Instant::now() >= end || error.kind() != ErrorKind::Other {
+                return Err(CliError::call("cannot reach the registry", error));
+            }
+            sleep(SETTLE_TIME).await;
         }
-        sleep(SETTLE_TIME).await;
-    }
-    session.print(&inheritance.follower)
+        session.print(&inheritance.follower)
+    })
 }
 
 /// Executes this process's command line again. After a failure, nothing has changed.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use flux_session::flags::instance::InstanceFlags;
 use futures_util::StreamExt as _;
+use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{sleep, timeout};
@@ -46,11 +47,16 @@ impl Run {
 }
 
 /// Returns the name under which a supervisor reports, which is the key of its placement.
-pub async fn host_name(flags: &InstanceFlags, endpoints: &[String]) -> Option<String> {
-    match given_host(flags) {
-        Some(host) => Some(host),
-        None => local_host(endpoints).await,
-    }
+pub fn host_name<'a>(
+    flags: &'a InstanceFlags,
+    endpoints: &'a [String],
+) -> LocalBoxFuture<'a, Option<String>> {
+    Box::pin(async move {
+        match given_host(flags) {
+            Some(host) => Some(host),
+            None => local_host(endpoints).await,
+        }
+    })
 }
 
 fn given_host(flags: &InstanceFlags) -> Option<String> {
@@ -59,11 +65,13 @@ fn given_host(flags: &InstanceFlags) -> Option<String> {
 }
 
 /// Returns the recorded address, or else the one from which this machine would reach the registry.
-pub async fn local_host(endpoints: &[String]) -> Option<String> {
-    match recorded() {
-        Some(address) => Some(address.to_string()),
-        None => route(endpoints).await.map(|(source, _)| source.to_string()),
-    }
+pub fn local_host(endpoints: &[String]) -> LocalBoxFuture<'_, Option<String>> {
+    Box::pin(async move {
+        match recorded() {
+            Some(address) => Some(address.to_string()),
+            None => route(endpoints).await.map(|(source, _)| source.to_string()),
+        }
+    })
 }
 
 /// Returns the address for a new copy. It differs from the `last` only if the registry is reachable from the new one.
@@ -108,22 +116,29 @@ pub(super) async fn awaited(flags: &Run, endpoints: &[String]) -> Option<String>
 }
 
 /// Returns the address of `--host` or `--url` if this machine should have it, and does not.
-pub async fn missing(flags: &Run) -> Option<IpAddr> {
-    let Named::Foreign(address) = named(&flags.instance).await? else { return None };
-    // A program in a container names its host's address. Nothing is published for it, so a wrong guess does no harm.
-    let is_elsewhere = async || !flags.no_nat && flags.image.is_none() && responds((address, 9).into()).await;
-    (!flags.is_behind_nat(address) && !is_elsewhere().await).then_some(address)
+pub fn missing(flags: &Run) -> LocalBoxFuture<'_, Option<IpAddr>> {
+    Box::pin(async move {
+        let Named::Foreign(address) = named(&flags.instance).await? else { return None };
+        // A program in a container names its host's address. Nothing is published for it, so a wrong guess does no harm.
+        let is_elsewhere =
+            async || !flags.no_nat && flags.image.is_none() && responds((address, 9).into()).await;
+        (!flags.is_behind_nat(address) && !is_elsewhere().await).then_some(address)
+    })
 }
 
 /// Looks up `--host` or `--url`. Returns `None` without them, and for a name that does not resolve.
-pub async fn named(flags: &InstanceFlags) -> Option<Named> {
-    let host = given_host(flags)?;
-    let found = timeout(LOOKUP_TIMEOUT, lookup_host((host.trim_matches(['[', ']']), 0))).await.ok()?.ok()?;
-    let found: Vec<SocketAddr> = found.collect();
-    // The socket address keeps the interface of a link-local address.
-    let own = found.iter().find(|address| UdpSocket::bind(address).is_ok());
-    let foreign = || found.iter().map(SocketAddr::ip).min_by_key(|ip| !is_private(*ip)).map(Named::Foreign);
-    own.map(|address| Named::Own(address.ip())).or_else(foreign)
+pub fn named(flags: &InstanceFlags) -> LocalBoxFuture<'_, Option<Named>> {
+    Box::pin(async move {
+        let host = given_host(flags)?;
+        let found =
+            timeout(LOOKUP_TIMEOUT, lookup_host((host.trim_matches(['[', ']']), 0))).await.ok()?.ok()?;
+        let found: Vec<SocketAddr> = found.collect();
+        // The socket address keeps the interface of a link-local address.
+        let own = found.iter().find(|address| UdpSocket::bind(address).is_ok());
+        let foreign =
+            || found.iter().map(SocketAddr::ip).min_by_key(|ip| !is_private(*ip)).map(Named::Foreign);
+        own.map(|address| Named::Own(address.ip())).or_else(foreign)
+    })
 }
 
 /// Returns whether this machine can listen on `address`.

@@ -68,7 +68,7 @@ use clap::{Args, FromArgMatches, Subcommand};
 use flux_runtime::systemd;
 use flux_session::flags::global::GlobalFlags;
 use flux_session::{CliError, Session};
-use futures_util::future::OptionFuture;
+use futures_util::future::{LocalBoxFuture, OptionFuture};
 use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 
@@ -122,12 +122,17 @@ pub fn parse_run(arguments: &[OsString]) -> Result<Run, clap::Error> {
 }
 
 /// Runs `command`. `run` and `lock` handle cancellation themselves, so the caller must poll them to their end.
-pub async fn run(session: &mut Session<'_>, command: &Command) -> Result<(), CliError> {
-    match command {
-        Command::Run(flags) => Box::pin(run_program(session, flags)).await,
-        Command::Reload(what) => reload(session, what).await,
-        Command::Lock(flags) => Box::pin(lock(session, flags)).await,
-    }
+pub fn run<'a>(
+    session: &'a mut Session<'_>,
+    command: &'a Command,
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        match command {
+            Command::Run(flags) => Box::pin(run_program(session, flags)).await,
+            Command::Reload(what) => reload(session, what).await,
+            Command::Lock(flags) => Box::pin(lock(session, flags)).await,
+        }
+    })
 }
 
 async fn run_program(session: &Session<'_>, flags: &Run) -> Result<(), CliError> {
@@ -226,21 +231,23 @@ async fn supervise(
 }
 
 /// Gives the warnings that [`run`] will give, for a user who does not see its log. `endpoints` are those that it will have.
-pub async fn preview(
-    session: &Session<'_>,
-    flags: &Run,
-    variables: &Variables,
-    endpoints: &[String],
-) -> Result<(), CliError> {
-    warn_about_flags(session, flags);
-    flags.version_warning().iter().for_each(|text| session.log(&format!("warning: {text}")));
-    variables.warnings(flags).for_each(|text| session.log(&text));
-    Box::pin(calls::preview(session, &flags.uses)).await;
-    if flags.image.is_some() {
-        container::preview(session, flags, variables, endpoints).await
-    } else {
-        Ok(())
-    }
+pub fn preview<'a>(
+    session: &'a Session<'_>,
+    flags: &'a Run,
+    variables: &'a Variables,
+    endpoints: &'a [String],
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        warn_about_flags(session, flags);
+        flags.version_warning().iter().for_each(|text| session.log(&format!("warning: {text}")));
+        variables.warnings(flags).for_each(|text| session.log(&text));
+        Box::pin(calls::preview(session, &flags.uses)).await;
+        if flags.image.is_some() {
+            container::preview(session, flags, variables, endpoints).await
+        } else {
+            Ok(())
+        }
+    })
 }
 
 fn warn_about_flags(session: &Session<'_>, flags: &Run) {

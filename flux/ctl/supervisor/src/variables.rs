@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use flux_input::file::{is_dash, is_stream};
 use flux_session::CliError;
 use flux_session::files::dotenv::{self, Variable};
+use futures_util::future::LocalBoxFuture;
 
 use super::flags::Run;
 use super::launch::{Launch, VERSION_VARIABLE, with_version};
@@ -24,9 +25,11 @@ pub struct Variables {
 
 impl Variables {
     /// Reads the variables of `flags` in the directory and the environment of this process.
-    pub async fn given(flags: &Run) -> Result<Variables, CliError> {
-        let read = Variables::read(&Launch::first(flags.clone()), "{version}").await;
-        read.map_err(|what| CliError::Usage { what, hint: String::new() })
+    pub fn given(flags: &Run) -> LocalBoxFuture<'_, Result<Variables, CliError>> {
+        Box::pin(async move {
+            let read = Variables::read(&Launch::first(flags.clone()), "{version}").await;
+            read.map_err(|what| CliError::Usage { what, hint: String::new() })
+        })
     }
 
     /// Reads the files in their order, and then `--env`. The last value of a name counts.

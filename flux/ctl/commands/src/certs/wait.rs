@@ -7,6 +7,7 @@ use flux_client::BarrierReport;
 use flux_client::certificates::{EXCLUDED_PREFIX, NEW_ROUTES, SEAL_KEYS, STATUS_PREFIX, Status, is_local};
 use flux_client::tables::{Table, TableBarrier};
 use flux_session::{CliError, Session, output};
+use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep};
 
 /// How often `renew --wait` reads the state.
@@ -19,36 +20,38 @@ pub(super) const LIST_HINT: &str = "`registryctl certs` lists each name with its
 
 /// Waits until every balancer that needs an automatic certificate for one of `hosts` serves it, and warns of the hosts that
 /// get none. The balancers must have confirmed the routes. The wait ends `deadline` after `began`.
-pub async fn await_hosts(
-    session: &Session<'_>,
-    hosts: &BTreeSet<String>,
+pub fn await_hosts<'a>(
+    session: &'a Session<'_>,
+    hosts: &'a BTreeSet<String>,
     began: Instant,
     deadline: Duration,
-) -> Result<(), CliError> {
-    let hosts = Vec::from_iter(hosts.iter().filter(|host| !is_local(host)));
-    let mut confirmed = None;
-    for some in hosts.chunks(HOSTS_PER_BARRIER) {
-        // Any revision will do, because a balancer reports a problem for each host until it serves the certificate.
-        let barrier = session.client.table_barrier(Table::Certificates, 0).key(NEW_ROUTES);
-        let barrier = some.iter().fold(barrier, |barrier, host| barrier.key(host.as_str()));
-        let failure = "the routes are served, but a certificate is missing";
-        confirmed = Some(confirm(session, barrier, began, deadline, failure).await?);
-    }
-    let Some(report) = confirmed.filter(|report| report.confirmed > 0) else { return Ok(()) };
-    let reports = Box::pin(session.client.certificate_reports(EXCLUDED_PREFIX)).await;
-    let reports = reports.map_err(|error| CliError::call("cannot wait for the certificates", error))?;
-    let exclusion = |host: &String| {
-        let key = format!("{EXCLUDED_PREFIX}{host}");
-        reports.iter().find_map(|report| Some(report.problems.get(&key)?.reason.clone()))
-    };
-    let excluded = BTreeMap::from_iter(hosts.iter().filter_map(|&host| Some((host, exclusion(host)?))));
-    for (host, why) in &excluded {
-        session.log(&format!("warning: {host} gets no certificate: {why}"));
-    }
-    if excluded.len() < hosts.len() {
-        session.log(&format!("the certificates are served: {report}"));
-    }
-    Ok(())
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let hosts = Vec::from_iter(hosts.iter().filter(|host| !is_local(host)));
+        let mut confirmed = None;
+        for some in hosts.chunks(HOSTS_PER_BARRIER) {
+            // Any revision will do, because a balancer reports a problem for each host until it serves the certificate.
+            let barrier = session.client.table_barrier(Table::Certificates, 0).key(NEW_ROUTES);
+            let barrier = some.iter().fold(barrier, |barrier, host| barrier.key(host.as_str()));
+            let failure = "the routes are served, but a certificate is missing";
+            confirmed = Some(confirm(session, barrier, began, deadline, failure).await?);
+        }
+        let Some(report) = confirmed.filter(|report| report.confirmed > 0) else { return Ok(()) };
+        let reports = Box::pin(session.client.certificate_reports(EXCLUDED_PREFIX)).await;
+        let reports = reports.map_err(|error| CliError::call("cannot wait for the certificates", error))?;
+        let exclusion = |host: &String| {
+            let key = format!("{EXCLUDED_PREFIX}{host}");
+            reports.iter().find_map(|report| Some(report.problems.get(&key)?.reason.clone()))
+        };
+        let excluded = BTreeMap::from_iter(hosts.iter().filter_map(|&host| Some((host, exclusion(host)?))));
+        for (host, why) in &excluded {
+            session.log(&format!("warning: {host} gets no certificate: {why}"));
+        }
+        if excluded.len() < hosts.len() {
+            session.log(&format!("the certificates are served: {report}"));
+        }
+        Ok(())
+    })
 }
 
 /// Waits until the attempts for the rows `keys` have ended, and every balancer serves their results.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use flux_client::{Code, Error, Settings};
 use flux_records::Table;
 use flux_session::{CliError, Session};
+use futures_util::future::LocalBoxFuture;
 use proto::backup::Part;
 use proto::registry::v1::{self as wire, restore_request::Mode};
 use tokio::time::{Duration, Instant, sleep};
@@ -101,8 +102,11 @@ fn each_name(file: &mut BackupFile, each: &mut dyn FnMut(Kind, &str)) -> Result<
 }
 
 /// Fills the new cluster of `init --restore`. It can be repeated.
-pub async fn rebuild(session: &mut Session<'_>, file: &mut BackupFile) -> Result<(), CliError> {
-    Box::pin(restore(session, &Restore::for_rebuild(), file)).await
+pub fn rebuild<'a>(
+    session: &'a mut Session<'_>,
+    file: &'a mut BackupFile,
+) -> LocalBoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move { Box::pin(restore(session, &Restore::for_rebuild(), file)).await })
 }
 
 async fn restore(session: &mut Session<'_>, flags: &Restore, file: &mut BackupFile) -> Result<(), CliError> {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use flux_client::Member;
+use futures_util::future::LocalBoxFuture;
 use tokio::time::timeout;
 
 use super::store::Store;
@@ -21,15 +22,17 @@ const AGE_MAX: Duration = Duration::from_secs(3);
 
 /// Updates the context whose CA and endpoints the session uses, if there is one. The command's result does not depend on
 /// it, and the directory may be read-only, so failures are ignored.
-pub async fn refresh(session: &Session<'_>) -> Option<()> {
-    let (store, directory) = (Store::find().ok()?, session.credentials.ca_file.as_deref()?.parent()?);
-    let name = directory.file_name()?.to_str().filter(|name| store.directory(name) == directory)?;
-    let answer = timeout(TIMEOUT, session.client.members()).await.ok()?.ok()?;
-    let stored = store.read(name).ok()?.0;
-    if stored == session.endpoints && answer.age <= AGE_MAX {
-        update(directory, &stored, &answer.value).ok()?;
-    }
-    Some(())
+pub fn refresh<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Option<()>> {
+    Box::pin(async move {
+        let (store, directory) = (Store::find().ok()?, session.credentials.ca_file.as_deref()?.parent()?);
+        let name = directory.file_name()?.to_str().filter(|name| store.directory(name) == directory)?;
+        let answer = timeout(TIMEOUT, session.client.members()).await.ok()?.ok()?;
+        let stored = store.read(name).ok()?.0;
+        if stored == session.endpoints && answer.age <= AGE_MAX {
+            update(directory, &stored, &answer.value).ok()?;
+        }
+        Some(())
+    })
 }
 
 /// Adds the new members to the stored `endpoints`, removes the former ones, and returns the result. The file `members`

@@ -6,6 +6,7 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use flux_client::{Answer, Client, Code, Error, Settings, SettingsChange};
 use flux_records::calls::{CallSettings, CallsChange, RESPONSE_TIMEOUT_MS_MAX, RetryOn, check_tcp_port};
+use futures_util::future::LocalBoxFuture;
 
 use crate::flags::values::duration;
 
@@ -46,25 +47,27 @@ impl CallFlags {
 }
 
 /// Applies `change`. If that makes `service` internal, it also turns the prefix on, unless someone has chosen.
-pub async fn store(
-    client: &Client,
-    service: &str,
+pub fn store<'a>(
+    client: &'a Client,
+    service: &'a str,
     change: SettingsChange,
-) -> Result<Answer<Settings>, Error> {
-    if change.internal == Some(true) && change.calls.add_prefix.is_none() {
-        let stored =
-            client.service_settings(service).await?.value.services.remove(service).unwrap_or_default();
-        if !stored.internal && stored.calls.add_prefix.is_none() {
-            let mut with_prefix = change.clone();
-            with_prefix.calls.add_prefix = Some(true);
-            match client.set_service_settings(service, with_prefix).await {
-                // The registry may be too old for the prefix. Any other refusal repeats itself below.
-                Err(error) if matches!(error.code(), Code::Unimplemented | Code::Precondition) => {}
-                result => return result,
+) -> LocalBoxFuture<'a, Result<Answer<Settings>, Error>> {
+    Box::pin(async move {
+        if change.internal == Some(true) && change.calls.add_prefix.is_none() {
+            let stored =
+                client.service_settings(service).await?.value.services.remove(service).unwrap_or_default();
+            if !stored.internal && stored.calls.add_prefix.is_none() {
+                let mut with_prefix = change.clone();
+                with_prefix.calls.add_prefix = Some(true);
+                match client.set_service_settings(service, with_prefix).await {
+                    // The registry may be too old for the prefix. Any other refusal repeats itself below.
+                    Err(error) if matches!(error.code(), Code::Unimplemented | Code::Precondition) => {}
+                    result => return result,
+                }
             }
         }
-    }
-    client.set_service_settings(service, change).await
+        client.set_service_settings(service, change).await
+    })
 }
 
 /// Returns the name and the value of each setting that is not the default.

@@ -11,6 +11,7 @@ use flux_tls::rustls::crypto::CryptoProvider;
 use flux_tls::rustls::pki_types::CertificateDer;
 use flux_tls::rustls::{self, ClientConfig, RootCertStore};
 use futures_util::StreamExt;
+use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt;
@@ -40,44 +41,51 @@ pub fn parse_hash(text: &str) -> Result<[u8; 32], &'static str> {
 }
 
 /// Returns the first of `endpoints` whose certificate is from the CA with this hash. It sends them only a handshake.
-pub async fn fetch_ca(endpoints: &[String], hash: [u8; 32], limit: Duration) -> Result<Pinned, CliError> {
-    let attempts = endpoints.iter().map(|url| async move {
-        let result = timeout(limit, Box::pin(handshake(url, hash))).await;
-        (url.clone(), result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())))
-    });
-    let mut attempts: FuturesUnordered<_> = attempts.collect();
-    let (mut failures, mut is_refused) = (Vec::new(), false);
-    while let Some((endpoint, result)) = attempts.next().await {
-        match result {
-            Ok((pem, local)) => {
-                let ca =
-                    NamedTempFile::new().and_then(|file| std::fs::write(file.path(), pem).map(|()| file));
-                let ca =
-                    ca.map_err(|error| CliError::Other(format!("cannot write a temporary file: {error}")))?;
-                return Ok(Pinned { endpoint, ca, local });
-            }
-            Err(error) => {
-                let why = match flux_tls::find_tls_error(&error) {
-                    Some(rustls::Error::General(why)) => Some(why.clone()),
-                    _ => flux_tls::explain(&error),
-                };
-                is_refused |= why.is_some();
-                failures.push(format!("{endpoint}: {}", why.unwrap_or_else(|| error.to_string())));
+pub fn fetch_ca(
+    endpoints: &[String],
+    hash: [u8; 32],
+    limit: Duration,
+) -> LocalBoxFuture<'_, Result<Pinned, CliError>> {
+    Box::pin(async move {
+        let attempts = endpoints.iter().map(|url| async move {
+            let result = timeout(limit, Box::pin(handshake(url, hash))).await;
+            (url.clone(), result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())))
+        });
+        let mut attempts: FuturesUnordered<_> = attempts.collect();
+        let (mut failures, mut is_refused) = (Vec::new(), false);
+        while let Some((endpoint, result)) = attempts.next().await {
+            match result {
+                Ok((pem, local)) => {
+                    let ca =
+                        NamedTempFile::new().and_then(|file| std::fs::write(file.path(), pem).map(|()| file));
+                    let ca = ca.map_err(|error| {
+                        CliError::Other(format!("cannot write a temporary file: {error}"))
+                    })?;
+                    return Ok(Pinned { endpoint, ca, local });
+                }
+                Err(error) => {
+                    let why = match flux_tls::find_tls_error(&error) {
+                        Some(rustls::Error::General(why)) => Some(why.clone()),
+                        _ => flux_tls::explain(&error),
+                    };
+                    is_refused |= why.is_some();
+                    failures.push(format!("{endpoint}: {}", why.unwrap_or_else(|| error.to_string())));
+                }
             }
         }
-    }
-    let failures = failures.join("; ");
-    Err(match is_refused {
-        true => CliError::Refused {
-            what: format!("the server is not a node of the expected cluster, so no secret was sent: {failures}"),
-            hint: "check that the cluster was not set up again since, that no other server or proxy has its address, and \
-                   that this host's clock is right"
-                .to_owned(),
-        },
-        false => CliError::TimedOut {
-            what: format!("cannot reach a node: {failures}"),
-            hint: "check that the registry is running, and that a firewall lets this host reach that port".to_owned(),
-        },
+        let failures = failures.join("; ");
+        Err(match is_refused {
+            true => CliError::Refused {
+                what: format!("the server is not a node of the expected cluster, so no secret was sent: {failures}"),
+                hint: "check that the cluster was not set up again since, that no other server or proxy has its address, and \
+                       that this host's clock is right"
+                    .to_owned(),
+            },
+            false => CliError::TimedOut {
+                what: format!("cannot reach a node: {failures}"),
+                hint: "check that the registry is running, and that a firewall lets this host reach that port".to_owned(),
+            },
+        })
     })
 }
 

@@ -1,15 +1,18 @@
 //! The list of the cluster's hosts.
 
 use flux_client::Error;
+use futures_util::future::LocalBoxFuture;
 use proto::registry::v1 as wire;
 
 use crate::{CliError, Session};
 
 /// Returns each host's name, address, roles and services, for which the grant `read` is enough.
-pub async fn fetch_brief(session: &Session<'_>) -> Result<Vec<wire::Host>, Error> {
-    let mut request = wire::ListHostsRequest::default();
-    request.brief = true;
-    Ok(Box::pin(session.call(request)).await?.value.hosts)
+pub fn fetch_brief<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<Vec<wire::Host>, Error>> {
+    Box::pin(async move {
+        let mut request = wire::ListHostsRequest::default();
+        request.brief = true;
+        Ok(Box::pin(session.call(request)).await?.value.hosts)
+    })
 }
 
 /// Returns the host with this name or address.

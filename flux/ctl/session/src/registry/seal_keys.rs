@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use flux_client::certificates::{SEAL_KEYS, STATUS_PREFIX, Status};
 use flux_client::tables::Table;
 use flux_client::{Client, Error};
+use futures_util::future::LocalBoxFuture;
 
 use crate::output::unix_ms;
 
@@ -19,22 +20,24 @@ pub struct SealKeys {
 
 impl SealKeys {
     /// Needs the grant `certificates`.
-    pub async fn read(client: &Client) -> Result<SealKeys, Error> {
-        let statuses = Box::pin(client.read_table(Table::Certificates, STATUS_PREFIX)).await?;
-        let mut reports = Box::pin(client.certificate_reports("")).await?;
-        reports.retain(|report| report.follows == Some(true));
-        let now_ms = unix_ms(SystemTime::now());
-        let needed = statuses.rows.into_iter().filter_map(|(key, row)| {
-            let is_used =
-                reports.is_empty() || reports.iter().any(|report| !report.problems.contains_key(&key));
-            let certificate = Status::decode(&row?.value).certificate?;
-            (is_used && certificate.expires_ms > now_ms).then_some(certificate.seal_key)
-        });
-        let balancers = reports.iter().filter_map(|report| {
-            let ids = report.problems.get(SEAL_KEYS)?.reason.split(' ').map(str::to_owned);
-            Some((report.holder.name.clone(), ids.collect()))
-        });
-        Ok(SealKeys { needed: needed.collect(), balancers: balancers.collect() })
+    pub fn read(client: &Client) -> LocalBoxFuture<'_, Result<SealKeys, Error>> {
+        Box::pin(async move {
+            let statuses = Box::pin(client.read_table(Table::Certificates, STATUS_PREFIX)).await?;
+            let mut reports = Box::pin(client.certificate_reports("")).await?;
+            reports.retain(|report| report.follows == Some(true));
+            let now_ms = unix_ms(SystemTime::now());
+            let needed = statuses.rows.into_iter().filter_map(|(key, row)| {
+                let is_used =
+                    reports.is_empty() || reports.iter().any(|report| !report.problems.contains_key(&key));
+                let certificate = Status::decode(&row?.value).certificate?;
+                (is_used && certificate.expires_ms > now_ms).then_some(certificate.seal_key)
+            });
+            let balancers = reports.iter().filter_map(|report| {
+                let ids = report.problems.get(SEAL_KEYS)?.reason.split(' ').map(str::to_owned);
+                Some((report.holder.name.clone(), ids.collect()))
+            });
+            Ok(SealKeys { needed: needed.collect(), balancers: balancers.collect() })
+        })
     }
 
     /// Says why a balancer with the keys `own` cannot serve HTTPS. The text follows the name of their holder.

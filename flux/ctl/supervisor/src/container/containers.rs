@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::rc::Rc;
 
 use flux_session::CliError;
+use futures_util::future::LocalBoxFuture;
 
 use super::engine::Engine;
 use super::inspect::Inspected;
@@ -27,35 +28,39 @@ impl Containers {
     }
 
     /// Keeps a supervisor of 0.1.3 or earlier from deleting its containers' anonymous volumes, and returns their paths.
-    pub async fn adopt_volumes(&self) -> Result<BTreeSet<String>, CliError> {
-        let names = self.0.containers().await?;
-        Box::pin(volumes::adopt(
-            &self.0,
-            &names.split_whitespace().map(|name| (name, None)).collect::<Vec<_>>(),
-        ))
-        .await
+    pub fn adopt_volumes(&self) -> LocalBoxFuture<'_, Result<BTreeSet<String>, CliError>> {
+        Box::pin(async move {
+            let names = self.0.containers().await?;
+            Box::pin(volumes::adopt(
+                &self.0,
+                &names.split_whitespace().map(|name| (name, None)).collect::<Vec<_>>(),
+            ))
+            .await
+        })
     }
 
     /// Returns the names of the volumes that the service keeps for its image's paths.
-    pub async fn volumes(&self) -> Result<Vec<String>, CliError> {
-        Box::pin(volumes::list(&self.0)).await
+    pub fn volumes(&self) -> LocalBoxFuture<'_, Result<Vec<String>, CliError>> {
+        Box::pin(async move { Box::pin(volumes::list(&self.0)).await })
     }
 
     /// Deletes those volumes, and returns their names.
-    pub async fn delete_volumes(&self) -> Result<Vec<String>, CliError> {
-        Box::pin(volumes::delete(&self.0)).await
+    pub fn delete_volumes(&self) -> LocalBoxFuture<'_, Result<Vec<String>, CliError>> {
+        Box::pin(async move { Box::pin(volumes::delete(&self.0)).await })
     }
 
     /// Returns whether a container mounts those volumes.
-    pub async fn use_volumes(&self) -> Result<bool, CliError> {
-        Ok(self.inspect().await?.iter().any(|it| it.label(USER_LABEL).is_some()))
+    pub fn use_volumes(&self) -> LocalBoxFuture<'_, Result<bool, CliError>> {
+        Box::pin(async move { Ok(self.inspect().await?.iter().any(|it| it.label(USER_LABEL).is_some())) })
     }
 
     /// Returns a port of the service that is published on all of the host's addresses.
-    pub async fn open_port(&self) -> Result<Option<u16>, CliError> {
-        let all = self.inspect().await?;
-        let mut ports = memory::last_ports(&self.0.launch).into_iter().flatten();
-        Ok(ports.find(|port| all.iter().any(|it| it.is_open_at(*port))))
+    pub fn open_port(&self) -> LocalBoxFuture<'_, Result<Option<u16>, CliError>> {
+        Box::pin(async move {
+            let all = self.inspect().await?;
+            let mut ports = memory::last_ports(&self.0.launch).into_iter().flatten();
+            Ok(ports.find(|port| all.iter().any(|it| it.is_open_at(*port))))
+        })
     }
 
     async fn inspect(&self) -> Result<Vec<Inspected>, CliError> {
