@@ -33,7 +33,7 @@ const ENDPOINT_DEFAULT_TLS: &str = "https://127.0.0.1:8081";
 /// The command line of flux. It sets up hosts, runs services behind load balancers, and deploys new versions without
 /// dropping a request.
 #[derive(Debug, Parser)]
-#[command(name = "registryctl", version = flux_runtime::VERSION, after_help = help::EXIT_CODES)]
+#[command(name = "registryctl", version = flux_runtime::version(), after_help = help::EXIT_CODES)]
 struct Args {
     #[command(flatten)]
     global: GlobalFlags,

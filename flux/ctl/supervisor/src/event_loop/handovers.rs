@@ -135,7 +135,7 @@ impl Supervisor<'_, '_> {
         let is_over = self.copies.values().all(|copy| copy.identity.is_some());
         let ended = self.handover.take_if(|it| is_over && matches!(it, Handover::Adopting(_)));
         if let Some(Handover::Adopting(reply)) = ended {
-            let text = format!("registryctl {} has taken over", flux_runtime::VERSION);
+            let text = format!("registryctl {} has taken over", flux_runtime::version());
             self.context.session.log(&text);
             reply.send(Ok(text));
         }
