@@ -6,8 +6,10 @@ use clap::Parser;
 use nix::{sys::signal::Signal, unistd};
 
 use crate::{
-    backend, partition_proxy,
+    Cluster, backend, partition_proxy,
     process::{self, DETACHED_ENV, LIFELINE_ENV},
+    spec::node_urls,
+    state::Recent,
 };
 
 /// Time that an orphaned process has for a graceful shutdown.
@@ -28,9 +30,18 @@ pub fn role_main() -> Option<ExitCode> {
         "balancer" => Some(run("balancer", args, balancer::main)),
         "backend" => Some(backend_main()),
         "release" => Some(run("release", args, backend::release::main)),
-        "registryctl" => Some(flux::cli::main(std::env::args_os().skip(1).collect())),
+        "registryctl" => {
+            Some(flux::cli::main_with_local_nodes(std::env::args_os().skip(1).collect(), local_nodes))
+        }
         _ => None,
     }
+}
+
+/// Returns the URLs of the nodes of the user's most recent cluster that is running.
+fn local_nodes() -> Vec<String> {
+    let dir = Recent::of_user().ok().and_then(|recent| recent.running());
+    let specs = dir.and_then(|dir| Cluster::open(&dir).ok()?.specs().ok());
+    specs.map_or_else(Vec::new, |specs| node_urls(&specs))
 }
 
 /// Runs the role `backend`. Unlike [`role_main`], it does not link the servers into the caller.

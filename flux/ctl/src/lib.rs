@@ -24,11 +24,14 @@ use futures_util::future::LocalBoxFuture;
 use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
-pub use self::process::main;
+pub use self::process::{main, main_with_local_nodes};
 
 /// The endpoint without `--endpoints`, and its form for a client that has TLS files.
 const ENDPOINT_DEFAULT: &str = "http://127.0.0.1:8081";
 const ENDPOINT_DEFAULT_TLS: &str = "https://127.0.0.1:8081";
+
+/// Returns the URLs of a local cluster's nodes. If there are any, they replace the default endpoint.
+type LocalNodes = fn() -> Vec<String>;
 
 /// The command line of flux. It sets up hosts, runs services behind load balancers, and deploys new versions without
 /// dropping a request.
@@ -118,22 +121,24 @@ pub async fn run<A>(
 where
     A: Into<OsString> + Clone,
 {
-    start(args.into_iter().map(Into::into).collect(), out, err, stop).await
+    start(args.into_iter().map(Into::into).collect(), Vec::new, out, err, stop).await
 }
 
 /// The type is erased, because an `async fn` is compiled again in each package that polls it.
 #[inline(never)]
 fn start<'a>(
     args: Vec<OsString>,
+    local_nodes: LocalNodes,
     out: &'a mut dyn Write,
     err: &'a mut dyn Write,
     stop: CancellationToken,
 ) -> LocalBoxFuture<'a, u8> {
-    Box::pin(parse_and_run(args, out, err, stop))
+    Box::pin(parse_and_run(args, local_nodes, out, err, stop))
 }
 
 async fn parse_and_run(
     args: Vec<OsString>,
+    local_nodes: LocalNodes,
     out: &mut dyn Write,
     err: &mut dyn Write,
     stop: CancellationToken,
@@ -147,7 +152,7 @@ async fn parse_and_run(
         }
     };
     let mut warnings = Vec::new();
-    let resolved = args.resolve(&mut warnings);
+    let resolved = args.resolve(local_nodes, &mut warnings);
     warnings.dedup();
     for warning in warnings {
         Console::new(err, false).log(&format!("warning: {warning}"));
@@ -209,7 +214,7 @@ fn parse_for_host(words: &[String]) -> Result<Option<flux_host::Command>, clap::
 
 impl Args {
     /// Returns the credentials, and sets the endpoints. `warnings` receives the settings that have no effect.
-    fn resolve(&mut self, warnings: &mut Vec<String>) -> Result<Sources, CliError> {
+    fn resolve(&mut self, local_nodes: LocalNodes, warnings: &mut Vec<String>) -> Result<Sources, CliError> {
         let mut choice = Choice {
             endpoints: &self.global.endpoints,
             credentials: &self.global.credentials,
@@ -225,7 +230,13 @@ impl Args {
             #[cfg(target_os = "linux")]
             Command::Supervisor(flux_supervisor::Command::Reload(_)) => choice.without_cluster(&[]),
             Command::Context(command) => command.resolve(&mut choice)?,
-            _ => choice.for_call()?,
+            _ => {
+                let mut target = choice.for_call()?;
+                if target.endpoints.is_empty() {
+                    target.endpoints = local_nodes();
+                }
+                target
+            }
         };
         self.global.endpoints = endpoints;
         if self.global.endpoints.is_empty() {

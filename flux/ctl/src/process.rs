@@ -7,13 +7,18 @@ use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::{parse, run};
+use crate::{LocalNodes, parse, start};
 
 /// The exit code after a second signal. Shells use the same code for SIGINT.
 const INTERRUPTED: i32 = 130;
 
 /// Runs `registryctl` with `args`, which start with the program name.
 pub fn main(args: Vec<OsString>) -> ExitCode {
+    main_with_local_nodes(args, Vec::new)
+}
+
+/// Like [`main`], but a command calls `local_nodes` if no flag, variable or stored setting names a cluster.
+pub fn main_with_local_nodes(args: Vec<OsString>, local_nodes: LocalNodes) -> ExitCode {
     let is_supervisor = parse(&args).is_ok_and(|args| args.command.is_supervisor());
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -36,7 +41,7 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
             // A log reader that stalls must not stop the heartbeats.
             err = Box::new(flux_runtime::Lines::new(io::stderr()));
         }
-        Box::pin(run(args, &mut io::stdout(), &mut *err, stop)).await
+        start(args, local_nodes, &mut io::stdout(), &mut *err, stop).await
     });
     // Dropping the runtime would block on DNS lookups that the command has already abandoned.
     runtime.shutdown_background();

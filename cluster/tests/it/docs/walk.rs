@@ -3,9 +3,15 @@
 //! The cluster runs on free ports of its own loopback address. Addresses are translated from the documented ones to
 //! the actual ones in commands, and back in output.
 
-use std::{fs::File, net::Ipv4Addr, path::PathBuf, process::Stdio, time::Duration};
+use std::{
+    fs::File,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
 
-use cluster::{Cluster, Kind};
+use cluster::{Cluster, Kind, internal::CLIENT_VARIABLES};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -99,10 +105,6 @@ async fn walk(name: &str, up: &str, steps: &[(String, String)], first_leader: &s
             is_shown(&output, shown),
             "`{command}` with leader {first_leader} printed:\n{output}\nThe page shows:\n{shown}"
         );
-        if command.ends_with("kill leader") {
-            // The README tells the reader that writes pause for the election.
-            leader(&cluster).await;
-        }
     }
     assert!(terminal.background.is_none(), "the walk leaves a process running");
     let exit = tokio::time::timeout(TIMEOUT, up).await.expect("the walk ends by stopping the cluster");
@@ -232,9 +234,7 @@ impl Terminal {
 
     /// Runs one documented command, which must succeed. Returns its output with the documented addresses.
     async fn execute(&mut self, documented: &str) -> String {
-        // The reader's `registryctl` knows only its default endpoint.
-        let alias = "cargo cluster registryctl --endpoints http://127.0.0.1:8081";
-        let line = self.to_actual(&documented.replace("cargo registryctl", alias));
+        let line = self.to_actual(&documented.replace("cargo registryctl", "cargo cluster registryctl"));
         assert!(!line.contains("127.0.0.1"), "`{documented}` uses an address outside of the cluster");
         let output = if let Some(command) = line.strip_suffix(" &") {
             assert!(self.background.is_none(), "`kill $!` stops only one background command");
@@ -279,6 +279,15 @@ impl Terminal {
         command.args(["-c", &line]).current_dir(&self.home).stdin(Stdio::null()).kill_on_drop(true);
         command.env("CLUSTER", EXE).env("no_proxy", "*");
         command.env("XDG_RUNTIME_DIR", &self.home).env("TMPDIR", &self.home);
+        // `registryctl` must find the walk's cluster, and never one that the developer uses.
+        command.env("XDG_CONFIG_HOME", &self.home);
+        for name in CLIENT_VARIABLES.into_iter().chain(["REGISTRY_ENDPOINTS", "REGISTRY_CONTEXT"]) {
+            command.env_remove(name);
+        }
+        if Path::new("/etc/flux/host.json").exists() {
+            let nodes = "http://127.0.0.1:8081,http://127.0.0.1:8181,http://127.0.0.1:8281";
+            command.env("REGISTRY_ENDPOINTS", self.to_actual(nodes));
+        }
         command
     }
 }
