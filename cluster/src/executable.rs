@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::program;
 
-/// Under `cargo run`, which builds only the calling program, builds `cluster` with the same profile.
+/// Under `cargo run`, which builds only the calling program, builds `cluster` with the same profile and features.
 pub fn build() -> Result<()> {
     if !program::is_run_by_cargo() {
         return Ok(());
@@ -16,6 +16,10 @@ pub fn build() -> Result<()> {
     let mut build = program::cargo(env::var_os("CARGO"));
     build.args(["build", "--manifest-path", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"), "--profile"]);
     build.arg(if directory == "debug" { "dev".as_ref() } else { directory });
+    if cfg!(feature = "dev") {
+        // With other features, Cargo would compile the dependencies again.
+        build.arg("--features=dev");
+    }
     ensure!(build.status().context("cannot run Cargo")?.success(), "cannot build the servers");
     Ok(())
 }
