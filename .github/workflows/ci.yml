@@ -1,0 +1,33 @@
+name: CI
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: rust:1.95-bookworm
+      # The tests create namespaces and loop devices, boot systemd, and need an init process that reaps orphans.
+      options: --privileged --init --cgroupns=host
+      # Their overlay mounts cannot be on the container's own overlay.
+      volumes: [/dev:/dev, /tmp]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          micromamba-binary-path: /usr/local/bin/micromamba
+      - run: git config --system --add safe.directory "$PWD"
+      - run: .ci/run
+        env:
+          # A push has no base, and runs every suite that a change can select.
+          CI_BASE: ${{ github.event.pull_request.base.sha }}
