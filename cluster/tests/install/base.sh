@@ -8,6 +8,9 @@ set -euo pipefail
 suites=([12]=bookworm [13]=trixie)
 release=${1:-12}
 base=${XDG_CACHE_HOME:-$HOME/.cache}/flux-debian-$release
+mkdir -p "${base%/*}"
+exec 9>"$base.lock"
+flock 9
 if [[ ! -d $base ]]; then
     rm -rf "$base.new"
     debootstrap --variant=minbase --include=systemd,procps,curl,python3,openssh-server "${suites[release]}" "$base.new" >/dev/null

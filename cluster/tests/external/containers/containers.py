@@ -172,6 +172,8 @@ def deploys() -> None:
                 assert images() == ["localhost/web:good1"] * 2
             run(REGISTRYCTL, "deploy", "web", "good2", "--hold", "1s")
             assert images() == ["localhost/web:good2"] * 2
+            run(REGISTRYCTL, "rollback", "web")
+            assert images() == ["localhost/web:good1"] * 2
         assert set(versions) == {"good1", "good2"}, versions
         for host in hosts:
             host.stop()
