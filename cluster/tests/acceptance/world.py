@@ -51,7 +51,6 @@ class Machine(Host):
     def __init__(self, site: Site, number: int, packages: str, *flags: str) -> None:
         # keepalived adds an address to the machine's own network namespace.
         super().__init__(site, number, packages, "--capability=CAP_NET_ADMIN", *flags)
-        self.address = f"10.0.0.{number}"
         (self.root / "etc/hosts").write_text(f"127.0.0.1 localhost\n127.0.1.1 {self.name}\n")
         (self.root / "etc/resolv.conf").write_text(f"nameserver {AUTHORITY}\n")
 

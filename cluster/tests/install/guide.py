@@ -10,7 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from machines import PATH, Site, enter, eventually, first_child, run
+from machines import PATH, Site, enter, eventually, first_child, run, stop
 
 GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "install.md"
 MANUAL = GUIDE.parents[1] / "reference" / "manual-operation.md"
@@ -28,14 +28,14 @@ class Host:
     """A booted machine with one root shell, whose variables and directory last between scripts."""
 
     def __init__(self, site, number, packages, *nspawn_flags):
-        self.name = f"host-{number}"
+        self.name, self.address = f"host-{number}", f"10.0.0.{number}"
         self.root = site.root(self.name)
         (self.root / "etc/hostname").write_text(self.name)
         # The machine reaches no package repository.
         (self.root / "etc/apt/apt.conf.d/90offline").write_text('APT::Install-Recommends "false";\n')
         shutil.copytree(packages, self.root / "root", dirs_exist_ok=True)
         shutil.copytree(site.work / "ssh", self.root / "root/.ssh", dirs_exist_ok=True)
-        self.namespace = site.network(self.name, f"10.0.0.{number}")
+        self.namespace = site.network(self.name, self.address)
         self.site, self.nspawn_flags = site, nspawn_flags
         self.boot()
         site.push(self.print_journal_on_failure)
@@ -54,6 +54,10 @@ class Host:
         self.output("systemctl reboot")
         self.machine.wait(180)
         self.boot()
+
+    def lose_power(self):
+        self.site.set_link(self.address, "down")
+        stop(self.machine)
 
     def run(self, script):
         """Runs `script` in the shell, and returns its output. Fails at its first failed command."""
@@ -82,7 +86,7 @@ class Host:
 def under_load(host, url, action):
     """Runs `action` while `host` sends requests to `url`, and fails if one of them does."""
     request = f"curl -s -m 30 -o /dev/null -w '%{{http_code}}\\n' {url}"
-    log, stop = host.root / "root/statuses", host.root / "root/stop"
+    log, stop_file = host.root / "root/statuses", host.root / "root/stop"
 
     def wait_for_requests():
         count = len(log.read_text().split())
@@ -96,9 +100,9 @@ def under_load(host, url, action):
         action()
         wait_for_requests()
     finally:
-        stop.touch()
+        stop_file.touch()
         load.wait(60)
-        stop.unlink()
+        stop_file.unlink()
     statuses = log.read_text().split()
     assert set(statuses) == {"200"}, f"{action.__name__}: {len(statuses)} requests got {set(statuses)}"
     print(f"{action.__name__}: {len(statuses)} requests, none failed")

@@ -4,14 +4,16 @@
 #   cluster/tests/install/systemd.sh PACKAGE_DIRECTORY [SCRIPT...]
 #
 # Needs root, and the packages of `cluster/deploy/package --debug`, which have kill points.
+# JOBS scripts run at a time, by default one for each core. Each has its own machines and network.
 # For state.py, RELEASED_PACKAGES names the packages of 0.1.3 to test an upgrade from.
 set -euo pipefail
 
-# Each script gets the base system, an empty directory and the packages. Together they should take about five minutes.
+# Each script gets the base system, an empty directory and the packages. The longest comes first.
 scripts=(
     operations.py
-    state.py
     replacements.py
+    state.py
+    remote_hosts.py
 )
 
 packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY [SCRIPT...]}")
@@ -22,7 +24,22 @@ base=$(./base.sh)
 
 work=$(mktemp -d)
 trap 'rm -rf --one-file-system "$work"' EXIT
-for script in "${scripts[@]}"; do
-    mkdir "$work/$script"
-    timeout --signal INT 900 python3 -Bu "$script" "$base" "$work/$script" "$packages" ${RELEASED_PACKAGES:+"$RELEASED_PACKAGES"}
-done
+
+# The scripts install the package more than ten times, so it is decompressed once.
+mkdir "$work/packages"
+dpkg-deb --raw-extract "$packages"/flux_*.deb "$work/unpacked"
+dpkg-deb -Znone --build "$work/unpacked" "$work/packages" >/dev/null
+rm -r "$work/unpacked"
+
+run_script() {
+    local result=passed
+    mkdir "$work/$1" || return
+    timeout --signal INT 900 python3 -Bu "$1" "$base" "$work/$1" "$work/packages" ${RELEASED_PACKAGES:+"$RELEASED_PACKAGES"} 2>&1 |
+        sed -u "s|^|$1: |" || result=FAILED
+    rm -rf --one-file-system "${work:?}/$1"
+    echo "systemd: $1 $result in $SECONDS s"
+    [[ $result == passed ]]
+}
+export -f run_script
+export base work
+printf '%s\n' "${scripts[@]}" | xargs -P "${JOBS:-$(nproc)}" -n 1 bash -o pipefail -c 'run_script "$@"' bash

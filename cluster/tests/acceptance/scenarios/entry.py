@@ -6,13 +6,13 @@ import re
 import socket
 import time
 
-from machines import eventually, run, stop
+from machines import eventually, run
+from remote_hosts import FLOATING, holders
 from scenarios.tutorial import follow
 from visitors import RequestError, Visitor, visits
 from world import GUIDE, Machine, World, domain, within
 
 PAGE = GUIDE.with_name("host-loss.md")
-FLOATING = "10.0.0.200"
 TAKEOVER_S = 5
 
 
@@ -23,7 +23,7 @@ def visitor(world: World, address: str) -> Visitor:
 
 
 def holder(hosts: list[Machine]) -> Machine:
-    [found] = [host for host in hosts if FLOATING in run("ip", "-n", host.namespace, "address", capture_output=True, text=True).stdout]
+    [found] = holders(hosts)
     return found
 
 
@@ -43,8 +43,7 @@ def holder_fails(world: World) -> None:
     site, dead = visitor(world, FLOATING), holder(world.hosts)
     site.request()
     since = time.monotonic()
-    world.site.set_link(dead.address, "down")
-    stop(dead.machine)
+    dead.lose_power()
     within(TAKEOVER_S, "a power loss moves the address", lambda: connects(world), since)
     eventually("the site serves", site.page)
 

@@ -3,6 +3,7 @@
 import re
 import time
 
+from remote_hosts import wrong_host_key
 from scenarios.backups import new_host
 from scenarios.tutorial import commands, customers
 from visitors import Visitor
@@ -26,9 +27,8 @@ def failures_change_nothing(world: World) -> None:
         assert "cannot reach host-3" in computer.run(deploy, (4,))
         third.run("systemctl start ssh")
 
-        computer.run("cp .ssh/known_hosts known_hosts; ssh-keygen -R 10.0.0.2; echo 10.0.0.2 $(cat .ssh/id_ed25519.pub) >>.ssh/known_hosts")
-        assert "Host key verification failed" in computer.run(deploy, (4,))
-        computer.run("mv known_hosts .ssh")
+        with wrong_host_key(computer, second):
+            assert "Host key verification failed" in computer.run(deploy, (4,))
 
         computer.run(f"{deploy} & until ssh {first.address} test -e /srv/web/.flux-upload/data; do sleep 0.1; done; kill $!; wait $!", (130,))
         within(30, "the host removes the partial release", lambda: first.run(releases) == before[0])
