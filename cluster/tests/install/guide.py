@@ -218,7 +218,9 @@ def one_host(site, packages):
     assert host.run("curl -fsS http://127.0.0.1/README.md").startswith("# flux\n")
     check_restart_after_upgrade(host)
 
-    commit = re.escape(os.environ.get("FLUX_COMMIT", "")) or "[0-9a-f]{7,}"
+    # Only a release package needs DEBUG_CLUSTER, and only it takes its commit from git.
+    default = "[0-9a-f]{7,}" if os.environ.get("DEBUG_CLUSTER") else "debug build"
+    commit = re.escape(os.environ.get("FLUX_COMMIT", "")) or default
     for program in ("registry-node", "balancer", "registryctl", "flux-cluster"):
         name = program.removeprefix("flux-")
         assert re.match(rf"{name} \d+\.\d+\.\d+ \({commit}\)$", host.run(f"{program} --version"))
