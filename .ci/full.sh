@@ -17,6 +17,7 @@ simulation() {
 }
 
 long_cpu_bound_steps() {
+    use_idle_time
     for release in "${releases[@]}"; do
         step "build of $release" build_release "$release"
     done
@@ -118,9 +119,12 @@ benchmark_smoke_tests() {
 }
 
 step "install load generators" .ci/need wrk:wrk h2load:nghttp2-client
+# The other suites have used the `checked` profile. These steps also build DEBUG_CLUSTER.
+step "the quick tier, unoptimised" cargo test --workspace
+step "the README's fault test, unoptimised" cargo quick-jepsen run --keys --tries 3
 step "release build" cargo build --release -p cluster -p cluster-bench -p jepsen-tests
 
-in_background long_cpu_bound_steps
+in_lane long_cpu_bound_steps
 
 # The steps that depend on other programs come first, because they fail most often.
 step "all adapter clients, and the comparison with Consul" cluster/tests/external/clients/run.sh "$bin/cluster" --all
@@ -153,7 +157,7 @@ step "power cuts detect a dropped fsync" "$bin/jepsen" power-cuts --cycles 8 --s
 step "a release has no injected bugs" env FLUX_SABOTAGE=skip-fdatasync "$bin/jepsen" power-cuts --cycles 2 --nodes 1
 step "installation from a git URL" cluster/tests/install/from-git.sh
 
-wait_for_background
+wait_for_lanes
 
 for release in "${releases[@]}"; do
     step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"

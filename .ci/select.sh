@@ -3,7 +3,9 @@
 
 always=(lint tests)
 scripts=(lifecycle interop edge ui describe clients languages)
-slow=(system simulation faults "${scripts[@]}" systemd)
+# These suites need the optimised nodes of the `checked` profile.
+checked=(system simulation faults "${scripts[@]}")
+slow=("${checked[@]}" systemd docker)
 # Each of these takes so long that a run has time for only one, and only without the suites of the `checked` profile.
 long=(install containers acceptance frameworks)
 
@@ -16,29 +18,30 @@ suites_of_path() {
         docs/guides/state.md) echo systemd ;;
         docs/* | README.md | */README.md | LICENSE) ;;
         # The linters, the quick tests and the release suite cover these.
-        balancer/fuzz/* | registry-node/fuzz/* | flux/tests/* | proto/tests/* | cluster/bench/* | cluster/tests/starved/*) ;;
+        balancer/fuzz/* | registry-node/fuzz/* | proto/tests/* | .github/* | .ci/release | cluster/tests/starved/*) ;;
         cluster/tests/acceptance/upgrade.py | cluster/tests/acceptance/released-package.sh | cluster/tests/external/dashboard/*) ;;
-        cluster/tests/install/*) echo systemd install ;;
+        cluster/tests/install/*) echo systemd docker install ;;
         cluster/tests/acceptance/*) echo acceptance ;;
         cluster/tests/frameworks/*) echo frameworks ;;
-        cluster/tests/external/containers/*) echo containers ;;
+        cluster/tests/external/containers/*) echo docker containers ;;
         cluster/tests/external/*)
             local name=${1#cluster/tests/external/}
             if [[ " ${scripts[*]} " == *" ${name%%/*} "* ]]; then echo "${name%%/*}"; else echo "${slow[@]}"; fi
             ;;
-        */tests/it/*) echo system ;;
-        cluster/deploy/container/*) echo system clients systemd containers ;;
+        */tests/it/* | cluster/bench/*) echo system ;;
+        cluster/deploy/container/*) echo system clients systemd docker containers ;;
         cluster/deploy/*) echo system clients systemd ;;
-        # The installer and the supervisor run as root.
-        flux/ctl/src/supervisor/container*) echo system faults "${scripts[@]}" systemd containers ;;
-        flux/ctl/src/install* | flux/ctl/src/supervisor*) echo system faults "${scripts[@]}" systemd ;;
+        flux/ctl/supervisor/src/container*) echo system faults "${scripts[@]}" systemd docker containers ;;
+        # The supervisor and the host's tools run as root, and use the other packages of registryctl.
+        flux/ctl/*) echo system faults "${scripts[@]}" systemd docker ;;
+        balancer/src/floating_address*) echo system faults "${scripts[@]}" systemd ;;
         flux/examples/languages/*) echo languages ui ;;
         registry-node/key-checker/*) echo system simulation faults ;;
         jepsen-tests/*) echo system faults ;;
         registry-node/sim/*) echo simulation ;;
         registry-node/ui/*) echo ui ;;
         # The simulation contains none of these.
-        balancer/* | cluster/src/* | flux/client/* | flux/ctl/* | flux/src/* | registry-node/src/* | registry-node/formats/*)
+        balancer/* | cluster/src/* | flux/client/* | flux/src/* | registry-node/src/* | registry-node/formats/*)
             echo system faults "${scripts[@]}"
             ;;
         *) echo "${slow[@]}" ;;
@@ -53,7 +56,7 @@ within_time_limit() {
             wanted_long+=("$suite")
         else
             short+=("$suite")
-            [[ $suite == systemd ]] || has_checked=true
+            [[ " ${checked[*]} " != *" $suite "* ]] || has_checked=true
         fi
     done
     echo "${short[@]}"

@@ -2,69 +2,76 @@
 # Runs the steps of .ci/run. Each step has a log, which is printed if the step fails.
 
 logs=$(mktemp -d)
-background_pid=
-# Holds the name of the running step. Background steps have a file of their own.
-running=$logs/foreground
+# The process group of each lane that has not been waited for.
+lanes=()
+# Holds the name of the running step. Each lane has a file of its own.
+running=$logs/main.running
 
 cleanup() {
-    [[ -z $background_pid ]] || kill -- "-$background_pid" 2>/dev/null || true
-    local file
-    for file in "$logs/foreground" "$logs/background"; do
+    local lane file
+    for file in "$logs"/*.running; do
         [[ ! -e $file ]] || echo "[$SECONDS s] interrupted: $(<"$file")"
     done
+    for lane in "${lanes[@]}"; do kill -- "-$lane" 2>/dev/null || true; done
     rm -rf "$logs"
 }
 trap cleanup EXIT
 
-# step NAME COMMAND...: runs the command or function and prints its duration. Ends the run if it fails.
+# step NAME COMMAND...: runs the command or function and prints its duration. Ends its lane if it fails.
 step() {
-    local name=$1 started=$SECONDS log status
+    local name=$1 log status TIMEFORMAT='%0R s (CPU: %0U s user, %0S s system)'
     shift
-    # Stop early if a background step has failed.
-    [[ -z $background_pid ]] || kill -0 "$background_pid" 2>/dev/null || wait_for_background
+    # After a failure, the other lanes finish their steps, which then remove their machines and mounts themselves.
+    if [[ -e $logs/failed ]]; then wait_for_lanes && exit 1; fi
     log=$(mktemp -p "$logs")
     echo "[$SECONDS s] started: $name"
     echo "$name" >"$running"
     # In `command || ...`, bash would ignore failures inside a function.
     set +e
-    (set -e && "$@") >"$log" 2>&1 </dev/null
+    { time { (set -e && "$@") >"$log" 2>&1 </dev/null; }; } 2>"$log.time"
     status=$?
     set -e
     rm "$running"
     if ((status != 0)); then
         cat "$log"
         echo "[$SECONDS s] FAILED with exit code $status: $name"
+        touch "$logs/failed"
         exit "$status"
     fi
-    grep -E '^(test result|simulation|injected bugs|advisories):' "$log" || true
-    echo "[$SECONDS s] passed in $((SECONDS - started)) s: $name"
+    grep -E '^(test result|simulation|injected bugs|advisories|systemd):' "$log" || true
+    echo "[$SECONDS s] passed in $(<"$log.time"): $name"
 }
 
-# in_background FUNCTION: runs the function's steps at idle priority. Tests and fault runs mostly wait, so
-# CPU-bound steps can use the idle time without disturbing their timeouts.
-in_background() {
+# in_lane FUNCTION: runs the function's steps beside those that follow.
+in_lane() {
     # A process group of its own lets `cleanup` end every child. A new session would get its own CPU share.
     set -m
-    (chrt --idle --pid 0 "$BASHPID" && running=$logs/background "$1") </dev/null &
-    background_pid=$!
+    run_lane "$1" </dev/null &
+    lanes+=($!)
     set +m
 }
 
-# Waits for the background steps, and ends the run if one failed.
-wait_for_background() {
-    local pid=$background_pid
-    [[ -z $pid ]] || wait "$pid" || exit
-    background_pid=
+run_lane() {
+    lanes=()
+    running=$logs/$1.running
+    "$1"
 }
 
-# test_names CARGO_ARGUMENT...: the sorted names of the tests that the command selects. Fails if there are none.
-test_names() {
-    cargo "$@" --list | sed -n 's/: test$//p' | sort | grep . || { echo "no test matches: cargo $*" >&2 && return 1; }
+# Gives the rest of this lane idle priority. Tests and fault runs mostly wait, so CPU-bound steps can use the idle time
+# without disturbing their timeouts.
+use_idle_time() { chrt --idle --pid 0 "$BASHPID"; }
+
+# Waits for every lane, and ends the run if one failed.
+wait_for_lanes() {
+    local lane status=0
+    for lane in "${lanes[@]}"; do wait "$lane" || status=$?; done
+    lanes=()
+    ((status == 0)) || exit "$status"
 }
 
 # ignored_tests ARGUMENT...: runs the long system tests that match. Cargo alone would pass if none did.
 ignored_tests() {
-    test_names system-test --test it -- --ignored "$@"
+    cargo system-test --test it -- --ignored "$@" --list | grep ': test$' || { echo "no test matches: $*" && return 1; }
     cargo system-test --test it -- --ignored "$@"
 }
 
