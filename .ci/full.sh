@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# The suite `release`: the long checks. They use the release profile exactly as it is shipped.
+# The suite `release`: the long checks. They use the release profile exactly as the plain package does.
 
 bin=$CARGO_TARGET_DIR/release
 # A release has no kill points, so the tests on systemd run the commands that they kill from this build.

@@ -44,8 +44,11 @@ END
 
 workflows() { "$(.ci/need --conda actionlint=1.7.12)/actionlint"; }
 
+rust_linters() { { cargo fmt --version && cargo clippy --version; } || rustup component add rustfmt clippy; }
+
 quick_linters() {
     selected lint || return 0
+    step "install rustfmt and Clippy" rust_linters
     step "rustfmt" cargo fmt --all --check
     step "shellcheck" shell_scripts
     step "ruff and mypy" .ci/lint-python

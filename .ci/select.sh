@@ -13,9 +13,10 @@ long=(install containers acceptance frameworks)
 suites_of_path() {
     case $1 in
         Cargo.* | */Cargo.toml) echo "${slow[@]}" ;;
-        # That suite takes configurations from these pages.
+        # These suites take configurations and commands from the pages.
         docs/reference/dns.md | docs/reference/routes.md) echo clients ;;
         docs/guides/state.md) echo systemd ;;
+        docs/reference/manual-operation.md) echo system ;;
         docs/* | README.md | */README.md | LICENSE) ;;
         # The linters, the quick tests and the release suite cover these.
         balancer/fuzz/* | registry-node/fuzz/* | proto/tests/* | .github/* | .ci/release | cluster/tests/starved/*) ;;

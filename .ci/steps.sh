@@ -36,6 +36,7 @@ step() {
         cat "$log"
         echo "[$SECONDS s] FAILED with exit code $status: $name"
         touch "$logs/failed"
+        wait_for_lanes
         exit "$status"
     fi
     grep -E '^(test result|simulation|injected bugs|advisories|systemd):' "$log" || true
