@@ -28,7 +28,7 @@ check_pgo_tools() {
 # main.rs and of the link-time pass. The libraries are instrumented before that pass, so it does not affect their profile.
 # Only flags may differ between the two builds: the settings of Cargo's profile are part of the symbol names.
 build_with() {
-    local flags=() command=(cargo rustc --locked --release -p cluster --bin cluster --target-dir "$pgo")
+    local flags=() command=(cargo rustc --locked --profile release-lto -p cluster --bin cluster --target-dir "$pgo")
     # With an explicit target, the flags do not apply to build scripts or macros.
     command+=(--target "$host" -- "-Copt-level=$1")
     # The few functions of main.rs differ between the levels, and so have no profile.
@@ -42,7 +42,7 @@ build_with() {
 
 # Builds $pgo/release/cluster. Cargo does not write that file, so it is never an instrumented or a plain build.
 build_with_profile() {
-    local built=$pgo/$host/release/cluster file
+    local built=$pgo/$host/release-lto/cluster file
     # The client of the training is unoptimised, and shares the build of `cargo cluster`.
     cargo build --locked -p cluster -p cluster-bench --features cluster/dev --bin cluster-bench
     build_with 0 -Cprofile-generate -Cdebuginfo=0
@@ -59,5 +59,7 @@ build_with_profile() {
     rm -r "$pgo/profiles"
 
     build_with 3 "-Cprofile-use=$pgo/flux.profdata"
+    # No other test runs this build.
+    "$target/debug/cluster-bench" train --executable "$built" || fail "the optimised build failed the requests of the training"
     install -D "$built" "$pgo/release/cluster"
 }
