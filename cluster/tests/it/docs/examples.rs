@@ -84,7 +84,8 @@ fn check(role: Option<&str>, example: &str, dir: &Path) -> Result<(), String> {
         (r"[\w/.-]+\.key\b", "token"),
         (r"dnsHook: *[\w/.-]+", "dnsHook: /bin/true"),
         (r"auditLog: *[\w/.-]+", "auditLog: audit.log"),
-        // `check` refuses a port that the user may not listen on.
+        // `check` refuses a directory that the user may not write to, and a port that the user may not listen on.
+        (r"stateDir: *[\w/.-]+", "stateDir: state"),
         (r"(0\.0\.0\.0|\[::\]):(80|443)\b", "$1:18$2"),
     ] {
         config =
