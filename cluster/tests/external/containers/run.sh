@@ -30,5 +30,7 @@ echo 1 >/proc/sys/net/ipv4/ip_forward
 unset_proxies
 unset DOCKER_CONTEXT DOCKER_TLS_VERIFY
 export DOCKER_HOST=unix://$work/docker.sock DOCKER_CONFIG=$work/client PATH=/usr/bin:$PATH
+# `cluster up` removes temporary clusters whose processes it cannot see, so this process namespace must not share their directory.
+export TMPDIR=$work XDG_RUNTIME_DIR=$work
 export XDG_STATE_HOME=$work/home
 timeout --signal INT 1200 python3 "$here/containers.py" "$cluster" "$work" "$work/base.tar" "${@:2}"

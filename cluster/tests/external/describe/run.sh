@@ -24,6 +24,8 @@ if [[ -z ${DESCRIBE_WORK:-} ]]; then
 fi
 
 work=$DESCRIBE_WORK
+# `cluster up` removes temporary clusters whose processes it cannot see, so this process namespace must not share their directory.
+export TMPDIR=$work XDG_RUNTIME_DIR=$work
 cd "$work"
 ip link set lo up
 unset_proxies
