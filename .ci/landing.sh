@@ -104,7 +104,7 @@ suites_on_loopback() {
     fi
 }
 
-# These suites have network namespaces or addresses of their own, so their ports cannot clash with those of the other lane.
+# Most of these steps have network namespaces of their own. The others take random free ports.
 suites_on_own_networks() {
     if selected faults; then
         step "fault runs of 20 s" short_fault_runs
