@@ -13,6 +13,8 @@ cleanup() {
         [[ ! -e $file ]] || echo "[$SECONDS s] interrupted: $(<"$file")"
     done
     for lane in "${lanes[@]}"; do kill -- "-$lane" 2>/dev/null || true; done
+    # The logs above are long, so the end repeats what has failed.
+    [[ ! -e $logs/failed ]] || cat "$logs/failed"
     rm -rf "$logs"
 }
 trap cleanup EXIT
@@ -35,7 +37,7 @@ step() {
     if ((status != 0)); then
         cat "$log"
         echo "[$SECONDS s] FAILED with exit code $status: $name"
-        touch "$logs/failed"
+        { echo "Failed: $name" && { grep -m 10 -A 3 ' panicked at ' "$log" || tail -n 10 "$log"; }; } >>"$logs/failed"
         wait_for_lanes
         exit "$status"
     fi
