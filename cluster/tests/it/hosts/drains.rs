@@ -91,7 +91,13 @@ fn drained_host_stays_out_of_service_through_a_reboot() {
         assert_eq!(readiness(first.address).await, Some(503));
         // The service comes back after the resume, with the maintenance that it remembers.
         second.ctl(&format!("deregister {id}")).await;
-        second.ctl("hosts resume first --deadline 3s").await.fails(4, "web");
+        // The command first waits for the roster entry of the killed balancer, which lasts for some seconds.
+        eventually("the resume waits for the service", TIMEOUT, async || {
+            let outcome = second.ctl("hosts resume first --deadline 3s").await;
+            assert_eq!(outcome.code, 4, "{outcome:?}");
+            outcome.err.contains("web")
+        })
+        .await;
         first.start_service();
         second.ctl("hosts resume first").await.ok();
         assert_eq!(
