@@ -79,7 +79,7 @@ fn round(settings: &Settings, keys: &Keys, pool: &Pool, picks: u64, rng: &mut fa
     let input: Vec<(u64, Option<Key>)> = (0..picks).map(|_| (rng.u64(..), key(rng))).collect();
     let now = Instant::now();
     for (turn, (draw, key)) in input.into_iter().enumerate() {
-        let request = PickRequest { turn, draw, now, key, tried: &[], is_safe: true };
+        let request = PickRequest { turn, draw, now, key, tried: &[], opens_stream: false, is_safe: true };
         black_box(picker::pick(settings, pool, black_box(&request)).map(|e| e.endpoint.key).ok());
     }
     now.elapsed().as_nanos() as f64 / picks as f64

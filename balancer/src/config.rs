@@ -169,8 +169,6 @@ pub struct Limits {
     pub fields_max: usize,
     /// Maximum concurrent streams on one client's HTTP/2 connection.
     pub streams_max: u32,
-    /// How long tunnels, event streams and gRPC calls may continue once their endpoint drains. `None` means no limit.
-    pub stream_drain: Option<Duration>,
     /// The time that requests in flight get to finish during a shutdown.
     pub drain_grace: Duration,
     /// Whether a response of 502, 503 or 504 counts as a failure of its endpoint.
@@ -190,7 +188,6 @@ impl Default for Limits {
             fields_max: balancer_http1::FIELDS_MAX,
             // Browsers expect about 100.
             streams_max: 128,
-            stream_drain: None,
             drain_grace: Duration::from_secs(10),
             gateway_failures: false,
         }

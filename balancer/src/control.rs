@@ -428,6 +428,7 @@ impl Control {
             info!(revision, running = deploys.len(), "deploys changed");
             self.unsaved = true;
             self.state.set_deploys(deploys);
+            self.report_tcp_deploys();
         }
         let limits = discovery::request_limits(&settings);
         self.unsaved |= limits != *self.state.request_limits();

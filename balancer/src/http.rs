@@ -8,7 +8,7 @@
 //!         ├─▶ repetition                                       whether a request may have another attempt
 //!         ├─▶ access ─▶ subrequest                             passwords and forward authentication
 //!         ├─▶ pause, pages                                     paused services, and error pages
-//!         ├─▶ failover, stream_drain                           reactions to an endpoint that goes down or drains
+//!         ├─▶ stream_drain                                     the end of a stream whose endpoint drains
 //!         ├─▶ relay                                            both body transfers, as parts that suit either protocol
 //!         └─▶ context ─▶ headers, affinity, deploy, worker     the state of a request and of its thread
 //! ```
@@ -31,7 +31,6 @@ pub(crate) mod downstream;
 mod endpoint_monitor;
 mod exchange;
 pub mod explain;
-mod failover;
 pub(crate) mod failure;
 mod forwarded;
 pub(crate) mod h1;
@@ -55,6 +54,7 @@ mod repetition_state;
 mod response_head;
 pub(crate) mod select;
 pub(crate) mod stream_drain;
+mod stream_paths;
 mod subrequest;
 mod tunnel;
 pub(crate) mod worker;

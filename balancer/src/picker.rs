@@ -131,6 +131,8 @@ pub struct PickRequest<'a> {
     pub now: Instant,
     /// Whether the request can be sent twice without an effect.
     pub is_safe: bool,
+    /// Whether the request will probably open a lasting stream.
+    pub opens_stream: bool,
     /// The request's affinity key. Without one, sticky sessions and consistent hashing behave like
     /// [`Strategy::LeastRequest`].
     pub key: Option<Key>,
@@ -142,7 +144,7 @@ impl PickRequest<'_> {
     /// Returns the inputs of a first attempt that has neither a turn in the round robin nor an affinity key.
     pub fn random(now: Instant, is_safe: bool) -> Self {
         let draw = fastrand::u64(..);
-        PickRequest { turn: draw as usize, draw, now, key: None, tried: &[], is_safe }
+        PickRequest { turn: draw as usize, draw, now, key: None, tried: &[], is_safe, opens_stream: false }
     }
 }
 

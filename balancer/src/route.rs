@@ -87,7 +87,17 @@ pub struct Routes {
     policies: Arc<[Arc<Policy>]>,
     /// `keepExpired`. It is here because a reload changes it.
     keep_expired: Duration,
+    stream_timeouts: StreamTimeouts,
     entry: Entry,
+}
+
+/// When the streams of a draining endpoint end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StreamTimeouts {
+    /// `reconnectAfter`.
+    pub reconnect_after: Option<Duration>,
+    /// `streamDrainTimeout`.
+    pub stream_drain: Option<Duration>,
 }
 
 /// How visitors find this balancer. It is part of [`Routes`] because a reload changes it.
@@ -325,6 +335,7 @@ impl Routes {
             schemes: &["http"],
             policies: Arc::default(),
             keep_expired: Duration::ZERO,
+            stream_timeouts: StreamTimeouts::default(),
             entry: Entry::default(),
         };
         (0..all.routes.len()).for_each(|index| all.link_services(index));
@@ -393,6 +404,16 @@ impl Routes {
     /// Returns how long expired instances are kept.
     pub fn keep_expired(&self) -> Duration {
         self.keep_expired
+    }
+
+    /// Sets when the streams of a draining endpoint end.
+    pub fn with_stream_timeouts(self, stream_timeouts: StreamTimeouts) -> Routes {
+        Routes { stream_timeouts, ..self }
+    }
+
+    /// Returns when the streams of a draining endpoint end.
+    pub fn stream_timeouts(&self) -> StreamTimeouts {
+        self.stream_timeouts
     }
 
     /// Sets how visitors find this balancer.

@@ -14,14 +14,15 @@ use std::time::Duration;
 use balancer_http1::Request;
 use http::{Method, StatusCode};
 use ppp::v2::{Builder, Command, Protocol, Version};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::time::Instant;
 
-use self::relay::Relay;
+use self::relay::{PROBE_INTERVAL, Relay};
 use crate::attempts::Observed;
 use crate::http::context::RequestContext;
 use crate::http::failure::{self, AttemptError};
 use crate::http::select::{Selection, UpstreamSelector};
-use crate::http::stream_drain::{Phase, StreamDrain};
+use crate::http::stream_drain::{Phase, StreamDrain, StreamKind};
 use crate::http::worker::Worker;
 use crate::http::{local_reply, pause};
 use crate::net::acceptor::TcpClient;
@@ -37,6 +38,10 @@ mod relay;
 /// How long a connection waits for its route. A reload changes the listeners a moment before it publishes the routes.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(2);
 const ROUTE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The unanswered keepalive probes that end a connection. A client gets more, because its network may be a mobile one.
+const ENDPOINT_PROBES: u32 = 3;
+const CLIENT_PROBES: u32 = 19;
 
 /// Serves one connection until it ends.
 pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
@@ -58,19 +63,16 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
     context.response_started(StatusCode::OK);
     context.release_pools();
     let header = if target.sends_proxy_protocol { proxy_header(source, destination) } else { Vec::new() };
-    let mut relay =
-        Relay::new(&worker, header, already_read, target.idle_timeout, context.limits().body_idle);
+    let mut relay = Relay::new(&worker, header, already_read, target.idle_timeout);
+    prepare(&socket, CLIENT_PROBES);
+    prepare(&upstream, ENDPOINT_PROBES);
+    let mut drain = StreamDrain::new(&context, StreamKind::Tcp { quiet_at: None });
     let reason = {
         let connected = crate::clock::now();
-        let mut drain = StreamDrain::new(&context);
         let mut removal = pin!(removal(&worker, &target, &endpoint));
         poll_fn(|cx| {
             if removal.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(Some(Reason::Removed));
-            }
-            // A byte stream has no boundary to wait for.
-            if drain.as_mut().is_some_and(|drain| drain.phase(cx, &context) != Phase::Open) {
-                return Poll::Ready(Some(Reason::Drained));
             }
             let ended = relay.poll(cx, &mut socket, &mut upstream);
             if context.deploy.is_some() {
@@ -82,13 +84,38 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
                     _ => context.observe_silence(cx, connected),
                 }
             }
+            // This follows the relay, so that a query that has just arrived keeps its connection.
+            if ended.is_pending()
+                && let Some(drain) = &mut drain
+            {
+                drain.kind = StreamKind::Tcp { quiet_at: relay.quiet_at() };
+                // A byte stream has no boundary to wait for.
+                if drain.phase(cx, &context) != Phase::Open {
+                    return Poll::Ready(Some(Reason::Drained));
+                }
+            }
             ended
         })
         .await
     };
+    let is_cut = reason == Some(Reason::Drained) && drain.is_some_and(|drain| drain.record_end(&mut context));
+    if !is_cut && !relay.is_broken() {
+        socket.set_reset_on_close(false);
+        upstream.set_reset_on_close(false);
+    }
     reason.into_iter().for_each(|reason| context.set_reason(reason));
     let (from_client, to_client) = relay.bytes();
     context.set_body_bytes(from_client, to_client);
+}
+
+/// Makes one side of a connection end as a direct connection would. Each peer's own keepalive probes reach only the
+/// balancer, which must therefore find out whether the other peer still exists.
+fn prepare(socket: &Socket, probes: u32) {
+    let keepalive =
+        TcpKeepalive::new().with_time(PROBE_INTERVAL).with_interval(PROBE_INTERVAL).with_retries(probes);
+    // If this fails, only `idleTimeout` ends the connection of a peer that has vanished.
+    let _ = SockRef::from(&*socket.tcp()).set_tcp_keepalive(&keepalive);
+    socket.set_reset_on_close(true);
 }
 
 /// Starts the telemetry of a connection, which describes it as a CONNECT request for `destination`.

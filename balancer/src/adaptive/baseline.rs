@@ -33,6 +33,8 @@ pub struct Request {
     pub is_safe: bool,
     /// Whether it has failed elsewhere. It is then not used as a trial.
     pub is_retry: bool,
+    /// Whether it will probably open a lasting stream.
+    pub opens_stream: bool,
     /// A random number.
     pub lot: u16,
     pub now: Micros,
@@ -138,9 +140,9 @@ impl Baseline {
             let is_due = now >= vitals.trial_at.get() + rest + delay;
             return if is_due { Standing::Trial } else { Standing::Resting };
         }
-        // A queue at a cold endpoint would time out, and make it look broken.
-        if vitals.waiting() > 0 && self.is_cold(vitals) && vitals.last_round() > self.slow_time() {
-            return Standing::Slow(BUSY_SLOWNESS);
+        // It warms up on one request at a time. A queue would time out, and make it look broken.
+        if vitals.waiting() == 0 && self.is_cold(vitals) {
+            return Standing::Normal;
         }
         let Some((rounds, time)) = self.slowness(vitals) else { return Standing::Normal };
         let rest = (time.max(50 * MILLISECOND) << (2 * rounds - 2)).min(REST_MAX);
@@ -151,7 +153,7 @@ impl Baseline {
     }
 
     /// Whether an endpoint is new and was slow from its start. It may need requests to fill its caches.
-    pub fn is_cold(&self, vitals: &Vitals) -> bool {
+    fn is_cold(&self, vitals: &Vitals) -> bool {
         self.usual > 0 && vitals.first_time() > self.slow_time()
     }
 
@@ -195,8 +197,10 @@ impl Baseline {
             return None;
         }
         let failing = Kind::ALL.into_iter().find_map(|kind| {
-            let (track, request) =
-                (vitals.track(kind), Request { is_safe: kind.is_safe, is_retry: true, lot: 0, now });
+            let (track, request) = (
+                vitals.track(kind),
+                Request { is_safe: kind.is_safe, opens_stream: false, is_retry: true, lot: 0, now },
+            );
             let is_resting = self.standing(vitals, request) == Standing::Resting;
             let is_current = track.outcomes().last_failed() && now < track.failed_at.get() + 2 * REST_MAX;
             let excess = self.excess(vitals, kind).filter(|_| is_resting || is_current)?;

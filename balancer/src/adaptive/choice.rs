@@ -9,9 +9,6 @@ const SAMPLE: usize = 5;
 /// A slow endpoint gets one of this many requests, which is too few to change the 99th percentile.
 const STEADY_SHARE: usize = 300;
 
-/// A cold endpoint takes its turn while fewer requests than this wait at it.
-const COLD_WAITING_MAX: u32 = 2;
-
 /// An endpoint in rotation.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
@@ -47,7 +44,7 @@ pub fn choose<'a>(
     let baseline = Baseline::of(&sample.map(|(_, it)| it.vitals)[..count], request.now);
     if own.is_available
         && !request.is_retry
-        && keeps_turn(&baseline, own.vitals, len, request)
+        && keeps_turn(own.vitals, len, request)
         && baseline.standing(own.vitals, request) != Standing::Resting
     {
         return Ok(first);
@@ -70,15 +67,12 @@ pub fn choose<'a>(
     best.map(|(position, _)| position).ok_or(baseline)
 }
 
-/// Whether one of `len` endpoints takes its turn even if it is slow. Without requests, it could not warm up.
-fn keeps_turn(baseline: &Baseline, vitals: &Vitals, len: usize, request: Request) -> bool {
-    match baseline.is_cold(vitals) {
-        true => vitals.waiting() < COLD_WAITING_MAX,
-        // In a large pool, that is a tenth of its turns.
-        false => {
-            vitals.waiting() == 0 && usize::from(request.lot) % STEADY_SHARE < len.min(STEADY_SHARE / 10)
-        }
-    }
+/// Whether one of `len` endpoints takes its turn even if it is slow. Nothing may be waiting at it.
+fn keeps_turn(vitals: &Vitals, len: usize, request: Request) -> bool {
+    // In a large pool, that is a tenth of its turns.
+    let is_drawn = usize::from(request.lot) % STEADY_SHARE < len.min(STEADY_SHARE / 10);
+    // Streams are no load, so they would all pile up at the fastest endpoint.
+    vitals.waiting() == 0 && (is_drawn || request.opens_stream)
 }
 
 /// Whether no peer can be better, which saves the comparison.

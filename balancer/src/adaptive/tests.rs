@@ -65,7 +65,7 @@ fn endpoint_that_refuses_alone_is_avoided() {
 }
 
 #[test]
-fn request_that_blocks_a_single_thread_runs_once() {
+fn request_that_blocks_a_single_thread_runs_once_and_at_most_two_queued_ones_twice() {
     for (backends, rate) in [(2, 5.0), (5, 12.0)] {
         let scene = Scene { backends, workers: 1, rate, ..scene(Fault::Reports(0.02)) };
         let [own, plain] = [Adaptive, LeastConnections].map(|it| run(scene, it, 10));
@@ -82,9 +82,19 @@ fn request_that_blocks_a_single_thread_runs_once() {
 
 #[test]
 fn cold_endpoint_warms_up() {
+    // The higher rate saturates the other two endpoints, so single runs differ widely.
     for rate in [10.0, 40.0] {
-        let totals = run(Scene { backends: 3, rate, ..scene(Fault::Cold) }, Adaptive, SEEDS);
+        let totals = run(Scene { backends: 3, rate, ..scene(Fault::Cold) }, Adaptive, 10);
         assert!(totals.share_of_first() * 3.0 > 0.8, "{rate}: {}", totals.share_of_first());
+    }
+}
+
+#[test]
+fn endpoint_that_is_slow_from_its_start_gets_no_more_than_under_least_connections() {
+    for (backends, rate) in [(3, 10.0), (3, 24.0), (5, 40.0)] {
+        let scene = Scene { backends, rate, ..scene(Fault::SlowFromStart) };
+        let [own, plain] = [Adaptive, LeastConnections].map(|it| run(scene, it, 10).share_of_first());
+        assert!(own <= plain, "{scene:?}: {own} {plain}");
     }
 }
 
@@ -121,7 +131,7 @@ fn spread<const N: usize>(
     for turn in 0..count {
         let candidate =
             |at: usize| Candidate { vitals: &vitals[at], weight: endpoints[at].0, is_available: true };
-        let request = Request { is_safe: true, is_retry: false, lot: u16::MAX, now };
+        let request = Request { is_safe: true, opens_stream: false, is_retry: false, lot: u16::MAX, now };
         let at =
             choose(N, candidate, [turn, turn / 3].map(|it| schedule[it % schedule.len()]), request).unwrap();
         let observation = vitals[at].begin(true, now);
@@ -160,7 +170,7 @@ fn choice_reads_a_few_endpoints_of_a_large_pool() {
         reads.set(reads.get() + 1);
         Candidate { vitals: &busy, weight: 1, is_available: true }
     };
-    let request = Request { is_safe: true, is_retry: false, lot: u16::MAX, now: SECOND };
+    let request = Request { is_safe: true, opens_stream: false, is_retry: false, lot: u16::MAX, now: SECOND };
     assert_eq!(choose(5_000, candidate, [7, 4_998], request).ok(), Some(7));
     assert!(reads.get() < 10);
 }
@@ -174,8 +184,10 @@ fn head_of_a_call_does_not_end_a_rest() {
     }
     let now = 40 * SECOND;
     let standing = || {
-        Baseline::of(&[&good, &bad], now)
-            .standing(&bad, Request { is_safe: false, is_retry: false, lot: u16::MAX, now })
+        Baseline::of(&[&good, &bad], now).standing(
+            &bad,
+            Request { is_safe: false, opens_stream: false, is_retry: false, lot: u16::MAX, now },
+        )
     };
     assert_eq!(standing(), Standing::Normal);
     let trial = bad.begin(false, now);

@@ -151,6 +151,25 @@ impl Vitals {
         Observation { is_safe, started: now, stage: Cell::new(Stage::Waiting), recorded_wait: Cell::new(0) }
     }
 
+    /// Records the response to the attempt that began at `started`. Unlike the rest, all strategies record this.
+    pub fn note_response(&self, started: Micros) {
+        self.answered.set(self.answered.get().max(started));
+    }
+
+    /// Whether the endpoint may be working on the waiting attempt that began at `started`: a later one has been answered, or
+    /// it is the oldest that has asked. An attempt stays the oldest after its client has left, because the work goes on.
+    pub fn may_be_running(&self, started: Micros) -> bool {
+        let answered = self.answered.get();
+        if started <= answered {
+            return true;
+        }
+        let is_oldest = !(answered + 1..started).contains(&self.blocker.get());
+        if is_oldest {
+            self.blocker.set(started);
+        }
+        is_oldest
+    }
+
     /// Forgets what speaks against the endpoint, because another process now serves it.
     pub fn reset(&self) {
         self.tracks.iter().for_each(|track| track.outcomes.set(0));
@@ -255,7 +274,7 @@ impl Vitals {
     }
 
     fn record_answer(&self, started: Micros, now: Micros) {
-        self.answered.set(self.answered.get().max(started));
+        self.note_response(started);
         let is_due = self.waiting() > 1 && self.started_at() > self.answered.get();
         self.set_silence(if is_due { now } else { 0 });
     }
@@ -382,11 +401,6 @@ impl Observation {
         }
     }
 
-    /// Whether the endpoint may be working on this request: it is the oldest that waits, or a later one has been answered.
-    pub fn may_be_running(&self, vitals: &Vitals) -> bool {
-        self.started <= vitals.answered.get().max(vitals.blocker.get())
-    }
-
     /// Records that the client has stopped waiting.
     pub fn abandon(&self, vitals: &Vitals, now: Micros) {
         if self.is_open() && now >= self.started + ABANDONED_MIN {
@@ -414,9 +428,6 @@ impl Observation {
             vitals.record_wait(waited);
         }
         let is_overtaken = vitals.answered.get() > self.started;
-        if !is_overtaken && !(1..=self.started).contains(&vitals.blocker.get()) {
-            vitals.blocker.set(self.started);
-        }
         if self.is_open() && is_overtaken && waited >= (LONG_POLL_FACTOR * vitals.last_round()).max(SECOND) {
             self.enter(vitals, Stage::LongPoll);
         }

@@ -109,6 +109,10 @@ pub struct Flags {
     #[arg(long, env = "BALANCER_KEEP_EXPIRED", value_name = "DURATION", value_parser = flux_input::duration::parse)]
     pub keep_expired: Option<std::time::Duration>,
 
+    /// Time into a drain after which WebSockets, event streams of a GET and quiet TCP connections are closed
+    #[arg(long, env = "BALANCER_RECONNECT_AFTER", value_name = "DURATION", value_parser = flux_input::duration::parse)]
+    pub reconnect_after: Option<std::time::Duration>,
+
     /// Worker threads [default: one per core, at least 2]
     #[arg(long, env = "BALANCER_WORKERS", value_name = "N")]
     pub workers: Option<usize>,

@@ -57,6 +57,10 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         .with_protocols(protocols.collect())
         .with_forwarding(forwarding)
         .with_keep_expired(flags.keep_expired.or(file.keep_expired.map(|span| span.0)).unwrap_or_default())
+        .with_stream_timeouts(route::StreamTimeouts {
+            reconnect_after: flags.reconnect_after.or(file.reconnect_after.map(|span| span.0)),
+            stream_drain: file.stream_drain_timeout.map(|span| span.0),
+        })
         .with_entry(route::Entry {
             has_readiness_url: file.readiness_url.unwrap_or_default(),
             floating_address: file.floating_address,
@@ -158,7 +162,6 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
             keep_alive: span("keepAliveTimeout", file.keep_alive_timeout, defaults.keep_alive)?,
             connect_timeout: span("connectTimeout", file.connect_timeout, defaults.connect_timeout)?,
             upstream_idle: span("upstreamIdleTimeout", file.upstream_idle_timeout, defaults.upstream_idle)?,
-            stream_drain: file.stream_drain_timeout.map(|s| s.0),
             buffer_bytes_max: within(
                 "maxHeaderBytes",
                 file.max_header_bytes.map_or(defaults.buffer_bytes_max, |size| size.0),

@@ -126,6 +126,10 @@ fn record(instance: &flux_client::Instance) -> Record {
         probe_timeout: check.timeout,
         probe_statuses: check.statuses,
         is_being_checked: instance.metadata.contains_key(flux_records::CHECKING_KEY),
+        deadline: instance
+            .metadata
+            .get(flux_records::deadline::DEADLINE_KEY)
+            .map(|text| text.as_str().into()),
         is_consul_check: instance.registered_through() == Some("consul") && !instance.health_path.is_empty(),
         protocol: if is_grpc { Some(Protocol::H2c) } else { protocol },
         intent: match instance.status {

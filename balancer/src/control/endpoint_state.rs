@@ -297,6 +297,7 @@ impl EndpointState {
         if self.record.version != record.version {
             self.endpoint.set_version(&record.version);
         }
+        self.endpoint.set_deadline(record.deadline());
         self.record = record;
         self.expires_at = None;
         self.expired_at = None;

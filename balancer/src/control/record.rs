@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use flux_probe::Definition;
 pub use flux_probe::Kind as Probe;
+use flux_records::deadline::DrainDeadline;
 
 use crate::pool::{Deploy, Protocol, Shares};
 
@@ -78,6 +79,9 @@ pub struct Record {
     /// Whether its supervisor has registered it before the end of a deploy's checks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_being_checked: bool,
+    /// The deadline of its drains, if it has one of its own. Not validated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<Box<str>>,
     /// The upstream protocol, if the instance specifies one. Older balancers accept neither null nor `grpc` here, so
     /// `None` is omitted, and `grpc` is stored as [`Protocol::H2c`] with [`Probe::Grpc`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -98,6 +102,11 @@ impl Record {
     /// Returns the lease TTL.
     pub fn ttl(&self) -> Duration {
         Duration::from_millis(self.ttl_ms.unwrap_or(TTL_MS_DEFAULT))
+    }
+
+    /// Returns the deadline of its drains.
+    pub fn deadline(&self) -> DrainDeadline {
+        DrainDeadline::from_label(self.deadline.as_deref())
     }
 
     /// Returns what the record says about its health check, apart from the path.

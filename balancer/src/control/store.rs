@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use flux_client::internal::Following;
 use flux_input::output::Replacement;
 use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
 
 use super::hosts::KnownAddresses;
 use super::internal::{Calls, Marks};
@@ -137,14 +138,18 @@ struct SavedRoutes<Text: Ord> {
 pub struct Store {
     path: PathBuf,
     routes_path: PathBuf,
+    closed: CancellationToken,
 }
 
 impl Store {
     /// Opens the cache of the balancer `name` in `dir`, creating the directory if necessary.
     pub fn open(dir: &Path, name: &str) -> io::Result<Store> {
         std::fs::create_dir_all(dir)?;
-        let store =
-            Store { path: state_file(dir, "endpoints", name), routes_path: state_file(dir, "routes", name) };
+        let store = Store {
+            path: state_file(dir, "endpoints", name),
+            routes_path: state_file(dir, "routes", name),
+            closed: CancellationToken::new(),
+        };
         // Earlier releases left these readable by all users.
         for path in [&store.path, &store.routes_path] {
             for path in ["json", "json.partial", "lock"].map(|extension| path.with_extension(extension)) {
@@ -156,6 +161,11 @@ impl Store {
             }
         }
         Ok(store)
+    }
+
+    /// Makes all saves do nothing once `closed` is cancelled.
+    pub fn until(self, closed: CancellationToken) -> Store {
+        Store { closed, ..self }
     }
 
     /// Reads the cache. Returns `None` if it does not exist or has another version.
@@ -175,7 +185,7 @@ impl Store {
 
     /// Replaces the cache atomically: a crash leaves either the old or the new file. Blocks.
     pub fn save(&self, saved: &Saved) -> io::Result<()> {
-        replace(&self.path, &serde_json::to_vec(saved)?)
+        self.replace(&self.path, &serde_json::to_vec(saved)?)
     }
 
     /// Reads the stored routes. There are none if the file does not exist or has another version.
@@ -196,15 +206,18 @@ impl Store {
 
     /// Like [`Store::save`], for the stored routes.
     pub fn save_routes(&self, contents: &[u8]) -> io::Result<()> {
-        replace(&self.routes_path, contents)
+        self.replace(&self.routes_path, contents)
     }
-}
 
-fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
-    // During an upgrade, two processes save through the same temporary file. Some file systems have no locks.
-    let lock = File::options().append(true).create(true).mode(MODE).open(path.with_extension("lock"))?;
-    let _ = lock.lock();
-    Replacement::prepare_exclusive(path, MODE)?.commit(contents)
+    fn replace(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
+        if self.closed.is_cancelled() {
+            return Ok(());
+        }
+        // During an upgrade, two processes save through the same temporary file. Some file systems have no locks.
+        let lock = File::options().append(true).create(true).mode(MODE).open(path.with_extension("lock"))?;
+        let _ = lock.lock();
+        Replacement::prepare_exclusive(path, MODE)?.commit(contents)
+    }
 }
 
 #[cfg(test)]

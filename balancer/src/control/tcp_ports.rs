@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flux_client::tables::{Problem, ProblemKind, Table};
-use flux_records::calls::PORT_NOTICE_PREFIX;
+use flux_records::calls::{PORT_NOTICE_PREFIX, TCP_NOTICE_PREFIX};
 use tracing::warn;
 
 use super::Control;
@@ -17,6 +17,16 @@ pub type OpenPorts = Box<dyn Fn(&str, &[(Arc<str>, u16)]) -> Option<PortFailures
 pub type PortFailures = BTreeMap<Arc<str>, String>;
 
 impl Control {
+    /// Reports the deploys in which this balancer sees connections instead of requests.
+    pub(super) fn report_tcp_deploys(&self) {
+        let routes = self.table.load().routes.clone();
+        let services = self.state.deploys().keys().filter(|service| routes.is_tcp_service(service));
+        let notice = Problem { kind: ProblemKind::Notice, reason: "only connections are judged".to_owned() };
+        let notices = services.map(|service| (format!("{TCP_NOTICE_PREFIX}{service}"), notice.clone()));
+        self.participant
+            .report(|report| report.set_problems_below(Table::PORT_NOTES, TCP_NOTICE_PREFIX, notices));
+    }
+
     /// Opens and closes ports for the published routes. It also tries again those that have failed.
     pub(super) fn update_tcp_ports(&mut self) {
         // Without settings, the ports that an upgrade has passed on would be closed.

@@ -48,6 +48,15 @@ impl Affinity {
         matches!(self.key, Some(Key::Hash(_))) && self.cookie.is_some()
     }
 
+    /// Whether the client may have had its session at another endpoint than `endpoint`. A hash does not tell.
+    pub fn may_have_moved_to(&self, endpoint: &Endpoint) -> bool {
+        match self.key {
+            None => false,
+            Some(Key::Sticky(session)) => session.endpoint != endpoint.id_hash,
+            Some(Key::Hash(_)) => !self.is_new_unsigned(),
+        }
+    }
+
     /// Replaces the cookie of a new unsigned session, and returns its hash.
     pub fn redraw(&mut self) -> u64 {
         let fresh = format!("{:032x}", fastrand::u128(..));

@@ -56,6 +56,10 @@ pub struct RequestContext {
     pub deploy: Option<Box<DeployState>>,
     /// Whether it has come through an internal listener.
     pub is_internal: bool,
+    /// Whether the strategy `adaptive` expects it to open a lasting stream.
+    pub opens_stream: bool,
+    /// The number of its attempts that an endpoint may have received.
+    pub deliveries: u8,
     /// Present once the request has been repeated after an endpoint worked on it.
     pub repetition: Option<Box<Repetition>>,
     /// Present once forward authentication has admitted the request.
@@ -131,6 +135,8 @@ impl RequestContext {
             deadline: route.limits.total.map(|total| metrics.started() + total),
             rewritten_target: route.rewrite.target(request.target()),
             deploy: DeployState::of(&local.table, &local.table, route, request),
+            opens_stream: metrics.is_adaptive() && worker.stream_paths.expects_stream(route_index, request),
+            deliveries: 0,
             worker: worker.clone(),
             local,
             route_index,
@@ -313,8 +319,7 @@ impl RequestContext {
             |deploy: &DeployState| deploy.role(&self.worker.table.latest().table, in_flight.endpoint());
         let role = self.deploy.as_deref().map_or(Role::Plain, role);
         // A URL that always fails would otherwise count twice against the old version.
-        let is_repeated = self.repetition.as_deref().is_some_and(Repetition::is_adaptive);
-        let role = if is_repeated && role == Role::Judged { Role::Ignored } else { role };
+        let role = if self.deliveries > 0 && role == Role::Judged { Role::Ignored } else { role };
         self.metrics.start_attempt(in_flight, role);
         if let Some(record) = &mut self.record {
             record.start_attempt();

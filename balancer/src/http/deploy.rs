@@ -61,6 +61,12 @@ pub fn running<'t>(table: &'t Table, service: &str) -> Option<(&'t Deploy, &'t S
     Some((split.deploy.as_ref()?, split))
 }
 
+/// Whether `service` is being deployed, and its old version can take a request.
+pub fn has_old_version(table: &Table, service: &str) -> bool {
+    let old = running(table, service).and_then(|(deploy, split)| split.pool(&deploy.old));
+    old.is_some_and(|old| old.rotation_len() > 0)
+}
+
 /// Whether `endpoint` is on standby, or belongs to a new version that must not get unsafe requests.
 pub fn is_off_limits(pool: &Pool, endpoint: &Endpoint) -> bool {
     let Some(split) = pool.splits().get(&endpoint.service) else { return false };
@@ -87,9 +93,7 @@ pub struct DeployState {
     cookies: Vec<Vec<u8>>,
     /// Set once the new version of this service has failed the request. Only the old version gets further attempts.
     pub repeats_at: Option<Arc<str>>,
-    /// Whether an attempt at the new version has been made again, because its idle connection had been closed.
-    pub has_reconnected: bool,
-    /// Expires when an attempt is overdue.
+    /// Expires when a response body or a TCP connection counts as silent.
     pub timer: Option<Deadline>,
 }
 
@@ -138,9 +142,8 @@ impl DeployState {
         self.traits.is_safe
             && self.repeats_at.is_none()
             && self.missing_at.is_none()
-            && running(table, &endpoint.service).is_some_and(|(deploy, split)| {
-                deploy.is_new(endpoint) && split.pool(&deploy.old).is_some_and(|old| old.rotation_len() > 0)
-            })
+            && running(table, &endpoint.service).is_some_and(|(deploy, _)| deploy.is_new(endpoint))
+            && has_old_version(table, &endpoint.service)
     }
 
     /// Corrects `picked`, which the traffic shares have selected from `pool`. `turn_of` is as for

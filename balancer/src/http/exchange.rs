@@ -26,14 +26,13 @@ use http::StatusCode;
 use super::access::{self, Access};
 use super::context::RequestContext;
 use super::downstream::{Downstream, ListenerKind, Outcome, UpstreamResponse};
-use super::failover::Failover;
 use super::failure::{self, AttemptError};
 use super::headers::{self, LocalReplyParts};
 use super::local_reply::{self, LocalReply, ReplyKind};
 use super::relay::{ClientError, Download, DownloadError, ReplayBuffer, Upload, UploadError};
 use super::repetition::{self, Cause};
 use super::select::{Selection, UpstreamSelector};
-use super::stream_drain::{BodyCloser, Phase, StreamDrain};
+use super::stream_drain::{Phase, StreamDrain, StreamKind};
 use super::worker::{ExchangeBuffers, Worker};
 use super::{debug_headers, https, internal, mirror, pages};
 use crate::pool::Endpoint;
@@ -53,7 +52,9 @@ mod hold;
 mod observe;
 mod other_version;
 mod repeat;
+mod streams;
 mod upgrade;
+mod waiting;
 
 /// Maximum number of 1xx responses in one attempt. Servers send only a few, and the client might not read them.
 const INTERIM_RESPONSES_MAX: u32 = 16;
@@ -83,11 +84,10 @@ pub struct Exchange<'a, D> {
     interim_responses: u32,
     /// The client's own pool, if the current attempt uses it instead of the worker's.
     private_pool: Option<Rc<ConnectionPool>>,
-    failover: Failover,
-    hang_check: Option<elsewhere::HangCheck>,
+    hang_check: Option<waiting::HangCheck>,
     /// The 5xx after which the request was repeated.
     first_error: Option<Box<LocalReply>>,
-    /// Present for a gRPC call that must end if its endpoint drains.
+    /// Present while a gRPC call that must end if its endpoint drains awaits its response head.
     call_drain: Option<Box<StreamDrain>>,
 }
 
@@ -105,12 +105,11 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         Exchange {
             upload: Upload::new(context.mirror.is_some(), context.route().body_bytes_max),
             selector: UpstreamSelector::new(&context, &downstream.request().method),
-            call_drain: match worker.limits.stream_drain.is_some() && downstream.is_grpc() {
-                true => StreamDrain::new(&context).map(Box::new),
+            call_drain: match downstream.is_grpc() {
+                true => StreamDrain::new(&context, StreamKind::PendingCall).map(Box::new),
                 false => None,
             },
             private_pool: None,
-            failover: Failover::default(),
             hang_check: None,
             first_error: None,
             context,
@@ -152,6 +151,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 }
                 Selection::LocalReply(reply) => return self.reply(reply).await,
             };
+            self.context.deliveries += 1;
             selection = match self.attempt(&endpoint, is_retry).await {
                 Ok(upstream) => {
                     self.hang_check = None;
@@ -185,8 +185,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 }
                 Err(AttemptError::Upstream(fault, detail)) => {
                     self.downstream.bindings().unbind(&endpoint);
-                    if matches!(fault, Fault::Broke | Fault::Timeout) {
+                    if fault.may_be_delivered() {
                         repetition::end(&mut self.context, None);
+                    } else {
+                        self.context.deliveries -= 1;
                     }
                     let body = self.body_for_retry();
                     self.repeat_after_fault(&endpoint, fault, &detail).unwrap_or_else(|| {
@@ -312,7 +314,11 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     /// Phase 4: takes an idle connection to `endpoint`.
     fn take_idle(&self, endpoint: &Endpoint) -> Option<UpstreamConnection> {
         let retry = &self.selector.retry;
-        let can_retry = || retry.allows(Fault::Stale, ReplayBuffer::forecast(self.downstream.request()));
+        // In a deploy, a stale connection would count as a failure and use up the one repetition.
+        let can_retry = || {
+            self.context.deploy.is_none()
+                && retry.allows(Fault::Stale, ReplayBuffer::forecast(self.downstream.request()))
+        };
         self.pool().take_for(endpoint.key, retry.is_idempotent(), can_retry)
     }
 
@@ -364,16 +370,14 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             self.count_client_timeout();
             return Poll::Ready(Err(AttemptError::Client(ClientError::Closed)));
         }
-        if let Poll::Ready(error) = self.poll_endpoint_state(cx, endpoint) {
+        if self.call_drain.as_mut().is_some_and(|drain| drain.phase(cx, &self.context) != Phase::Open) {
+            return Poll::Ready(Err(AttemptError::Drained));
+        }
+        if let Poll::Ready(error) = self.poll_leave(cx, endpoint) {
             return Poll::Ready(Err(error));
         }
-        if let Poll::Ready(error) = self.poll_overdue(cx, endpoint) {
-            return Poll::Ready(Err(error));
-        }
-        if let Poll::Ready(error) = self.poll_hang(cx, endpoint) {
-            return Poll::Ready(Err(error));
-        }
-        self.poll_attempt_timeout(cx, upstream).map(Err)
+        let error = ready!(self.poll_attempt_timeout(cx, upstream));
+        Poll::Ready(Err(self.review_timeout(endpoint, error)))
     }
 
     /// Ready when the client has gone after the end of its upload. Until then, the upload detects that.
@@ -383,19 +387,6 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         } else {
             Poll::Pending
         }
-    }
-
-    /// Ready when the attempt should end because `endpoint` is down or draining.
-    fn poll_endpoint_state(&mut self, cx: &mut Context<'_>, endpoint: &Endpoint) -> Poll<AttemptError> {
-        if self.call_drain.as_mut().is_some_and(|drain| drain.phase(cx, &self.context) != Phase::Open) {
-            return Poll::Ready(AttemptError::Drained);
-        }
-        let give_up_at = self.context.worker.endpoints.give_up_at(endpoint.key);
-        let Some(give_up_at) = give_up_at.filter(|_| !self.upload.truncated) else { return Poll::Pending };
-        let body = self.body_for_retry();
-        ready!(self.failover.poll(cx, &self.context, &self.selector, body, give_up_at));
-        self.context.metrics.attempt_abandoned();
-        Poll::Ready(AttemptError::Upstream(Fault::EndpointDown, "went down before it responded".to_owned()))
     }
 
     /// Reads response heads and forwards the interim ones (RFC 9110 §15.2). Ready when the final head has been read.
@@ -509,8 +500,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             return self.abort_response(reason, &upstream);
         }
         let is_drained = self.upload.complete && upstream.input.is_empty() && upstream.output.is_empty();
-        if download.is_cut() {
-            self.context.set_reason(Reason::Drained);
+        if let Some(closer) = &download.closer
+            && download.is_cut()
+        {
+            closer.drain.record_end(&mut self.context);
         } else if self.upload_outlasts_response(&upstream) {
             poll_fn(|cx| self.poll_rest_of_upload(cx, &mut upstream)).await;
             self.context.set_body_bytes(self.upload.body_bytes, download.body_bytes);
@@ -549,27 +542,15 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         mirror::spawn(&self.context, self.downstream.request(), &self.downstream.client(), body);
         self.upload.replay.discard();
         self.upload.upstream_closed = false;
+        self.call_drain = None;
+        // A body of known length cannot end early.
+        if matches!(framing, Framing::Chunked | Framing::UntilClose) {
+            self.start_stream(&mut download, is_buffered);
+        }
         if !is_buffered {
             self.context.release_pools();
-            // A body of known length cannot end early.
-            if self.context.worker.limits.stream_drain.is_some()
-                && matches!(framing, Framing::Chunked | Framing::UntilClose)
-                && self.is_stream()
-            {
-                let drain =
-                    self.call_drain.take().map(|drain| *drain).or_else(|| StreamDrain::new(&self.context));
-                let (is_grpc, can_close) =
-                    (self.downstream.is_grpc(), !grpc::is_web_call(&self.response.fields));
-                download.closer = drain.map(|drain| Box::new(BodyCloser::new(drain, is_grpc, can_close)));
-            }
         }
         Some(download)
-    }
-
-    /// Whether the response is an event stream or belongs to a gRPC, gRPC-Web or Connect call.
-    fn is_stream(&self) -> bool {
-        let fields = &self.response.fields;
-        self.downstream.is_grpc() || headers::is_event_stream(fields) || grpc::is_web_call(fields)
     }
 
     /// Sends the response and the rest of the request body. Fails with the reason for the access log.
@@ -579,16 +560,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         upstream: &mut UpstreamConnection,
         download: &mut Download,
     ) -> Poll<Result<(), Reason>> {
-        if let Some(closer) = &mut download.closer {
-            match closer.drain.phase(cx, &self.context) {
-                Phase::Open => {}
-                Phase::Closing => closer.is_closing = closer.can_close,
-                Phase::Overdue => {
-                    self.context.metrics.count_cut();
-                    return Poll::Ready(Err(Reason::Drained));
-                }
-            }
-        }
+        self.apply_drain(cx, upstream, download)?;
         let downloaded = self.downstream.poll_download(cx, download, upstream, self.head);
         self.context.set_body_bytes(self.upload.body_bytes, download.body_bytes);
         if download.complete {

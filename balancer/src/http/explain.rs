@@ -257,6 +257,7 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
         now: Instant::now(),
         key,
         tried: &tried,
+        opens_stream: false,
         is_safe: super::deploy::is_safe(request),
     };
     let draw = match key {

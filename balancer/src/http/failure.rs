@@ -22,7 +22,7 @@ pub enum AttemptError {
     Reset(Fault, h2::Reason),
     /// The client closed the connection or failed to send its body. This never counts against the endpoint.
     Client(ClientError),
-    /// The request is a gRPC call, and its endpoint has been draining for `streamDrainTimeout`.
+    /// The request is a gRPC call, and its endpoint has been draining for as long as the call may last.
     Drained,
     /// The endpoint hangs, and the request is repeated in this slot of another one.
     Hung(InFlight),

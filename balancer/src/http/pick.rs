@@ -8,7 +8,7 @@ use std::time::Instant;
 use super::context::RequestContext;
 use super::deploy;
 use crate::picker::{self, Key, PickError, PickRequest, Settings, Strategy};
-use crate::pool::{Endpoint, InFlight, Pool};
+use crate::pool::{Endpoint, Entry, HealthStatus, InFlight, Pool};
 use crate::route::{Route, Target};
 use crate::table::Table;
 
@@ -44,6 +44,24 @@ pub fn endpoint(context: &mut RequestContext, tried: &[u64]) -> Result<InFlight,
             }
         }
     }
+}
+
+/// Like [`endpoint`], after a failed attempt at `failed`. If an endpoint may have received the request, this is its last
+/// chance, so a version on trial does not get it.
+pub fn for_retry(
+    context: &mut RequestContext,
+    failed: &Endpoint,
+    tried: &[u64],
+) -> Result<InFlight, PickError> {
+    let before = match &mut context.deploy {
+        Some(state) if context.deliveries > 0 => state.repeats_at.replace(failed.service.clone()),
+        _ => return endpoint(context, tried),
+    };
+    let picked = endpoint(context, tried);
+    if let Some(state) = &mut context.deploy {
+        state.repeats_at = before;
+    }
+    picked
 }
 
 fn from_latest_table(
@@ -87,6 +105,7 @@ fn from_pool(
             key: context.affinity.key(),
             tried,
             is_safe: context.metrics.is_safe(),
+            opens_stream: context.opens_stream,
         };
         let mut picked = picker::pick_with_splits(settings, pool, &request, &turn_of);
         if let Some(deploy) = &context.deploy {
@@ -138,6 +157,24 @@ pub fn of_version(
         let split = context.local.table.pool(target.selector, &latest.table).splits().get(service)?;
         let entry = picker::pick(&settings, split.healthy_pool(version)?, &request).ok()?;
         entry.endpoint.try_begin(requests_max).filter(|_| !entry.endpoint.is_paused())
+    })
+}
+
+/// Whether a retry could use a healthy endpoint with a free slot, other than the current one and those in `tried`.
+pub fn has_healthy_endpoint(context: &RequestContext, tried: &[u64]) -> bool {
+    let (route, latest) = (context.route(), context.worker.table.latest());
+    let current = context.metrics.endpoint().map(|endpoint| endpoint.key);
+    let is_available = |Entry { endpoint, health, .. }: &Entry| {
+        *health == HealthStatus::Up
+            && Some(endpoint.key) != current
+            && !tried.contains(&endpoint.key)
+            && endpoint.has_room(route.load_balancing.requests_max)
+    };
+    route.targets(context.target_draw).any(|target| {
+        let pool = context.local.table.pool(target.selector, &latest.table);
+        pool.entries()
+            .iter()
+            .any(|entry| is_available(entry) && !deploy::is_off_limits(pool, &entry.endpoint))
     })
 }
 

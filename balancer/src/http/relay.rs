@@ -286,6 +286,8 @@ pub struct Download {
     pub body_bytes: u64,
     /// Present for a stream that must end if its endpoint drains.
     pub closer: Option<Box<BodyCloser>>,
+    /// Whether a close by the endpoint is a failure, although the body has no other end.
+    pub fails_on_close: bool,
     /// Whether the DATA frames of an HTTP/2 endpoint are passed on as they are, instead of through the read buffer.
     pub takes_frames: bool,
     /// Present if the body is compressed.
@@ -306,6 +308,7 @@ impl Download {
             last_progress: clock::now(),
             body_bytes: 0,
             closer: None,
+            fails_on_close: false,
             takes_frames: false,
             filter: None,
             call_end: grpc::CallEnd::Ok,
@@ -446,6 +449,7 @@ impl Download {
         upstream.apply_stream_end(&mut self.decoder);
         read.map(|read| match read {
             Ok(1..) => Ok(true),
+            Ok(0) if self.fails_on_close => Err(DownloadError::Upstream),
             Ok(0) if self.decoder.ends_with_connection() || self.decoder.is_done() => Ok(false),
             Ok(0) | Err(_) => Err(DownloadError::Upstream),
         })

@@ -1,8 +1,11 @@
 //! Decides whether a request may have another attempt, whichever rule asks for one.
 //!
+//! A request that an endpoint may have received is sent once more at most, unless its route sets `retry.attempts`. The
+//! request itself may be what has crashed or blocked that endpoint.
+//!
 //! | [`Cause`] | Rule | Tokens that must remain | Can be suspended |
 //! |---|---|---|---|
-//! | `Fault` | [`RetryState`](crate::upstream::retry::RetryState) | 0 | After a broken connection, under `adaptive` |
+//! | `Fault` | [`RetryState`](crate::upstream::retry::RetryState) | 0 | No |
 //! | `NewVersion` | `exchange::repeat` | 25 | No |
 //! | `MissingAsset` | `exchange::other_version` | 50 | No |
 //! | `ServerError`, `Hung` | `exchange::elsewhere` | 50 | Yes |
@@ -17,33 +20,45 @@ use super::context::RequestContext;
 pub use super::repetition_state::Cause;
 use super::repetition_state::Repetition;
 use crate::pool::Endpoint;
+use crate::route::Retry;
 use crate::telemetry::access::reason::Reason;
 
 /// Whether the request may have another attempt after one at `endpoint`.
 pub fn is_allowed(context: &RequestContext, endpoint: &Endpoint, cause: Cause) -> bool {
-    let (worker, now) = (&context.worker, Instant::now());
-    if let Some(streak) = cause.streak(context.metrics.is_adaptive()) {
-        let is_second = context.repetition.as_ref().is_some_and(|first| !first.cause.is_of_deploy());
-        if is_second || worker.suspensions.is_suspended(&endpoint.service, streak, now) {
-            return false;
-        }
-    }
-    worker.retry_budget(context.route()).can_withdraw(cause.reserve(), now)
+    has_delivery_left(context, cause) && is_affordable(context, endpoint, cause)
 }
 
-/// Like [`is_allowed`], and counts a refusal. Call it once for an attempt that has failed.
+/// Like [`is_allowed`], and counts a refusal by the budget or a suspension. Call it once for an attempt that has failed.
 pub fn ask(context: &RequestContext, endpoint: &Endpoint, cause: Cause) -> bool {
-    let is_allowed = is_allowed(context, endpoint, cause);
-    if !is_allowed {
+    if !has_delivery_left(context, cause) {
+        return false;
+    }
+    let is_affordable = is_affordable(context, endpoint, cause);
+    if !is_affordable {
         context.worker.metrics.retries_unaffordable.inc();
     }
-    is_allowed
+    is_affordable
+}
+
+fn has_delivery_left(context: &RequestContext, cause: Cause) -> bool {
+    // A route without retries must not make its clients pay for the test of a release.
+    context.deliveries < context.route().retry.deliveries
+        || cause.is_of_deploy() && context.deliveries < Retry::DELIVERIES_DEFAULT
+}
+
+fn is_affordable(context: &RequestContext, endpoint: &Endpoint, cause: Cause) -> bool {
+    let worker = &context.worker;
+    let now = Instant::now();
+    let is_suspended = |streak| worker.suspensions.is_suspended(&endpoint.service, streak, now);
+    !cause.streak().is_some_and(is_suspended)
+        && worker.retry_budget(context.route()).can_withdraw(cause.reserve(), now)
 }
 
 /// Records that the request gets another attempt after one at `endpoint`.
 pub fn begin(context: &mut RequestContext, endpoint: &Endpoint, cause: Cause) {
-    let (worker, now, streak) =
-        (&context.worker, Instant::now(), cause.streak(context.metrics.is_adaptive()));
+    let worker = &context.worker;
+    let now = Instant::now();
+    let streak = cause.streak();
     let count = |reason: Reason| worker.metrics.retries.with_label_values(&[reason.name()]).inc();
     match cause {
         Cause::Fault(fault) => count(fault.reason()),
@@ -69,7 +84,7 @@ pub fn end(context: &mut RequestContext, status: Option<u16>) {
     let (cause, Some(service)) = (repetition.cause, repetition.service.take()) else { return };
     let lowest_failure = if cause == Cause::MissingAsset { 400 } else { 500 };
     let (has_failed, now) = (status.is_none_or(|status| status >= lowest_failure), Instant::now());
-    match cause.streak(context.metrics.is_adaptive()) {
+    match cause.streak() {
         Some(streak) => context.worker.suspensions.end(service, streak, has_failed, now),
         None if has_failed => context.worker.retry_budget(context.route()).withdraw(now),
         None => {}

@@ -47,11 +47,10 @@ impl Cause {
     }
 
     /// Returns its position in a service's streaks, if failed repetitions suspend it.
-    pub(super) fn streak(self, is_adaptive: bool) -> Option<usize> {
+    pub(super) fn streak(self) -> Option<usize> {
         match self {
             Cause::ServerError => Some(0),
             Cause::Hung => Some(1),
-            Cause::Fault(Fault::Broke) if is_adaptive => Some(2),
             _ => None,
         }
     }
@@ -64,13 +63,6 @@ pub struct Repetition {
     pub(super) service: Option<Arc<str>>,
 }
 
-impl Repetition {
-    /// Whether the strategy `adaptive` has made it.
-    pub fn is_adaptive(&self) -> bool {
-        matches!(self.cause, Cause::ServerError | Cause::Hung)
-    }
-}
-
 /// The failed repetitions in a row of one service for one cause.
 #[derive(Clone, Copy)]
 struct Streak {
@@ -79,8 +71,8 @@ struct Streak {
     at: Instant,
 }
 
-/// One for each cause that can be suspended, so that a URL that always responds with 500 does not suspend the others.
-type Streaks = [Option<Streak>; 3];
+/// One for each cause that can be suspended, so that a URL that always responds with 500 does not suspend the other.
+type Streaks = [Option<Streak>; 2];
 
 /// The services whose repetitions fail. All workers share it, and use it only after a failure.
 #[derive(Default)]

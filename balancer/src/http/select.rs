@@ -160,7 +160,9 @@ impl UpstreamSelector {
         context.attempt_failed(endpoint, detail);
         self.tried.push(endpoint.key);
         let fault = if context.is_past_deadline() { Fault::Timeout } else { fault };
-        if !fault.may_be_harmless() && fault != Fault::InvalidForHttp2 {
+        // A release can fail by closing its connections, so that counts for both versions of a deploy.
+        let is_evidence = fault == Fault::Stale && context.metrics.is_judged();
+        if is_evidence || !fault.may_be_harmless() && fault != Fault::InvalidForHttp2 {
             context.metrics.count_failure(fault == Fault::Timeout);
         }
         if fault == Fault::Broke {
@@ -215,11 +217,18 @@ impl UpstreamSelector {
         let other = match self.retry.after(fault, body) {
             RetryDecision::GiveUp => return None,
             RetryDecision::Again => None,
-            RetryDecision::ElsewhereOrAgain => pick::endpoint(context, &self.tried).ok().map(Ok),
-            RetryDecision::Elsewhere => Some(match pick::endpoint(context, &self.tried) {
-                Err(PickError::NoEndpoint) => Ok(pick::fallback(context, &self.tried)?),
-                picked => picked,
-            }),
+            RetryDecision::ElsewhereOrAgain => pick::for_retry(context, endpoint, &self.tried).ok().map(Ok),
+            RetryDecision::Elsewhere => {
+                let mut picked = pick::for_retry(context, endpoint, &self.tried);
+                // Any endpoint is better than an error: first a version on trial, and then an unhealthy one.
+                if matches!(picked, Err(PickError::NoEndpoint)) {
+                    picked = pick::endpoint(context, &self.tried);
+                }
+                if matches!(picked, Err(PickError::NoEndpoint)) {
+                    picked = Ok(pick::fallback(context, &self.tried)?);
+                }
+                Some(picked)
+            }
         };
         if !repetition::ask(context, endpoint, Cause::Fault(fault)) {
             return None;

@@ -1,11 +1,19 @@
-//! Times the end of a tunnel, event stream or gRPC call whose endpoint is draining (`streamDrainTimeout`).
+//! Times the end of a stream or a TCP connection whose endpoint is draining, or whose balancer is stopping.
+//!
+//! A stream may never end by itself, so the balancer ends it at its instance's deadline. Only a client that reconnects is
+//! ended earlier. The balancer leaves other responses alone, and whoever stops the instance applies the deadline to them.
 
 use std::task::Context;
 use std::time::{Duration, Instant};
 
+use flux_records::PauseOwner;
+
 use super::context::RequestContext;
 use super::message_boundary::{Format, MessageBoundary};
+use super::worker::DRAIN_REQUEST_TIMEOUT;
 use crate::net::deadline::Deadline;
+use crate::route::StreamTimeouts;
+use crate::telemetry::access::reason::Reason;
 use crate::{clock, grpc};
 
 /// How long a stream may take to finish its current message and close. After that it is aborted.
@@ -25,35 +33,121 @@ pub enum Phase {
     Overdue,
 }
 
+/// The kinds of streams, which differ in when they end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamKind {
+    /// A WebSocket, or the event stream of a GET.
+    Reconnecting,
+    /// The event stream of another method. It is usually one answer that arrives in parts.
+    Answer,
+    /// A gRPC call that awaits its response head.
+    PendingCall,
+    /// The response of a gRPC, gRPC-Web or Connect call, or a tunnel that is not a WebSocket.
+    Call,
+    /// A TCP connection.
+    Tcp {
+        /// When it becomes quiet if no more data moves. It is `None` while the client waits for the server.
+        quiet_at: Option<Instant>,
+    },
+}
+
+impl StreamKind {
+    /// Whether its client loses nothing if it ends now.
+    fn reconnects(self) -> bool {
+        match self {
+            StreamKind::Reconnecting => true,
+            StreamKind::Tcp { quiet_at } => quiet_at.is_some_and(|at| at <= clock::now()),
+            StreamKind::Answer | StreamKind::PendingCall | StreamKind::Call => false,
+        }
+    }
+
+    /// Returns for how long it may continue in a drain. Without either setting, there is no limit.
+    fn limit(self, timeouts: StreamTimeouts, deadline: Duration) -> Option<Duration> {
+        match timeouts.stream_drain {
+            Some(timeout) if self == StreamKind::Answer => Some(timeout.max(deadline)),
+            Some(timeout) => Some(timeout),
+            None => timeouts.reconnect_after.and(Some(deadline)),
+        }
+    }
+}
+
 /// The drain timer of one stream.
 pub struct StreamDrain {
+    /// The owner of a TCP connection keeps this current.
+    pub kind: StreamKind,
     timer: Deadline,
-    timeout: Duration,
+    opened: Instant,
     /// Once a stream is closing, it does not reopen if its endpoint returns to service.
     closing_since: Option<Instant>,
 }
 
 impl StreamDrain {
     /// Returns `None` if streams may outlast a drain.
-    pub fn new(context: &RequestContext) -> Option<StreamDrain> {
-        let timeout = context.worker.limits.stream_drain?;
-        Some(StreamDrain { timer: context.worker.deadlines.add(), timeout, closing_since: None })
+    pub fn new(context: &RequestContext, kind: StreamKind) -> Option<StreamDrain> {
+        if context.local.table.routes.stream_timeouts() == StreamTimeouts::default() {
+            return None;
+        }
+        Some(StreamDrain {
+            kind,
+            timer: context.worker.deadlines.add(),
+            opened: clock::now(),
+            closing_since: None,
+        })
     }
 
     /// Returns the current phase, and arranges for the task to be woken for the next one.
     pub fn phase(&mut self, cx: &mut Context<'_>, context: &RequestContext) -> Phase {
         if self.closing_since.is_none() {
-            let since =
-                context.metrics.shared_endpoint().and_then(|e| context.worker.endpoints.draining_since(e));
-            // A sticky session can open a stream at an endpoint that is already draining. It gets the full time.
-            let close_at = since.map(|since| since.max(context.metrics.started()) + self.timeout);
-            if self.timer.poll(cx, close_at.unwrap_or_else(|| clock::now() + IN_SERVICE_RECHECK)).is_pending()
-            {
+            let close_at = self.close_at(context).unwrap_or_else(|| clock::now() + IN_SERVICE_RECHECK);
+            if self.timer.poll(cx, close_at).is_pending() {
                 return Phase::Open;
             }
         }
         let since = *self.closing_since.get_or_insert_with(clock::now);
-        if self.timer.poll(cx, since + CLOSE_TIMEOUT).is_ready() { Phase::Overdue } else { Phase::Closing }
+        let is_stopping = context.worker.stopping_since().is_some();
+        let timeout = if is_stopping { DRAIN_REQUEST_TIMEOUT } else { CLOSE_TIMEOUT };
+        if self.timer.poll(cx, since + timeout).is_ready() { Phase::Overdue } else { Phase::Closing }
+    }
+
+    /// Records that the balancer has ended the stream. Returns whether that has cut a request.
+    pub fn record_end(&self, context: &mut RequestContext) -> bool {
+        context.set_reason(Reason::Drained);
+        let is_cut = !self.kind.reconnects();
+        if is_cut {
+            context.metrics.count_cut();
+        }
+        is_cut
+    }
+
+    fn close_at(&self, context: &RequestContext) -> Option<Instant> {
+        let endpoint = context.metrics.shared_endpoint()?;
+        // A sticky session can open a stream at an endpoint that is already draining. It gets the full time.
+        let draining = context.worker.endpoints.draining_since(endpoint).map(|since| since.max(self.opened));
+        let stopping = context.worker.stopping_since();
+        if draining.is_none() && stopping.is_none() {
+            return None;
+        }
+        let latest = context.worker.table.latest();
+        let timeouts = latest.table.routes.stream_timeouts();
+        let deadline = match self.kind {
+            StreamKind::PendingCall => endpoint.deadline().of_pending(context.limits().response_timeout),
+            _ => endpoint.deadline().duration(),
+        };
+        let at_limit = draining.zip(self.kind.limit(timeouts, deadline)).map(|(since, limit)| since + limit);
+        let Some(reconnect_after) = timeouts.reconnect_after else { return at_limit };
+        let reconnect_at = |wait| draining.map(|since| since + wait).into_iter().chain(stopping).min();
+        let early = match self.kind {
+            StreamKind::Reconnecting => reconnect_at(reconnect_after),
+            StreamKind::Tcp { quiet_at: Some(quiet_at) } => {
+                // The instance stops first, so new connections are held until this one has ended.
+                let pause = latest.table.pauses.get(&endpoint.service);
+                let stops_first = pause.is_some_and(|pause| pause.owner != PauseOwner::Operator);
+                let wait = if stops_first { Duration::ZERO } else { reconnect_after };
+                reconnect_at(wait).map(|at| at.max(quiet_at))
+            }
+            _ => None,
+        };
+        early.into_iter().chain(at_limit).min()
     }
 }
 
@@ -63,8 +157,6 @@ pub struct BodyCloser {
     pub drain: StreamDrain,
     /// The position in the body.
     pub boundary: MessageBoundary,
-    /// Whether the body can end early without an error. If not, it continues until it is [overdue](Phase::Overdue).
-    pub can_close: bool,
     /// Whether the body ends at the next boundary.
     pub is_closing: bool,
     /// The trailer section of a body that is ended early.
@@ -72,14 +164,19 @@ pub struct BodyCloser {
 }
 
 impl BodyCloser {
-    /// Returns a closer for a gRPC response or an event stream. A client discards an incomplete event, so an event stream
+    /// Returns a closer for a gRPC response or another stream. A client discards an incomplete event, so an event stream
     /// may end anywhere.
-    pub fn new(drain: StreamDrain, is_grpc: bool, can_close: bool) -> BodyCloser {
+    pub fn new(drain: StreamDrain, is_grpc: bool) -> BodyCloser {
         let (format, trailer): (_, &[u8]) = match is_grpc {
             true => (Format::Grpc, grpc::DRAINING_TRAILERS),
             false => (Format::Opaque, b""),
         };
-        BodyCloser { drain, boundary: MessageBoundary::new(format), can_close, is_closing: false, trailer }
+        BodyCloser { drain, boundary: MessageBoundary::new(format), is_closing: false, trailer }
+    }
+
+    /// Whether the body may have a regular end although it is incomplete. Any other body must be aborted.
+    pub fn can_close(&self) -> bool {
+        self.has_messages() || self.drain.kind.reconnects()
     }
 
     /// Whether the body may end only at certain places, so that [`BodyCloser::boundary`] must see all of it.

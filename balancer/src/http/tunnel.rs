@@ -30,8 +30,8 @@ type Side<'a, S> = (&'a mut S, &'a mut Vec<u8>);
 
 /// Tells a tunnel when to close because its endpoint is draining.
 pub struct Closer<'a> {
-    /// The value of `Upgrade`.
-    pub protocol: &'a [u8],
+    /// Only a WebSocket has a way to say that it ends early.
+    pub is_websocket: bool,
     /// Returns the current phase, and arranges for the task to be woken for the next one.
     pub phase: &'a mut dyn FnMut(&mut Context<'_>) -> Phase,
 }
@@ -43,8 +43,7 @@ pub struct Closer<'a> {
 /// Otherwise a vanished client would count as in flight until the kernel gives up, about 15 minutes later. It does not
 /// apply when the client closes first, because the endpoint's output may continue long after the input ends.
 ///
-/// A `closer` ends the direction towards the client as the endpoint would. A WebSocket client is sent a Close frame, and
-/// its reply tells the endpoint.
+/// A `closer` sends a WebSocket client a Close frame, whose reply tells the endpoint. It ends any other tunnel at once.
 pub async fn run(
     (client, from_client): Side<'_, impl AsyncRead + AsyncWrite + Unpin>,
     (endpoint, from_endpoint): Side<'_, impl AsyncRead + AsyncWrite + Unpin>,
@@ -52,7 +51,7 @@ pub async fn run(
     close_timeout: Duration,
     mut closer: Option<Closer<'_>>,
 ) -> (u64, u64) {
-    let is_websocket = closer.as_ref().is_some_and(|c| c.protocol.eq_ignore_ascii_case(b"websocket"));
+    let is_websocket = closer.as_ref().is_some_and(|closer| closer.is_websocket);
     let mut up = Direction::new(std::mem::take(from_client), Format::Opaque);
     let mut down = Direction::new(
         std::mem::take(from_endpoint),
@@ -62,8 +61,8 @@ pub async fn run(
     poll_fn(|cx| {
         match closer.as_mut().map_or(Phase::Open, |closer| (closer.phase)(cx)) {
             Phase::Open => {}
-            Phase::Closing => down.farewell = Some(if is_websocket { GOING_AWAY } else { &[] }),
-            Phase::Overdue => return Poll::Ready(()),
+            Phase::Closing if is_websocket => down.farewell = Some(GOING_AWAY),
+            Phase::Closing | Phase::Overdue => return Poll::Ready(()),
         }
         let (is_up_done, is_down_done) =
             (up.poll(cx, client, endpoint).is_ready(), down.poll(cx, endpoint, client).is_ready());

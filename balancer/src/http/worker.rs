@@ -19,6 +19,7 @@ use super::compression::encoder::Encoders;
 use super::date::DateCache;
 use super::endpoint_monitor::EndpointMonitor;
 use super::repetition_state::Suspensions;
+use super::stream_paths::StreamPaths;
 use crate::config::{DebugHeaders, Limits};
 use crate::free_list::FreeList;
 use crate::net::buffer::BufferPool;
@@ -45,7 +46,7 @@ use crate::upstream::retry::RetryBudget;
 
 /// How long a draining worker waits for a request that may already be in transit on an open connection. It covers a round
 /// trip around the world and is short compared with the shutdown grace period.
-const DRAIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+pub const DRAIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The least time between two of a worker's warnings about the stream limit.
 const STREAM_LIMIT_LOG_INTERVAL: Duration = Duration::from_secs(600);
@@ -136,6 +137,8 @@ pub struct Worker {
     pub upstreams: ConnectionPool,
     /// The endpoints that are down or draining.
     pub endpoints: EndpointMonitor,
+    /// The paths of event streams.
+    pub stream_paths: StreamPaths,
     /// The table of the last [`Worker::check_endpoints`].
     pub table_changes: watch::Sender<Weak<Table>>,
     /// When the last held request was, or will be, released.
@@ -196,6 +199,7 @@ impl Worker {
             telemetry: Telemetry::new(shared.access.as_ref().map(LogHandle::buffer), shared.tracer.clone()),
             upstreams: ConnectionPool::new(&shared.limits, buffers.clone(), write_batch.clone()),
             endpoints: EndpointMonitor::default(),
+            stream_paths: StreamPaths::default(),
             table_changes: watch::Sender::new(Weak::new()),
             last_release: Cell::new(Instant::now()),
             buffers,
@@ -269,6 +273,11 @@ impl Worker {
     /// Returns whether the worker is shutting down.
     pub fn is_draining(&self) -> bool {
         self.is_draining.get()
+    }
+
+    /// Returns since when the worker has been closing its connections for a shutdown. An upgrade does not count.
+    pub fn stopping_since(&self) -> Option<Instant> {
+        self.draining_since.get()
     }
 
     /// Ready when a wait for the client that started at `since` has lasted for `timeout`. A draining worker waits at most

@@ -37,6 +37,12 @@ pub(crate) mod tests;
 /// Writes up to this size are copied into one buffer. The copy is cheaper than a system call or a vectored write.
 const SHORT_BYTES_MAX: usize = 4 * 1024;
 
+/// Whether `error` says that the peer has reset the connection or has vanished, without having closed it before.
+pub fn is_broken(error: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionReset, HostUnreachable, TimedOut};
+    matches!(error.kind(), ConnectionReset | HostUnreachable | TimedOut)
+}
+
 /// A TCP connection. Dropping it closes the connection after its queued write has been sent.
 pub struct Socket {
     /// Shared with the batch while a write is queued, so that the descriptor cannot be reused for another client.
@@ -92,6 +98,13 @@ impl Socket {
     /// Returns the underlying stream. Write to it only while the socket [is flushed](Socket::is_flushed).
     pub fn tcp(&self) -> Ref<'_, TcpStream> {
         Ref::map(self.state.borrow(), |state| &state.tcp)
+    }
+
+    /// Sets whether closing the socket resets the connection, also if the process dies. The peer of a transfer that is cut
+    /// would take a normal close for its end.
+    pub fn set_reset_on_close(&self, resets: bool) {
+        // It fails only if the connection has already ended.
+        let _ = SockRef::from(&*self.tcp()).set_linger(resets.then_some(std::time::Duration::ZERO));
     }
 
     /// Whether the peer has closed its sending side or reset the connection, even if data before that is unread. No task

@@ -16,7 +16,7 @@ use nix::fcntl::{self, FcntlArg, OFlag, SpliceFFlags};
 use tokio::io::Interest;
 use tracing::warn;
 
-use super::socket::Socket;
+use super::socket::{Socket, is_broken};
 use crate::clock;
 
 /// The capacity of a pipe, which is also the most that is held for a client that does not read.
@@ -82,22 +82,24 @@ impl PipePool {
         cx: &mut Context<'_>,
         source: &Socket,
         limit: u64,
-    ) -> Poll<Option<PooledPipe>> {
+    ) -> Poll<io::Result<Option<PooledPipe>>> {
         let (tcp, limit) = (source.tcp(), limit.min(PIPE_BYTES as u64) as usize);
         loop {
             let Some(mut pipe) = ready!(tcp.poll_read_ready(cx)).ok().and_then(|()| self.take()) else {
-                return Poll::Ready(None);
+                return Poll::Ready(Ok(None));
             };
             // The pipe is empty, so only the socket can block.
             match tcp.try_io(Interest::READABLE, || splice(&*tcp, &pipe.get().writer, limit)) {
                 Ok(len) => {
                     pipe.len = len;
-                    return Poll::Ready((len > 0).then_some(pipe));
+                    return Poll::Ready(Ok((len > 0).then_some(pipe)));
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                // The kernel reports this once, so a read would now find a normal end.
+                Err(error) if is_broken(&error) => return Poll::Ready(Err(error)),
                 Err(error) => {
                     pipe.splice_failed(&error);
-                    return Poll::Ready(None);
+                    return Poll::Ready(Ok(None));
                 }
             }
         }

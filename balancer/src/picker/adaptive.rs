@@ -11,6 +11,7 @@ pub fn pick<'a>(pool: &'a Pool, of: &PickRequest<'_>, filter: &Filter<'_>) -> Op
     let (slots, scheduled, drawn) = (pool.slots(), pool.scheduled(of.turn)?, pool.drawn(of.draw as u32)?);
     let request = Request {
         is_safe: of.is_safe,
+        opens_stream: of.opens_stream,
         is_retry: !of.tried.is_empty(),
         lot: (of.draw >> 32) as u16,
         now: clock_micros(of.now),

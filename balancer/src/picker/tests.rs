@@ -41,7 +41,7 @@ fn pick<'a>(
     super::pick(
         &strategy.into(),
         pool,
-        &PickRequest { turn, draw, now: Instant::now(), key, tried, is_safe: true },
+        &PickRequest { turn, draw, now: Instant::now(), key, tried, opens_stream: false, is_safe: true },
     )
     .ok()
 }
@@ -49,7 +49,8 @@ fn pick<'a>(
 /// Returns the endpoint that `key` maps to.
 fn hashed(settings: &Settings, pool: &Pool, key: u64, tried: &[u64]) -> Option<u64> {
     let key = Some(Key::Hash(mix(key)));
-    let request = PickRequest { turn: 0, draw: 0, now: Instant::now(), key, tried, is_safe: true };
+    let request =
+        PickRequest { turn: 0, draw: 0, now: Instant::now(), key, tried, opens_stream: false, is_safe: true };
     super::pick(settings, pool, &request).ok().map(|e| e.endpoint.key)
 }
 
@@ -141,6 +142,7 @@ fn balancers_agree_on_keys_regardless_of_history() {
             now: Instant::now(),
             key: Some(Key::Sticky(session)),
             tried: &[],
+            opens_stream: false,
             is_safe: true,
         };
         key(super::pick(&Strategy::StickySessions.into(), pool, &request).ok())
@@ -238,8 +240,15 @@ fn a_session_spills_while_its_endpoint_is_overloaded_and_returns() {
         (0..).map(mix).find(|&key| p.owner(key) == Some(2)).expect("the endpoint owns a quarter of the keys");
     for key in [Key::Sticky(signed), Key::Hash(hashed)] {
         let picked = |settings: &Settings, tried: &[u64]| {
-            let request =
-                PickRequest { turn: 0, draw: 0, now: Instant::now(), key: Some(key), tried, is_safe: true };
+            let request = PickRequest {
+                turn: 0,
+                draw: 0,
+                now: Instant::now(),
+                key: Some(key),
+                tried,
+                opens_stream: false,
+                is_safe: true,
+            };
             super::pick(settings, &p, &request).map(|e| e.endpoint.key)
         };
         let plain = Strategy::StickySessions.into();
@@ -268,8 +277,15 @@ fn pick_reports_full_when_no_slot_is_free() {
     for &strategy in Strategy::value_variants() {
         let settings = Settings { requests_max: 2, ..strategy.into() };
         for key in [None, Some(Key::Hash(7))] {
-            let request =
-                PickRequest { turn: 1, draw: 5, now: Instant::now(), key, tried: &[], is_safe: true };
+            let request = PickRequest {
+                turn: 1,
+                draw: 5,
+                now: Instant::now(),
+                key,
+                tried: &[],
+                opens_stream: false,
+                is_safe: true,
+            };
             let pick_error = super::pick(&settings, &p, &request).map(|e| e.endpoint.key);
             assert_eq!(pick_error, Err(PickError::Full), "{strategy:?}");
             let all = PickRequest { tried: &[0, 1, 2], ..request };
@@ -288,6 +304,7 @@ fn pick_reports_full_when_no_slot_is_free() {
                 now: Instant::now(),
                 key: Some(Key::Hash(draw)),
                 tried: &[],
+                opens_stream: false,
                 is_safe: true,
             };
             assert_eq!(key(super::pick(&settings, &p, &request).ok()), Some(1), "{strategy:?}");
@@ -308,7 +325,15 @@ fn other_zones_are_used_before_queueing() {
     };
     let p = Pool::with_rules(&rules, 1, entries, None);
     let settings = Settings { requests_max: 1, ..Strategy::RoundRobin.into() };
-    let request = PickRequest { turn: 0, draw: 0, now: Instant::now(), key: None, tried: &[], is_safe: true };
+    let request = PickRequest {
+        turn: 0,
+        draw: 0,
+        now: Instant::now(),
+        key: None,
+        tried: &[],
+        opens_stream: false,
+        is_safe: true,
+    };
     let mut held = Vec::new();
     for want in [Ok(0), Ok(1), Err(PickError::Full)] {
         let picked = super::pick(&settings, &p, &request);
@@ -322,7 +347,8 @@ fn peak_ewma_prefers_faster_endpoint_until_costs_match() {
     let (p, start) = (pool(&[100; 2]), Instant::now());
     let ms = |n| start + Duration::from_millis(n);
     let picked = |now| {
-        let request = PickRequest { turn: 0, draw: 3, now, key: None, tried: &[], is_safe: true };
+        let request =
+            PickRequest { turn: 0, draw: 3, now, key: None, tried: &[], opens_stream: false, is_safe: true };
         super::pick(&Strategy::PeakEwma.into(), &p, &request).unwrap().endpoint.clone()
     };
     p.rotation_entry(0).endpoint.observe(Duration::from_millis(40), false, ms(1));
@@ -343,7 +369,15 @@ fn an_endpoint_that_fails_fast_is_not_favoured() {
     let mut counts = [0; 3];
     for i in 0..2000u64 {
         let now = start + Duration::from_millis(i);
-        let request = PickRequest { turn: 0, draw: rng.u64(..), now, key: None, tried: &[], is_safe: true };
+        let request = PickRequest {
+            turn: 0,
+            draw: rng.u64(..),
+            now,
+            key: None,
+            tried: &[],
+            opens_stream: false,
+            is_safe: true,
+        };
         let endpoint = &super::pick(&Strategy::PeakEwma.into(), &p, &request).unwrap().endpoint;
         let fails = endpoint.key == 1;
         let took = if fails { Duration::from_micros(100) } else { Duration::from_millis(20) };
@@ -359,7 +393,8 @@ fn an_unknown_endpoint_is_tried_once() {
     let (p, now) = (pool(&[100; 2]), Instant::now());
     p.rotation_entry(0).endpoint.observe(Duration::from_millis(5), false, now);
     let picked = || {
-        let request = PickRequest { turn: 0, draw: 3, now, key: None, tried: &[], is_safe: true };
+        let request =
+            PickRequest { turn: 0, draw: 3, now, key: None, tried: &[], opens_stream: false, is_safe: true };
         super::pick(&Strategy::PeakEwma.into(), &p, &request).unwrap().endpoint.clone()
     };
     let first = picked();

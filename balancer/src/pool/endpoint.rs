@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use flux_records::deadline::DrainDeadline;
 use tokio::sync::mpsc;
 
 use super::address::Address;
@@ -22,6 +23,9 @@ use crate::adaptive::{Micros, Vitals};
 
 /// The number of an endpoint's requests in each second that a deploy's versions are compared on.
 const SAMPLE_MAX: u32 = 10;
+
+/// For how long an endpoint's slowest response shows what is normal for it.
+const SLOWEST_MEMORY: Duration = Duration::from_secs(600);
 
 /// One instance at one upstream address.
 ///
@@ -67,7 +71,10 @@ pub struct Endpoint {
     requests_max: AtomicU32,
     /// See [`Endpoint::note`].
     note: RwLock<Option<String>>,
-    /// Only the strategy `adaptive` records them.
+    deadline: RwLock<DrainDeadline>,
+    /// The time that its slowest recent response took, and when that is forgotten.
+    slowest: RwLock<Option<(Duration, Instant)>>,
+    /// Only the strategy `adaptive` records all of them.
     pub(crate) vitals: Vitals,
     load: Load,
     pending_queue: Arc<PendingQueue>,
@@ -114,6 +121,8 @@ impl Endpoint {
             sampled: AtomicU32::new(0),
             requests_max: AtomicU32::new(u32::MAX),
             note: RwLock::default(),
+            deadline: RwLock::default(),
+            slowest: RwLock::default(),
             vitals: Vitals::default(),
             load: Load::default(),
             pending_queue: Arc::default(),
@@ -175,6 +184,16 @@ impl Endpoint {
     /// Sets the result of [`Endpoint::note`].
     pub fn set_note(&self, note: Option<String>) {
         *self.note.write().unwrap_or_else(PoisonError::into_inner) = note;
+    }
+
+    /// Returns the deadline of the instance's drains.
+    pub fn deadline(&self) -> DrainDeadline {
+        *self.deadline.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets the result of [`Endpoint::deadline`].
+    pub fn set_deadline(&self, deadline: DrainDeadline) {
+        *self.deadline.write().unwrap_or_else(PoisonError::into_inner) = deadline;
     }
 
     /// Sets the service's limit on requests in flight.
@@ -280,6 +299,24 @@ impl Endpoint {
     pub fn unusual_wait(&self) -> Option<Duration> {
         let mean = self.load.response_micros.load(Ordering::Relaxed).checked_div(self.response_count())?;
         Some(Duration::from_micros(mean) * 20)
+    }
+
+    /// Records a good response that `took` long.
+    #[cold]
+    pub fn record_slow_response(&self, took: Duration, now: Instant) {
+        let mut slowest = self.slowest.write().unwrap_or_else(PoisonError::into_inner);
+        // A similar time renews the memory.
+        if slowest.is_none_or(|(known, until)| took >= known * 3 / 4 || until <= now) {
+            *slowest = Some((took, now + SLOWEST_MEMORY));
+        }
+    }
+
+    /// Returns the [unusual wait](Endpoint::unusual_wait), and at least twice the time of the slowest recent response. A few
+    /// slow exports among many quick pages hardly change the mean.
+    pub fn overdue_after(&self, now: Instant) -> Option<Duration> {
+        let slowest = *self.slowest.read().unwrap_or_else(PoisonError::into_inner);
+        let recent = slowest.filter(|(_, until)| now < *until).map(|(took, _)| 2 * took);
+        self.unusual_wait().max(recent)
     }
 
     /// Adds a request to the sample of a deploy, unless that is full for this second.

@@ -1,7 +1,7 @@
 //! Graceful shutdown, in this order: report not ready until those who check have seen it, stop accepting, finish requests
 //! in flight until the grace period ends, leave the roster, save the endpoints, flush spans and the access log, exit.
 //!
-//! After an upgrade, the process stays ready and first lets its connections end by themselves.
+//! After an upgrade, the process stays ready and first lets its connections end by themselves, for up to a day.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -32,6 +32,9 @@ const EXIT_ALLOWANCE: Duration = Duration::from_secs(25);
 /// The minimum time from an upgrade to the exit, in which admin clients can finish and a supervisor can learn the new pid.
 const UPGRADE_LINGER: Duration = Duration::from_secs(1);
 
+/// How long the old process of an upgrade keeps its connections.
+const UPGRADE_KEEP_MAX: Duration = Duration::from_hours(24);
+
 /// The handles needed to stop a running balancer.
 pub struct Running {
     pub signals: flux_runtime::ShutdownSignals,
@@ -46,6 +49,8 @@ pub struct Running {
     pub tasks: Tasks,
     /// Stops the workers.
     pub stop: Stop,
+    /// Leaves the files in `stateDir` to the new process of an upgrade.
+    pub stop_saving: CancellationToken,
     /// Makes the control task save the endpoints and return.
     pub stop_control: CancellationToken,
 }
@@ -114,7 +119,7 @@ impl Running {
         }
     }
 
-    /// Waits until each connection has had its last response or its normal idle timeout. Closing an idle connection earlier
+    /// Waits until each connection has ended or had its normal idle timeout. Closing an idle connection earlier
     /// could fail a request that the client is just sending. A signal ends the wait.
     async fn retire(&mut self) -> Trigger {
         self.admin.replaced.cancel();
@@ -123,8 +128,18 @@ impl Running {
             tokio::time::sleep(UPGRADE_LINGER).await;
             self.workers.exited().await;
         };
+        let expired = async {
+            tokio::time::sleep(self.keep_alive.min(UPGRADE_KEEP_MAX)).await;
+            // No connection can bring a new request now. This process no longer reloads its configuration, so its
+            // opinion of instances and routes would become wrong.
+            info!("keeping the remaining connections until they end, for up to a day");
+            self.participant.report(flux_client::Report::retire);
+            self.stop_saving.cancel();
+            tokio::time::sleep(UPGRADE_KEEP_MAX.saturating_sub(self.keep_alive)).await;
+        };
         tokio::select! {
-            _ = tokio::time::timeout(self.keep_alive.max(UPGRADE_LINGER), finished) => Trigger::Upgrade,
+            () = finished => Trigger::Upgrade,
+            () = expired => Trigger::Upgrade,
             signal = self.signals.next() => {
                 info!(signal, grace = ?self.admin.drain_grace, "closing the remaining connections");
                 Trigger::Signal

@@ -72,6 +72,7 @@ struct Common {
     automatic: Arc<Automatic>,
     internal: InternalAddresses,
     readiness: Arc<Readiness>,
+    stop_saving: CancellationToken,
 }
 
 /// Binds the listeners and starts the workers and all background tasks.
@@ -109,6 +110,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         automatic: listeners.automatic().clone(),
         internal: listeners.internal_addresses(),
         readiness: Arc::default(),
+        stop_saving: CancellationToken::new(),
     };
     let apply_listeners = listeners::updater(listeners.clone(), reloads.clone(), stop.accepting.clone());
     let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks);
@@ -190,6 +192,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         exporters,
         tasks,
         stop,
+        stop_saving: common.stop_saving,
         stop_control,
     })
 }
@@ -257,7 +260,9 @@ fn build_control(
             statuses: config.probe_statuses.clone(),
             idle: Arc::new(IdleConnections::new(idle_probes_max(&config.limits))),
         },
-        store: store.context("cannot use the state directory")?,
+        store: store
+            .context("cannot use the state directory")?
+            .map(|it| it.until(common.stop_saving.clone())),
         table: common.table.clone(),
         routes,
         pending_queue: common.pending_queue.clone(),

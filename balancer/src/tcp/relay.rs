@@ -15,7 +15,7 @@ use crate::clock;
 use crate::http::worker::Worker;
 use crate::net::buffer::{ReadBuffer, WriteBuffer};
 use crate::net::deadline::Deadline;
-use crate::net::socket::Socket;
+use crate::net::socket::{Socket, is_broken};
 use crate::net::splice::PooledPipe;
 use crate::telemetry::access::reason::Reason;
 
@@ -26,6 +26,12 @@ const BULK_BYTES_MIN: usize = 32 * 1024;
 /// Byte counts are added to the shared metrics in steps of this size, and at the end.
 const COUNT_STEP_BYTES: u64 = 64 * 1024;
 
+/// The interval of the keepalive probes on an idle connection.
+pub const PROBE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// A shorter silence may be a gap in a streamed response, or between the statements of a transaction.
+const QUIET_TIME: Duration = Duration::from_secs(2);
+
 /// Both directions of a connection.
 pub struct Relay {
     worker: Rc<Worker>,
@@ -34,22 +40,17 @@ pub struct Relay {
     timer: Deadline,
     last_activity: Instant,
     idle_timeout: Duration,
-    close_timeout: Duration,
+    /// When the side that has closed is next checked for a failed probe.
+    next_check: Instant,
+    client_sent_last: bool,
     /// The bytes of each direction that the metrics include.
     counted: (u64, u64),
     endpoint_ended_first: bool,
 }
 
 impl Relay {
-    /// Creates a relay that first sends `header` and the client's bytes `already_read` to the endpoint. Once the endpoint
-    /// has closed or a connection has broken, `close_timeout` applies if it is shorter than `idle_timeout`.
-    pub fn new(
-        worker: &Rc<Worker>,
-        header: Vec<u8>,
-        already_read: Vec<u8>,
-        idle_timeout: Duration,
-        close_timeout: Duration,
-    ) -> Relay {
+    /// Creates a relay that first sends `header` and the client's bytes `already_read` to the endpoint.
+    pub fn new(worker: &Rc<Worker>, header: Vec<u8>, already_read: Vec<u8>, idle_timeout: Duration) -> Relay {
         worker.metrics.tcp.connections.inc();
         let direction = |output| Direction {
             input: ReadBuffer::new(worker.buffers.clone()),
@@ -57,10 +58,11 @@ impl Relay {
             pipe: None,
             is_bulk: false,
             source: Source::Open,
-            sink_failed: None,
+            outcome: None,
             bytes: 0,
         };
         Relay {
+            client_sent_last: !already_read.is_empty(),
             up: Direction {
                 bytes: already_read.len() as u64,
                 ..direction(WriteBuffer::holding([header, already_read].concat()))
@@ -69,7 +71,7 @@ impl Relay {
             timer: worker.deadlines.add(),
             last_activity: clock::now(),
             idle_timeout,
-            close_timeout,
+            next_check: clock::now() + PROBE_INTERVAL,
             counted: (0, 0),
             endpoint_ended_first: false,
             worker: worker.clone(),
@@ -86,6 +88,20 @@ impl Relay {
         self.endpoint_ended_first
     }
 
+    /// Returns when the connection becomes quiet if no more data moves, or `None` while the client awaits some.
+    pub fn quiet_at(&self) -> Option<Instant> {
+        let awaits_response = self.client_sent_last && self.down.source == Source::Open;
+        if awaits_response || self.up.unsent() + self.down.unsent() > 0 {
+            return None;
+        }
+        Some(self.last_activity + QUIET_TIME)
+    }
+
+    /// Whether a side has reset its connection or has vanished, so that the other side must get a reset.
+    pub fn is_broken(&self) -> bool {
+        self.up.source == Source::Failed || self.down.source == Source::Failed
+    }
+
     /// Ready when the connection has ended, with the reason unless both sides closed it in order.
     pub fn poll(
         &mut self,
@@ -95,14 +111,29 @@ impl Relay {
     ) -> Poll<Option<Reason>> {
         let progress = |relay: &Relay| (relay.up.progress(), relay.down.progress());
         let before = progress(self);
-        let is_up_done = self.up.poll(cx, &self.worker, client, endpoint).is_ready();
-        let is_down_done = self.down.poll(cx, &self.worker, endpoint, client).is_ready();
+        let (sent, received) = self.bytes();
+        let is_up_done = self.up.poll(cx, &self.worker, client, endpoint, self.down.end_of_sink()).is_ready();
+        let is_down_done =
+            self.down.poll(cx, &self.worker, endpoint, client, self.up.end_of_sink()).is_ready();
+        if self.bytes() != (sent, received) {
+            self.client_sent_last = self.up.bytes != sent;
+        }
+        // Nothing reads from a side that has closed, so nothing else would notice that it has gone altogether.
+        let is_half_closed = is_up_done != is_down_done;
+        if is_half_closed && self.next_check <= clock::now() {
+            self.next_check = clock::now() + PROBE_INTERVAL;
+            let closed = if is_up_done { &*client } else { &*endpoint };
+            if matches!(closed.tcp().take_error(), Ok(Some(_))) {
+                return Poll::Ready(Some(Reason::Idle));
+            }
+        }
         let (up, down) = (&self.up, &self.down);
         self.endpoint_ended_first |= is_down_done && up.source == Source::Open;
-        let failure = if up.source == Source::Failed || down.sink_failed == Some(true) {
+        let failure = if up.source == Source::Failed || matches!(down.outcome, Some(Err(_))) {
             Some(Reason::ClientLeft)
         } else {
-            (down.source == Source::Failed || up.sink_failed == Some(true)).then_some(Reason::UpstreamBroke)
+            (down.source == Source::Failed || matches!(up.outcome, Some(Err(_))))
+                .then_some(Reason::UpstreamBroke)
         };
         // Nothing more can be sent to a side whose connection is broken.
         if is_up_done && (is_down_done || up.source == Source::Failed)
@@ -116,9 +147,9 @@ impl Relay {
                 self.count();
             }
         }
-        let is_ending = is_down_done || failure.is_some();
-        let timeout = if is_ending { self.close_timeout.min(self.idle_timeout) } else { self.idle_timeout };
-        self.timer.poll(cx, self.last_activity + timeout).map(|()| failure.or(Some(Reason::Idle)))
+        let idle_at = self.last_activity + self.idle_timeout;
+        let wake_at = if is_half_closed { idle_at.min(self.next_check) } else { idle_at };
+        self.timer.poll(cx, wake_at).map(|()| failure.or(Some(Reason::Idle)))
     }
 
     fn count(&mut self) {
@@ -151,8 +182,8 @@ struct Direction {
     pipe: Option<PooledPipe>,
     is_bulk: bool,
     source: Source,
-    /// Present once the sink takes no more: whether that is because of an error.
-    sink_failed: Option<bool>,
+    /// Present once the sink takes no more.
+    outcome: Option<io::Result<()>>,
     /// The bytes read from the source.
     bytes: u64,
 }
@@ -160,11 +191,19 @@ struct Direction {
 impl Direction {
     /// Returns a value that changes whenever data moves or the direction ends.
     fn progress(&self) -> (u64, usize, bool) {
-        (
-            self.bytes,
-            self.output.len() + self.pipe.as_ref().map_or(0, PooledPipe::len),
-            self.sink_failed.is_some(),
-        )
+        (self.bytes, self.unsent(), self.outcome.is_some())
+    }
+
+    /// Returns what it means if a read from the sink finds its end. A write may have taken the error of a reset.
+    fn end_of_sink(&self) -> Source {
+        match &self.outcome {
+            Some(Err(error)) if is_broken(error) => Source::Failed,
+            _ => Source::Ended,
+        }
+    }
+
+    fn unsent(&self) -> usize {
+        self.output.len() + self.pipe.as_ref().map_or(0, PooledPipe::len)
     }
 
     /// Ready when the sink has all of the source's bytes and has been shut down, or when it accepts no more.
@@ -174,9 +213,10 @@ impl Direction {
         worker: &Worker,
         source: &mut Socket,
         sink: &mut Socket,
+        at_end: Source,
     ) -> Poll<()> {
-        if self.sink_failed.is_none() {
-            self.sink_failed = Some(ready!(self.poll_copy(cx, worker, source, sink)).is_err());
+        if self.outcome.is_none() {
+            self.outcome = Some(ready!(self.poll_copy(cx, worker, source, sink, at_end)));
         }
         Poll::Ready(())
     }
@@ -187,6 +227,7 @@ impl Direction {
         worker: &Worker,
         source: &mut Socket,
         sink: &mut Socket,
+        at_end: Source,
     ) -> Poll<io::Result<()>> {
         loop {
             // A batched write is sent anyway, and waiting for it would cost a wake-up.
@@ -200,19 +241,29 @@ impl Direction {
                 self.pipe.take_if(|pipe| pipe.len() == 0);
                 continue;
             }
-            if self.source != Source::Open {
-                return Pin::new(sink).poll_shutdown(cx);
+            match self.source {
+                Source::Open => {}
+                Source::Ended => return Pin::new(sink).poll_shutdown(cx),
+                // The sink gets a reset, and a FIN before that would look like the end of the data.
+                Source::Failed => return Pin::new(sink).poll_flush(cx),
             }
-            if self.is_bulk
-                && sink.is_flushed()
-                && let Some(pipe) = ready!(worker.pipes.poll_fill(cx, source, u64::MAX))
-            {
-                self.bytes += pipe.len() as u64;
-                (self.is_bulk, self.pipe) = (pipe.len() >= BULK_BYTES_MIN, Some(pipe));
-                continue;
+            if self.is_bulk && sink.is_flushed() {
+                match ready!(worker.pipes.poll_fill(cx, source, u64::MAX)) {
+                    Ok(Some(pipe)) => {
+                        self.bytes += pipe.len() as u64;
+                        self.is_bulk = pipe.len() >= BULK_BYTES_MIN;
+                        self.pipe = Some(pipe);
+                        continue;
+                    }
+                    Ok(None) => {}
+                    Err(_) => {
+                        self.source = Source::Failed;
+                        continue;
+                    }
+                }
             }
             match ready!(self.input.poll_fill(cx, source)) {
-                Ok(0) => self.source = Source::Ended,
+                Ok(0) => self.source = at_end,
                 Err(_) => self.source = Source::Failed,
                 Ok(len) => {
                     (self.bytes, self.is_bulk) = (self.bytes + len as u64, len >= BULK_BYTES_MIN);

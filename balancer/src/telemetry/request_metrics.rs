@@ -203,8 +203,9 @@ impl RequestMetrics {
 
     /// Whether the endpoint may be working on the current attempt, although it answers nothing.
     pub fn may_be_running(&self) -> bool {
-        self.update_vitals(clock::now, |observation, vitals, _| observation.may_be_running(vitals))
-            .unwrap_or(true)
+        self.attempt
+            .as_ref()
+            .is_none_or(|it| it.in_flight.endpoint().vitals.may_be_running(clock_micros(it.started)))
     }
 
     /// Records that the current attempt is given up, because its endpoint hangs.
@@ -258,7 +259,12 @@ impl RequestMetrics {
         self.worker.attempts.response(attempt.in_flight.endpoint(), attempt.kind, observed);
     }
 
-    /// Records that `streamDrainTimeout` has cut the current attempt.
+    /// Tells the judge nothing about the response to the current attempt, unless it fails.
+    pub fn ignore_response(&self) {
+        self.attempt.iter().for_each(|attempt| attempt.observation.set(Observation::Closed));
+    }
+
+    /// Records that a drain has cut the current attempt.
     pub fn count_cut(&self) {
         self.endpoint().into_iter().for_each(|endpoint| self.worker.attempts.cut(endpoint));
     }
@@ -316,6 +322,9 @@ impl RequestMetrics {
         let endpoint = attempt.in_flight.endpoint();
         let took = clock::refresh().duration_since(attempt.started);
         self.worker.observe_upstream(endpoint, took);
+        if !self.is_adaptive {
+            endpoint.vitals.note_response(clock_micros(attempt.started));
+        }
         let is_error = response.status.is_server_error() || grpc::head_has_server_error(&response.fields);
         if is_error
             && took >= SILENCE_MIN
@@ -345,6 +354,8 @@ impl RequestMetrics {
         endpoint.record_response_time(took);
         if status.is_server_error() {
             attempt.count_error();
+        } else if took >= SILENCE_MIN {
+            endpoint.record_slow_response(took, clock::now());
         }
         let failed = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
         self.observe_latency(attempt, Some(failed));

@@ -5,6 +5,7 @@
 //! - It had no effect because nothing was sent, or its method is idempotent (RFC 9110 §9.2.2).
 //! - Its whole body is still available.
 //! - No byte of a response has reached the client.
+//! - `http::repetition` allows it.
 //!
 //! A retry goes to an endpoint that has not been tried, with one exception. A closed pooled connection does not
 //! indicate an endpoint failure, so the same endpoint may be tried again on a new connection.
@@ -45,6 +46,11 @@ impl Fault {
     /// Whether a healthy endpoint can cause this, by closing a connection that it takes to be idle.
     pub fn may_be_harmless(self) -> bool {
         matches!(self, Fault::Unsent | Fault::Declined | Fault::Stale)
+    }
+
+    /// Whether the endpoint may have received the request.
+    pub fn may_be_delivered(self) -> bool {
+        matches!(self, Fault::Stale | Fault::Broke | Fault::EndpointDown | Fault::Timeout)
     }
 
     /// Returns the reason code.
@@ -92,7 +98,6 @@ pub struct RetryState {
     idempotent: bool,
     sticky: bool,
     attempts: u8,
-    replayed: bool,
 }
 
 impl RetryState {
@@ -100,12 +105,17 @@ impl RetryState {
     /// endpoint.
     pub fn new(method: &Method, sticky: bool, allowed: Retry) -> RetryState {
         let idempotent = is_idempotent(method) || failpoints::is(Bug::PostRetried);
-        RetryState { allowed, idempotent, sticky, attempts: 0, replayed: false }
+        RetryState { allowed, idempotent, sticky, attempts: 0 }
     }
 
     /// Whether the request is idempotent.
     pub fn is_idempotent(&self) -> bool {
         self.idempotent
+    }
+
+    /// Whether the request has a session at its endpoint.
+    pub fn is_sticky(&self) -> bool {
+        self.sticky
     }
 
     /// Whether a retry would be allowed after `fault`, given the state of the `body`.
@@ -123,11 +133,9 @@ impl RetryState {
             Fault::Connect if self.allowed.connect => RetryDecision::Elsewhere,
             Fault::Unsent | Fault::Declined if self.allowed.stale => self.after_closed_connection(),
             Fault::Stale if self.allowed.stale && self.idempotent => self.after_closed_connection(),
-            Fault::Broke if self.allowed.broke && self.idempotent && !self.replayed => {
-                self.replayed = true;
+            Fault::Broke | Fault::EndpointDown if self.allowed.broke && self.idempotent => {
                 RetryDecision::Elsewhere
             }
-            Fault::EndpointDown if self.allowed.broke && self.idempotent => RetryDecision::Elsewhere,
             Fault::Connect | Fault::Unsent | Fault::Declined | Fault::Stale | Fault::Broke => {
                 RetryDecision::GiveUp
             }

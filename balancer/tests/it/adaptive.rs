@@ -15,6 +15,7 @@ use crate::scripted::ScriptedBackend;
 
 const ERROR: &str = "HTTP/1.1 500 No\r\ncontent-length: 0\r\n\r\n";
 const ERROR_IN_TRAILERS: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/grpc\r\ntransfer-encoding: chunked\r\n\r\n0\r\ngrpc-status: 13\r\n\r\n";
+const EVENT_STREAM: &str = "content-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n";
 
 struct System {
     lb: Balancer,
@@ -111,13 +112,16 @@ async fn posts_and_routes_that_opt_out_are_not_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn outage_of_all_suspends_repeating_and_ejects_nothing() {
-    for (answer, status) in [(ERROR, 500), ("not HTTP\r\n\r\n", 502)] {
+async fn outage_of_all_ejects_nothing_and_suspends_repeating_after_errors() {
+    for (answer, status, deliveries) in [(ERROR, 500, 33), ("not HTTP\r\n\r\n", 502, 60)] {
         let system = System::start("", 0, &[("", answer); 3]).await;
         for _ in 0..30 {
             assert_eq!(system.get().await, status);
         }
-        assert_eq!((system.bad_requests(), system.lb.metric("balancer_ejections_total").await), (33, 0.0));
+        assert_eq!(
+            (system.bad_requests(), system.lb.metric("balancer_ejections_total").await),
+            (deliveries, 0.0)
+        );
     }
 }
 
@@ -205,4 +209,34 @@ async fn service_limit_queues_requests_until_it_is_lifted() {
     registry.deploys().set_deploy(json!({"service": "web"}));
     eventually("the queued request starts", async || lb.endpoint("a", "in_flight").await.as_u64() > before)
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn event_streams_also_go_to_a_slower_instance() {
+    let (registry, _, lb) = system_with(0, "workers: 1\nstrategy: adaptive\n").await;
+    let mut servers = Vec::new();
+    for (id, delay) in [("near", 0), ("far", 60)] {
+        // Neither is slow from its start, so neither counts as cold.
+        let answered = Arc::new(AtomicUsize::new(0));
+        let server = ScriptedBackend::start(move |mut connection| {
+            let answered = answered.clone();
+            async move {
+                while connection.request().await.is_some() {
+                    if answered.fetch_add(1, Ordering::SeqCst) >= 3 {
+                        tokio::time::sleep(Duration::from_millis(delay)).await;
+                    }
+                    connection.send(format!("HTTP/1.1 200 OK\r\nx-instance: {id}\r\n{EVENT_STREAM}")).await;
+                }
+            }
+        })
+        .await;
+        registry.register(id, &server.url);
+        servers.push(server);
+    }
+    lb.wait_for_rotation(&["far", "near"]).await;
+    let mut at_far = 0;
+    for _ in 0..40 {
+        at_far += u32::from(client::get(lb.http, "/events").await.unwrap().header("x-instance") == "far");
+    }
+    assert!(at_far >= 18, "{at_far} of 40");
 }

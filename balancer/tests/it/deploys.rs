@@ -18,11 +18,15 @@ mod assets;
 mod http2_endpoints;
 mod observations;
 
-/// Responds with `version`. The path names a way to fail, which `v1` follows only for `/both`.
+/// Responds with `version`. The path names a way to fail, which `v1` follows only for those that start with `/both`.
 async fn serve(version: &'static str, mut connection: Connection) {
     while let Some(head) = connection.request().await {
         let path = head.split(' ').nth(1).unwrap();
-        match if version == "v2" || path == "/both" { path } else { "/" } {
+        match if version == "v2" || path.starts_with("/both") { path } else { "/" } {
+            "/slow" | "/both-slow" => {
+                tokio::time::sleep(Duration::from_secs(6)).await;
+                connection.respond("200 OK", version).await;
+            }
             "/500" | "/both" => connection.respond("500 Internal Server Error", version).await,
             "/404" => connection.respond("404 Not Found", version).await,
             "/close" => return,
@@ -388,12 +392,49 @@ async fn a_release_that_hangs_fails_long_before_the_response_timeout() {
     system.get("/").await;
     system.enter("STEPS", 100, true).await;
     let _post = tokio::spawn(client::post(system.lb.http, "/hang", ""));
+    eventually("it is the oldest", async || system.lb.endpoint("v2", "in_flight").await == 1).await;
     assert_eq!(system.get("/hang").await, (200, "v1".to_owned()));
     let counts = [("v1 safe", (1, 0)), ("v1 repeats", (1, 0)), ("v2 safe", (1, 1)), ("v2 other", (1, 1))];
     system.expect_counts(&counts).await;
     system
         .expect_observations(&[("v1 safe succeeded", 1), ("v2 safe timed_out", 1), ("v2 other timed_out", 1)])
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+async fn slow_request_stays_at_the_new_version_and_is_no_failure_if_the_old_one_is_as_slow() {
+    let check = async |old_path, new_path, failures| {
+        let system = System::start("").await;
+        system.enter("FINISHING", 0, true).await;
+        system.get(old_path).await;
+        for _ in 0..99 {
+            system.get("/").await;
+        }
+        system.enter("STEPS", 100, true).await;
+        assert_eq!(system.get(new_path).await, (200, "v2".to_owned()));
+        system.expect_counts(&[("v1 safe", (100, 0)), ("v2 safe", (1, failures))]).await;
+    };
+    tokio::join!(check("/", "/slow", 1), check("/both-slow", "/both-slow", 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repetition_after_a_closed_connection_goes_to_the_old_version() {
+    async fn serve(version: &'static str, mut connection: Connection) {
+        if connection.request().await.is_some() {
+            connection.respond("200 OK", version).await;
+            connection.request().await;
+        }
+    }
+    let system = System::start_with("workers: 1\ndebugHeaders: true", &json!({}), serve).await;
+    system.enter("STEPS", 50, true).await;
+    for _ in 0..10 {
+        let repeated = eventually("a request is repeated", async || {
+            let response = system.send(Method::GET, "/", &[("x-balancer-debug", "1")], "").await;
+            (response.header("x-balancer-attempts") != "1").then_some(response)
+        });
+        assert_eq!(repeated.await.text(), "v1");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! Requests in flight at an endpoint that goes down or drains.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
@@ -20,18 +21,20 @@ async fn wait_for_open(backend: &Backend, n: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiting_idempotent_requests_move_once_a_healthy_endpoint_exists() {
+async fn idempotent_requests_behind_the_oldest_move_once_a_healthy_endpoint_exists() {
     let (registry, backends, lb) = system_with(1, "healthCheckInterval: 100ms\n").await;
     let send =
         |method, body| tokio::spawn(client::send(lb.http, client::request(method, "/held", &[], body)));
+    let oldest = send(Method::GET, "");
+    wait_for_open(&backends[0], 1).await;
     let (get, put, post) = (send(Method::GET, ""), send(Method::PUT, "body"), send(Method::POST, "body"));
     let mut sender = http2::connect(lb.http).await;
     let get_http2 = tokio::spawn(async move { http2::get(&mut sender, "/held").await });
-    wait_for_open(&backends[0], 4).await;
+    wait_for_open(&backends[0], 5).await;
     backends[0].seen.sick.store(true, Ordering::SeqCst);
     lb.wait_for_rotation(&[]).await;
     // Without an alternative, the requests outlast the time at which they would move.
-    assert_eq!(client::get(lb.http, "/slow?ms=1800").await.unwrap().text(), "b0");
+    tokio::time::sleep(Duration::from_millis(1800)).await;
     let healthy = Backend::start("b1");
     healthy.release();
     registry.register("b1", &healthy.url());
@@ -40,7 +43,21 @@ async fn waiting_idempotent_requests_move_once_a_healthy_endpoint_exists() {
     }
     backends[0].release();
     assert_eq!(post.await.unwrap().unwrap().text(), "b0");
+    assert_eq!(oldest.await.unwrap().unwrap().text(), "b0");
     assert_eq!(lb.metric(r#"balancer_retries_total{reason="endpoint_down"}"#).await, 3.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+async fn oldest_request_leaves_an_endpoint_that_is_down_at_its_response_timeout() {
+    let (registry, backends, lb) = system_with(1, "healthCheckInterval: 100ms\nresponseTimeout: 5s\n").await;
+    let oldest = tokio::spawn(client::get(lb.http, "/held"));
+    wait_for_open(&backends[0], 1).await;
+    backends[0].seen.sick.store(true, Ordering::SeqCst);
+    let healthy = Backend::start("b1");
+    healthy.release();
+    registry.register("b1", &healthy.url());
+    assert_eq!(oldest.await.unwrap().unwrap().text(), "b1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,7 +94,7 @@ async fn grpc_calls_end_as_unavailable_between_two_messages() {
                 .send("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n6\r\n\0\0\0\0\x02a\r\n")
                 .await;
             // Every chunk ends in the middle of a message.
-            let mut ticks = tokio::time::interval(std::time::Duration::from_millis(20));
+            let mut ticks = tokio::time::interval(Duration::from_millis(20));
             for _ in 0..1000 {
                 ticks.tick().await;
                 connection.send("7\r\nb\0\0\0\0\x02a\r\n").await;

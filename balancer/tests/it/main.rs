@@ -20,6 +20,7 @@ mod closing;
 mod compression;
 mod configuration;
 mod connection_reuse;
+mod deadlines;
 mod deploys;
 mod endpoint_changes;
 mod error_pages;
@@ -68,6 +69,7 @@ mod draining_sessions;
 mod failures;
 #[cfg(feature = "system-tests")]
 mod reload;
+mod repetitions;
 #[cfg(feature = "system-tests")]
 mod slow_clients;
 #[cfg(feature = "system-tests")]

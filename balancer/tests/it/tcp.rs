@@ -1,7 +1,9 @@
 //! TCP listeners and TLS passthrough.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::json;
 use testkit::pki::{self, Pki};
@@ -180,7 +182,8 @@ listeners:
     );
     let (mut open, greeting) = greeted(lb.http).await;
     registry.register_as("one", &one.url, &json!({"service": "db", "status": "DRAINING"}));
-    assert_eq!((&*greeting, rest(&mut open).await), ("one", Vec::new()));
+    assert_eq!(greeting, "one");
+    assert!(tokio::time::timeout(TIMEOUT, open.read_u8()).await.unwrap().is_err());
     for (reason, status) in [("denied", 403), ("idle", 200), ("no_endpoint", 503), ("drained", 200)] {
         assert_eq!(site::logged(&lb, "reason", reason).await["status"], status);
     }
@@ -330,4 +333,46 @@ fn check_shows_and_validates_the_listeners() {
             (&(sso + &listener("tcp: { service: a, policy: sso }")), "needs HTTP"),
         ],
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reset_is_passed_on_and_a_half_closed_connection_lasts() {
+    let registry = Registry::start().await;
+    let (sender, mut accepted) = tokio::sync::mpsc::channel(4);
+    let server = ScriptedBackend::start(move |mut connection| {
+        let sender = sender.clone();
+        async move {
+            // Health checks send nothing.
+            if connection.stream.read_u8().await.is_ok() {
+                sender.send(connection.stream.into_inner()).await.unwrap();
+            }
+        }
+    })
+    .await;
+    tag(&registry, "one", &server, &[]);
+    let settings = "bodyIdleTimeout: 50ms\nlisteners: [{ address: '127.0.0.1:0', tcp: { service: db } }]";
+    let lb = balancer(&registry, settings, &["one"]).await;
+    let mut connect = async || {
+        let mut client = TcpStream::connect(lb.http).await.unwrap();
+        client.write_u8(1).await.unwrap();
+        [client, accepted.recv().await.unwrap()]
+    };
+    for first_side in [0, 1] {
+        let mut ends = connect().await;
+        ends.rotate_left(first_side);
+        let [mut closing, mut other] = ends;
+        closing.shutdown().await.unwrap();
+        assert_eq!(rest(&mut other).await, b"");
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        other.write_all(b"late").await.unwrap();
+        drop(other);
+        assert_eq!(rest(&mut closing).await, b"late");
+
+        let mut ends = connect().await;
+        ends.rotate_left(first_side);
+        let [resetting, mut other] = ends;
+        socket2::SockRef::from(&resetting).set_linger(Some(Duration::ZERO)).unwrap();
+        drop(resetting);
+        assert_eq!(other.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+    }
 }

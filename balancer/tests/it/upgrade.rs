@@ -390,3 +390,25 @@ async fn stopping_the_old_process_during_an_upgrade_stops_both() {
         eventually("the port is closed", async || TcpStream::connect(setup.lb.http).await.is_err()).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tcp_connection_and_request_stay_with_the_old_process_until_they_end() {
+    let settings = "keepAliveTimeout: 100ms
+drainGrace: 1ms
+streamDrainTimeout: 0s
+routes: [{ service: web }]
+listeners: [{ address: '127.0.0.1:0' }, { address: '127.0.0.1:0', tcp: { service: web } }]
+";
+    let mut setup = Setup::start(settings).await;
+    let mut pooled = Client::connect(setup.lb.listeners[1]).await.unwrap();
+    assert_eq!(pooled.get("/").await.unwrap().status, 200);
+    let slow = tokio::spawn(client::post(setup.lb.http, "/held", "body"));
+    eventually("the request is held", async || setup.backend.seen.open.load(Ordering::SeqCst) == 1).await;
+    setup.upgrade().await;
+    assert_eq!(pooled.get("/slow?ms=1500").await.unwrap().status, 200);
+    setup.backend.release();
+    assert_eq!(slow.await.unwrap().unwrap().status, 200);
+    // A drain still reaches the connection.
+    setup.registry.as_ref().unwrap().put("b0", &setup.backend.url(), "DRAINING");
+    assert!(setup.lb.exited().await.success());
+}

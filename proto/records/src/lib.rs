@@ -3,6 +3,7 @@
 
 pub mod calls;
 pub mod certificates;
+pub mod deadline;
 mod deploys;
 pub mod drain;
 mod expired;

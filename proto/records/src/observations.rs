@@ -32,7 +32,7 @@ pub struct Observations {
     pub unserved: u64,
     /// The images outside the sample that only the old version had.
     pub missing_images: u64,
-    /// The calls that `streamDrainTimeout` ended without a response, or aborted.
+    /// The calls, streamed answers and busy TCP connections that the balancer cut in a drain.
     pub cut: u64,
 }
 

@@ -15573,7 +15573,7 @@ pub struct TrafficObservations {
     /// The images outside the sample that only the old version had.
     #[prost(uint32, tag = "6")]
     pub missing_images: u32,
-    /// The calls that `streamDrainTimeout` ended without a response, or aborted.
+    /// The calls, streamed answers and busy TCP connections that the balancer cut in a drain.
     #[prost(uint32, tag = "7")]
     pub cut: u32,
 }

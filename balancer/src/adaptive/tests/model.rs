@@ -31,6 +31,8 @@ pub enum Fault {
     Refuses,
     /// Its first 40 requests of the whole run take ten times as long.
     Cold,
+    /// All its requests take ten times as long, and they are counted from the first.
+    SlowFromStart,
     // These affect a share of the requests, at any backend.
     Costly(f64),
     /// They take 4 s, and clients wait for 30 s.
@@ -51,6 +53,16 @@ pub struct Scene {
     pub post_share: f64,
     /// Whether the requests from 70 to 90 s after the fault are counted, instead of those during it.
     pub measures_recovery: bool,
+}
+
+impl Scene {
+    fn counted_from(&self) -> Micros {
+        match self.fault {
+            _ if self.measures_recovery => RECOVERY + 70 * SECOND,
+            Fault::SlowFromStart => 0,
+            _ => ONSET,
+        }
+    }
 }
 
 /// The sums of several runs. Pairs have POSTs first.
@@ -245,7 +257,13 @@ impl Model<'_> {
                     is_available: is_available(at),
                 };
                 let lot = self.random.below(1 << 16) as u16;
-                let request = Request { is_safe: call.is_safe, is_retry: call.tried.is_some(), lot, now };
+                let request = Request {
+                    is_safe: call.is_safe,
+                    opens_stream: false,
+                    is_retry: call.tried.is_some(),
+                    lot,
+                    now,
+                };
                 let any = if is_available(turn) { turn } else { (turn + 1) % len };
                 rotation[choose(len, candidate, [turn, drawn], request).unwrap_or(any)]
             }
@@ -272,6 +290,7 @@ impl Model<'_> {
             (Fault::LongPolls(share), _) if call.lot < share => return (now + 20 * SECOND, Some(200)),
             (Fault::Refuses, 0) => return (now + MILLISECOND, Some(429)),
             (_, 0) if self.scene.fault == Fault::Cold && self.served_by_first <= 40 => 10 * call.work,
+            (_, 0) if self.scene.fault == Fault::SlowFromStart => 10 * call.work,
             (Fault::Reports(share), _) if call.lot < share => REPORT,
             (Fault::Slow, 0) => 10 * call.work,
             (Fault::Costly(share), _) if call.lot < share => 10 * call.work,
@@ -302,9 +321,9 @@ impl Model<'_> {
         match status {
             _ if now < ends => {
                 let next = now + attempt.observation.keep_waiting(vitals, now);
-                if !(may_repeat
-                    && !attempt.observation.may_be_running(vitals)
-                    && Baseline::hangs(vitals, &group(endpoints), now - started, now))
+                if vitals.may_be_running(started)
+                    || !may_repeat
+                    || !Baseline::hangs(vitals, &group(endpoints), now - started, now)
                 {
                     return self.schedule(ends.min(next), Event::Progress(attempt));
                 }
@@ -324,7 +343,7 @@ impl Model<'_> {
                 self.totals.repeated_reports[usize::from(now + REPORT < ends)] += 1;
             }
             self.send(Call { tried: Some(backend), ..call }, now);
-        } else if call.arrived >= if self.scene.measures_recovery { RECOVERY + 70 * SECOND } else { ONSET } {
+        } else if call.arrived >= self.scene.counted_from() {
             self.count(&attempt, now);
         }
     }

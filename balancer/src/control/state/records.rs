@@ -262,6 +262,7 @@ impl State {
             .with_protocol(self.protocol(record))
             .with_queue(self.pending_queue.clone());
         endpoint.set_version(&record.version);
+        endpoint.set_deadline(record.deadline());
         endpoint.set_paused(self.pools.pauses().contains_key(&*record.service));
         endpoint.set_requests_max(self.request_limits.get(&record.service).copied());
         self.next_key += 1;

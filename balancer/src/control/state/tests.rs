@@ -68,6 +68,7 @@ fn record(id: &str, url: Option<&str>) -> Record {
         probe_statuses: String::new(),
         is_consul_check: false,
         is_being_checked: false,
+        deadline: None,
         fallback_address: None,
         ttl_ms: None,
         tags: Default::default(),

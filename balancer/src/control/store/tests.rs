@@ -27,6 +27,7 @@ fn record() -> Record {
         probe_statuses: String::new(),
         is_consul_check: false,
         is_being_checked: false,
+        deadline: None,
         fallback_address: None,
         ttl_ms: None,
         tags: Default::default(),

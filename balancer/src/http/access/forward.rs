@@ -10,7 +10,7 @@ use http::Method;
 use super::{Refusal, unavailable};
 use crate::attempts::Role;
 use crate::http::context::RequestContext;
-use crate::http::deploy::{DeployState, classify};
+use crate::http::deploy::{DeployState, classify, has_old_version};
 use crate::http::downstream::Downstream;
 use crate::http::forwarded::{is_forwarding_header, is_spelling_of};
 use crate::http::headers;
@@ -23,6 +23,7 @@ use crate::picker::{self, PickRequest, Strategy};
 use crate::policy::ForwardAuth;
 use crate::pool::{Endpoint, InFlight};
 use crate::report::{Failure, Report};
+use crate::route::Retry;
 use crate::route::path;
 use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
@@ -117,7 +118,11 @@ async fn send(
     let (worker, mut deploy) = (&*context.worker, DeployState::of_subrequest());
     let (mut tried, mut why) = (Vec::new(), "has no usable instance".to_owned());
     let mut until = context.clamp_to_deadline(Instant::now() + auth.timeout);
+    let mut deliveries = 0;
     for attempt in 0..ATTEMPTS_MAX {
+        if deliveries == Retry::DELIVERIES_DEFAULT {
+            break;
+        }
         let Some(slot) = pick(worker, &auth.service, &deploy, &mut tried) else { break };
         let (endpoint, began) = (slot.endpoint(), Instant::now());
         let kind = if deploy.repeats_at.is_some() { RequestKind::Repeated } else { RequestKind::Safe };
@@ -130,7 +135,9 @@ async fn send(
         let sent =
             subrequest(auth, request, fields, endpoint).send(worker, endpoint, attempt == 0, BODY_BYTES_MAX);
         let sent = tokio::time::timeout_at(until.into(), sent).await;
-        let (took, may_repeat) = (began.elapsed(), deploy.may_repeat(&worker.table.latest().table, endpoint));
+        let took = began.elapsed();
+        deliveries += u8::from(!matches!(sent, Ok(Err(SubrequestError::Connect(_)))));
+        let may_repeat = deploy.may_repeat(&worker.table.latest().table, endpoint);
         match sent {
             Ok(Ok(answer)) => {
                 let failed = answer.0.status.is_server_error();
@@ -147,7 +154,14 @@ async fn send(
             Ok(Err(error)) => {
                 why = format!("instance {} {error}", endpoint.id);
                 let failure = match error {
-                    SubrequestError::Stale | SubrequestError::Connect(ConnectError::Local(_)) => continue,
+                    SubrequestError::Stale => {
+                        // The last delivery must not go to a version on trial.
+                        if has_old_version(&worker.table.latest().table, &endpoint.service) {
+                            deploy.repeats_at = Some(endpoint.service.clone());
+                        }
+                        continue;
+                    }
+                    SubrequestError::Connect(ConnectError::Local(_)) => continue,
                     SubrequestError::Connect(ConnectError::Refused) => Failure::Refused,
                     SubrequestError::Connect(_) => Failure::Unreachable,
                     SubrequestError::Broke => Failure::Aborted,
@@ -182,8 +196,15 @@ fn pick(worker: &Worker, service: &str, deploy: &DeployState, tried: &mut Vec<u6
     let settings = Strategy::LeastRequest.into();
     loop {
         let (latest, draw) = (worker.table.latest(), fastrand::u64(..));
-        let request =
-            PickRequest { turn: draw as usize, draw, now: Instant::now(), key: None, tried, is_safe: false };
+        let request = PickRequest {
+            turn: draw as usize,
+            draw,
+            now: Instant::now(),
+            key: None,
+            tried,
+            opens_stream: false,
+            is_safe: false,
+        };
         let pool = latest.table.services.get(service)?;
         let picked = picker::pick_with_splits(&settings, pool, &request, &|_| 0);
         let entry = deploy.steer(&settings, pool, &request, &|_| 0, picked).ok()?;

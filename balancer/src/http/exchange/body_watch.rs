@@ -4,7 +4,7 @@ use std::task::Context;
 use std::time::Duration;
 
 use super::Exchange;
-use super::elsewhere::HangCheck;
+use super::waiting::HangCheck;
 use crate::clock;
 use crate::grpc::CallEnd;
 use crate::http::downstream::Downstream;

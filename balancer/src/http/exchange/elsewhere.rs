@@ -2,15 +2,13 @@
 //!
 //! The first attempt is given up only once the second has its slot. Without one, the client gets the first's response.
 
-use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use balancer_http1::Framing;
 use bytes::Bytes;
 
 use super::Exchange;
-use crate::adaptive::{Baseline, Observation};
-use crate::clock;
+use crate::adaptive::Baseline;
 use crate::http::downstream::Downstream;
 use crate::http::failure::AttemptError;
 use crate::http::headers::{self, DownstreamResponseParts};
@@ -19,16 +17,9 @@ use crate::http::repetition::{self, Cause};
 use crate::http::select::Selection;
 use crate::http::{deploy, pick};
 use crate::message::FieldSink;
-use crate::net::deadline::Deadline;
 use crate::picker::PickError;
 use crate::pool::{Endpoint, HealthStatus, InFlight, clock_micros};
 use crate::upstream::connection::UpstreamConnection;
-
-/// When the attempt that waits for its endpoint is next examined.
-pub(super) struct HangCheck {
-    pub timer: Deadline,
-    pub at: Instant,
-}
 
 impl<D: Downstream> Exchange<'_, D> {
     /// Starts the repetition if the response whose head has arrived on `upstream` is a 5xx. If it is a repetition's 4xx,
@@ -89,28 +80,17 @@ impl<D: Downstream> Exchange<'_, D> {
         reply
     }
 
-    /// Ready when `endpoint` is found to hang, and the request has a slot elsewhere.
-    pub(super) fn poll_hang(&mut self, cx: &mut Context<'_>, endpoint: &Endpoint) -> Poll<AttemptError> {
-        while self.context.metrics.is_adaptive() {
-            let check = self.hang_check.get_or_insert_with(|| HangCheck {
-                timer: self.context.worker.deadlines.add(),
-                at: clock::now() + Duration::from_micros(Observation::FIRST_CHECK),
-            });
-            ready!(check.timer.poll(cx, check.at));
-            let now = clock::refresh();
-            let Some(interval) = self.context.metrics.keep_waiting(now) else { break };
-            check.at = now + interval;
-            if self.may_go_elsewhere()
-                && !self.context.metrics.may_be_running()
-                && self.hangs(endpoint, now)
-                && repetition::is_allowed(&self.context, endpoint, Cause::Hung)
-                && let Some(slot) = self.slot_elsewhere(endpoint)
-            {
-                self.context.metrics.attempt_hung();
-                return Poll::Ready(AttemptError::Hung(slot));
-            }
+    /// Gives up the attempt if `endpoint` is found to hang, and the request has a slot elsewhere.
+    pub(super) fn leave_if_hung(&mut self, endpoint: &Endpoint, now: Instant) -> Option<AttemptError> {
+        if !self.may_go_elsewhere()
+            || !self.hangs(endpoint, now)
+            || !repetition::is_allowed(&self.context, endpoint, Cause::Hung)
+        {
+            return None;
         }
-        Poll::Pending
+        let slot = self.slot_elsewhere(endpoint)?;
+        self.context.metrics.attempt_hung();
+        Some(AttemptError::Hung(slot))
     }
 
     #[cold]
@@ -131,7 +111,7 @@ impl<D: Downstream> Exchange<'_, D> {
             && context.metrics.attempts() < u32::from(retry.attempts)
             && self.private_pool.is_none()
             && !context.is_past_deadline()
-            && context.deploy.as_ref().is_none_or(|it| it.repeats_at.is_none() && it.missing_at.is_none())
+            && !context.asks_other_version()
             // A deploy has its own rules for the new version.
             && !self.may_repeat()
     }
@@ -141,13 +121,10 @@ impl<D: Downstream> Exchange<'_, D> {
     fn slot_elsewhere(&mut self, endpoint: &Endpoint) -> Option<InFlight> {
         let context = &mut self.context;
         let tried = [self.selector.tried(), &[endpoint.key]].concat();
-        // A version on trial must not get the requests that the old one fails.
-        context.deploy.iter_mut().for_each(|state| state.repeats_at = Some(endpoint.service.clone()));
-        let slot = match pick::endpoint(context, &tried) {
+        let slot = match pick::for_retry(context, endpoint, &tried) {
             Err(PickError::NoEndpoint) => pick::fallback(context, &tried),
             picked => picked.ok(),
         };
-        context.deploy.iter_mut().for_each(|state| state.repeats_at = None);
         let (slot, latest) = (slot?, context.worker.table.latest());
         let other = slot.endpoint();
         let pool = latest.table.services.get(&other.service)?;

@@ -36,6 +36,14 @@ impl<D: Downstream> Exchange<'_, D> {
         }
         let Some(observed) = classify(self.response) else { return self.repeat_after_response(endpoint) };
         let (request, metrics) = (self.downstream.request(), &self.context.metrics);
+        // The deploy moves sessions, and a program refuses one that it does not know. It rarely does so with 404.
+        if observed != Observed::Succeeded
+            && status != StatusCode::NOT_FOUND
+            && self.context.affinity.may_have_moved_to(endpoint)
+        {
+            metrics.ignore_response();
+            return None;
+        }
         if status == StatusCode::SWITCHING_PROTOCOLS {
             metrics.observe(Observed::Succeeded);
         } else if request.upgrade().is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket")) {

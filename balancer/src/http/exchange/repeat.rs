@@ -3,18 +3,14 @@
 //! The client must not pay for the test, so this ignores the route's retry rules. A request is repeated once, on the
 //! version that would have had it without the deploy.
 
-use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use super::Exchange;
 use super::other_version::not_found;
-use crate::attempts::Observed;
-use crate::http::deploy::OVERDUE_MIN;
 use crate::http::downstream::Downstream;
-use crate::http::failure::AttemptError;
+use crate::http::pick;
 use crate::http::repetition::{self, Cause};
 use crate::http::select::Selection;
-use crate::http::{deploy, pick};
 use crate::picker::PickError;
 use crate::pool::Endpoint;
 use crate::upstream::retry::Fault;
@@ -51,18 +47,11 @@ impl<D: Downstream> Exchange<'_, D> {
         if fault == Fault::InvalidForHttp2 || !self.may_repeat() {
             return None;
         }
-        // Healthy servers close idle connections too. Only a new connection shows whether this one is at fault.
-        if fault.may_be_harmless()
-            && !std::mem::replace(&mut self.context.deploy.as_mut()?.has_reconnected, true)
+        // A healthy server closes connections too. That should neither move a session, nor count if nothing was sent.
+        let is_ordinary = !fault.may_be_delivered() || self.selector.retry.is_sticky();
+        if fault.may_be_harmless() && is_ordinary && self.selector.retry.allows(fault, self.body_for_retry())
         {
-            let in_flight = self.context.metrics.end_attempt()?;
-            return Some(self.selector.repeat(
-                &mut self.context,
-                endpoint,
-                Cause::Fault(fault),
-                detail,
-                Ok(in_flight),
-            ));
+            return None;
         }
         self.context.metrics.count_failure(fault == Fault::Timeout);
         self.repeat(endpoint, detail)
@@ -81,45 +70,5 @@ impl<D: Downstream> Exchange<'_, D> {
         self.context.deadline = self.context.limits().total.map(|total| Instant::now() + total);
         self.context.metrics.start_repetition();
         Some(self.selector.repeat(&mut self.context, endpoint, Cause::NewVersion, detail, picked))
-    }
-
-    /// Counts an attempt at either version as failed once it has waited far longer than the old version usually takes.
-    /// Ready if the request should then be repeated. Otherwise it keeps waiting.
-    pub(super) fn poll_overdue(&mut self, cx: &mut Context<'_>, endpoint: &Endpoint) -> Poll<AttemptError> {
-        if self.context.deploy.is_none() {
-            return Poll::Pending;
-        }
-        if self.expects_stream() {
-            self.context.observe_silence(cx, self.upload.last_progress);
-            return Poll::Pending;
-        }
-        if !self.upload.complete {
-            return Poll::Pending;
-        }
-        let (worker, Some(state)) = (&self.context.worker, &mut self.context.deploy) else {
-            return Poll::Pending;
-        };
-        let (timer, since) =
-            (state.timer.get_or_insert_with(|| worker.deadlines.add()), self.upload.last_progress);
-        ready!(timer.poll(cx, since + OVERDUE_MIN));
-        let latest = worker.table.latest();
-        let old = deploy::running(&latest.table, &endpoint.service)
-            .and_then(|(deploy, split)| split.pool(&deploy.old));
-        let waits =
-            old.into_iter().flat_map(|old| old.entries()).filter_map(|entry| entry.endpoint.unusual_wait());
-        let limit = waits.max().map(|wait| wait.max(OVERDUE_MIN));
-        if limit != Some(OVERDUE_MIN) {
-            self.context.metrics.observe(Observed::Silent);
-        }
-        let Some(limit) = limit else { return Poll::Pending };
-        ready!(timer.poll(cx, since + limit));
-        self.context.metrics.count_failure(true);
-        match self.may_repeat() || self.context.asks_other_version() {
-            true => Poll::Ready(AttemptError::Upstream(
-                Fault::Timeout,
-                format!("did not respond within {} s", limit.as_secs()),
-            )),
-            false => Poll::Pending,
-        }
     }
 }

@@ -171,11 +171,7 @@ impl Client {
     /// Prepares the connection to be dropped in the way that `after` requires.
     pub async fn close(&mut self, after: After) {
         match after {
-            After::Reset => {
-                // After a normal close, a truncated body that is delimited by the close would look complete.
-                let tcp = stream::socket(&mut self.stream).tcp();
-                let _ = socket2::SockRef::from(&*tcp).set_linger(Some(Duration::ZERO));
-            }
+            After::Reset => stream::socket(&mut self.stream).set_reset_on_close(true),
             After::Close | After::KeepAlive | After::Http2 if self.input.is_empty() => {
                 // Dropping a plain TCP stream sends the FIN.
                 if !stream::is_plain(&self.stream) {

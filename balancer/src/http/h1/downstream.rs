@@ -17,13 +17,12 @@ use crate::http::exchange::Exchange;
 use crate::http::forwarded::{self, RealClient};
 use crate::http::headers::{self, DownstreamResponseParts, LocalReplyParts};
 use crate::http::relay::{ClientError, Download, DownloadError, Upload, UploadError};
-use crate::http::stream_drain::{Phase, StreamDrain};
+use crate::http::stream_drain::{Phase, StreamDrain, StreamKind};
 use crate::http::tunnel::Closer;
 use crate::http::{response_head, tunnel};
 use crate::message::Trailers;
 use crate::net::deadline::Deadline;
 use crate::net::stream;
-use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::binding::Bindings;
 use crate::upstream::connection::UpstreamConnection;
@@ -258,6 +257,9 @@ impl Downstream for H1Downstream<'_> {
             _ => Framing::UntilClose,
         };
         self.keep_alive = self.can_keep_alive(response.request_complete) && framing != Framing::UntilClose;
+        if framing == Framing::UntilClose {
+            stream::socket(&mut self.client.stream).set_reset_on_close(true);
+        }
         self.writer = ResponseWriter::new(framing == Framing::Chunked);
         if matches!(framing, Framing::Length(SPLICE_BYTES_MIN..)) && !response.is_buffered {
             self.writer.splicer = Some(Box::new(Splicer::new(context.worker.pipes.clone())));
@@ -289,6 +291,9 @@ impl Downstream for H1Downstream<'_> {
         let polled = self.writer.poll(cx, download, client, upstream, head);
         if download.complete {
             self.next_byte = NextByte::Unknown;
+        }
+        if self.framing == Some(Framing::UntilClose) && matches!(polled, Poll::Ready(Ok(()))) {
+            stream::socket(&mut self.client.stream).set_reset_on_close(false);
         }
         self.must_linger = match polled {
             Poll::Ready(Ok(())) => download.body_bytes > SENT_AT_ONCE_BYTES_MAX,
@@ -343,18 +348,22 @@ impl Downstream for H1Downstream<'_> {
         self.must_linger = true;
         let client_side = (&mut self.client.stream, &mut from_client);
         let upstream_side = (&mut upstream.stream, &mut from_upstream);
-        let (mut drain, mut phase) = (StreamDrain::new(context), Phase::Open);
+        let is_websocket = protocol.eq_ignore_ascii_case(b"websocket");
+        let kind = if is_websocket { StreamKind::Reconnecting } else { StreamKind::Call };
+        let mut drain = StreamDrain::new(context, kind);
+        let mut phase = Phase::Open;
         let is_enabled = drain.is_some();
         let mut poll_phase = |cx: &mut Context<'_>| {
             phase = drain.as_mut().map_or(Phase::Open, |drain| drain.phase(cx, context));
             phase
         };
-        let closer = is_enabled.then_some(Closer { protocol: &protocol, phase: &mut poll_phase });
+        let closer = is_enabled.then_some(Closer { is_websocket, phase: &mut poll_phase });
         let (sent, received) = tunnel::run(client_side, upstream_side, idle_timeout, body_idle, closer).await;
-        if phase != Phase::Open {
-            context.set_reason(Reason::Drained);
-        }
         context.set_body_bytes(sent, received);
+        if phase != Phase::Open && drain.is_some_and(|drain| drain.record_end(context)) {
+            self.must_linger = false;
+            return Outcome::Truncated;
+        }
         Outcome::Complete
     }
 }

@@ -70,7 +70,8 @@ impl Splicer {
             return Poll::Ready(None);
         };
         download.awaiting_upstream = true;
-        let pipe = ready!(self.pool.poll_fill(cx, source, remaining));
+        // After an error, the next read finds that the body is too short.
+        let pipe = ready!(self.pool.poll_fill(cx, source, remaining)).unwrap_or_default();
         download.awaiting_upstream = false;
         if let Some(pipe) = &pipe {
             download.decoder.skip(pipe.len());

@@ -52,7 +52,7 @@ pub enum Reason {
     ServerError,
     /// Only a reason for a retry: the endpoint was found to hang.
     Hung,
-    /// `streamDrainTimeout` ended the stream. Status: 503, or as sent.
+    /// A drain or a shutdown [ended the stream](requests.md#the-deadline). Status: 503, or as sent.
     Drained,
     /// `onRemoval: close` ended the TCP connection. Status: as sent.
     Removed,

@@ -28,13 +28,6 @@ fn sent_request_is_retried_only_if_idempotent() {
 }
 
 #[test]
-fn broken_connection_is_retried_once() {
-    let mut plan = RetryState::new(&Method::GET, false, Retry::default());
-    assert_eq!(plan.after(Fault::Broke, RequestBody::None), RetryDecision::Elsewhere);
-    assert_eq!(plan.after(Fault::Broke, RequestBody::None), RetryDecision::GiveUp);
-}
-
-#[test]
 fn route_policy_limits_retries() {
     let plan = |allowed| RetryState::new(&Method::GET, false, allowed);
     let all = Retry::default();

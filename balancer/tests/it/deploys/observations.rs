@@ -102,3 +102,17 @@ async fn a_stream_without_a_head_and_a_body_that_stalls_are_silent() {
     let _post = tokio::spawn(client::post(system.lb.http, "/stall", ""));
     system.expect_observations(&[("v2 safe silent", 1), ("v2 other silent", 1)]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusals_of_sessions_that_the_deploy_has_moved_are_no_evidence() {
+    let system = System::start_with("strategy: sticky_sessions", &json!({}), serve).await;
+    system.enter("STEPS", 100, true).await;
+    let session = [("cookie", "SESSIONID=earlier")];
+    system.send(Method::GET, "/200/401", &session, "").await;
+    system.send(Method::GET, "/200/login", &session, "").await;
+    system.send(Method::POST, "/200/403", &session, "").await;
+    // A missing page counts, and so does any refusal of a new visitor.
+    system.send(Method::GET, "/200/404", &session, "").await;
+    system.get("/200/401").await;
+    system.expect_observations(&[("v2 safe refused", 2), ("v2 lost", 2)]).await;
+}

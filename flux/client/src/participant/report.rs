@@ -92,9 +92,27 @@ impl Report {
         self.tables.set_problems(table, problems);
     }
 
+    /// Like [`Report::set_problems`], for the keys that start with `prefix`.
+    pub fn set_problems_below(
+        &mut self,
+        table: Table,
+        prefix: &str,
+        problems: impl IntoIterator<Item = (String, Problem)>,
+    ) {
+        self.tables.set_problems_below(table, prefix, problems);
+    }
+
     /// Adds to the counts for the leader, and sends them without delay.
     pub fn add_attempts(&mut self, target: AttemptTarget, counts: &AttemptCounts) {
         self.attempts.add(target, counts, tokio::time::Instant::now());
+    }
+
+    /// Declares that this process takes no new requests. From now on it reports only those that it still has.
+    pub fn retire(&mut self) {
+        self.set_selectors([]);
+        let not_ready = self.obstacles.extract_if(|_, (kind, _)| *kind == Kind::NotReady);
+        self.changed.extend(not_ready.map(|(id, _)| id));
+        self.tables.retire();
     }
 
     /// Sends an acknowledgement without waiting for the next periodic one.
@@ -125,6 +143,9 @@ impl Report {
         &mut self,
         selectors: impl IntoIterator<Item = (Option<&'a str>, Option<&'a str>)>,
     ) {
+        if self.tables.is_retired {
+            return;
+        }
         let text = |name: Option<&str>| name.unwrap_or_default().to_owned();
         let selector = |(service, version)| wire::Selector { service: text(service), version: text(version) };
         let mut selectors: Vec<_> = selectors.into_iter().map(selector).collect();
@@ -139,6 +160,9 @@ impl Report {
 
     /// Reports that an instance is up but not in rotation, which blocks its ready barrier.
     pub fn not_ready(&mut self, id: impl AsRef<str>, reason: impl AsRef<str>) {
+        if self.tables.is_retired {
+            return self.clear(id);
+        }
         self.set(id.as_ref(), Kind::NotReady, reason.as_ref());
     }
 

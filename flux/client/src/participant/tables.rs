@@ -28,6 +28,8 @@ pub(super) struct TablesReport {
     changed: BTreeSet<(Table, String)>,
     /// Whether anything else is to be sent without delay.
     pub(super) is_due: bool,
+    /// See [`Report::retire`](super::Report::retire).
+    pub(super) is_retired: bool,
 }
 
 impl TablesReport {
@@ -49,7 +51,14 @@ impl TablesReport {
         self.is_due |= old.flatten().as_ref() != Some(position);
     }
 
+    pub(super) fn retire(&mut self) {
+        self.is_retired = true;
+        let ended = self.problems.extract_if(.., |(table, _), problem| !is_about_requests(*table, problem));
+        self.changed.extend(ended.map(|(key, _)| key));
+    }
+
     pub(super) fn set_problem(&mut self, table: Table, key: &str, mut problem: Option<Problem>) {
+        problem.take_if(|problem| self.is_retired && !is_about_requests(table, problem));
         let key = (table, clip_key(key).to_owned());
         if let Some(Problem { reason, .. }) = &mut problem {
             reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
@@ -128,6 +137,11 @@ impl TablesReport {
         self.is_due = false;
         (!request.features.is_empty()).then_some(request)
     }
+}
+
+/// Whether a problem says that a paused service still has requests in flight.
+fn is_about_requests(table: Table, problem: &Problem) -> bool {
+    table == Table::Pauses && problem.kind == ProblemKind::Pending
 }
 
 fn clip_key(key: &str) -> &str {

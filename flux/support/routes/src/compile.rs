@@ -292,6 +292,7 @@ fn compile_retry(file: &RetryFile) -> Result<Retry, Problem> {
             return fail(attempts.referenced, message);
         }
         retry.attempts = attempts.value;
+        retry.deliveries = attempts.value;
     }
     if let Some(on) = &file.on {
         let has = |what| on.contains(&what);

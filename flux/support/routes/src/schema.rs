@@ -223,9 +223,9 @@ pub struct TimeoutsFile {
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct RetryFile {
-    /// Total attempts, 1 to 10. 1 disables retries. Default: `4`.
+    /// Total attempts, 1 to 10. 1 disables retries. Default: 4, of which two may reach an instance.
     pub attempts: Option<Spanned<u8>>,
-    /// Any of `connect`, `stale`, `broke` and `sick`. See [retries](load-balancing.md#retries). Default: all.
+    /// Any of `connect`, `stale`, `broke` and `sick`. See [retries](requests.md#repetitions). Default: all.
     pub on: Option<Vec<RetryOn>>,
 }
 

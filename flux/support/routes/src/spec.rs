@@ -164,6 +164,8 @@ pub struct Timeouts {
 pub struct Retry {
     /// Maximum attempts, including the first.
     pub attempts: u8,
+    /// How many of the attempts may reach an endpoint.
+    pub deliveries: u8,
     /// Retry after a failed connection attempt.
     pub connect: bool,
     /// Retry after a reused connection turns out to be closed.
@@ -174,10 +176,22 @@ pub struct Retry {
     pub sick: bool,
 }
 
+impl Retry {
+    /// A request that an endpoint may have received is sent once more at most.
+    pub const DELIVERIES_DEFAULT: u8 = 2;
+}
+
 impl Default for Retry {
-    /// Allows several attempts, because refused and stale connections fail quickly.
+    /// Allows several attempts, because those that send nothing are harmless.
     fn default() -> Retry {
-        Retry { attempts: 4, connect: true, stale: true, broke: true, sick: true }
+        Retry {
+            attempts: 4,
+            deliveries: Retry::DELIVERIES_DEFAULT,
+            connect: true,
+            stale: true,
+            broke: true,
+            sick: true,
+        }
     }
 }
 

@@ -73,8 +73,7 @@ impl Keys {
         if txn.overfills(bytes_max) {
             return (KeyResult::Refused(KeyRefusal::StoreFull { bytes_max }), None);
         }
-        let writes = if failpoints::is(Bug::KeyWriteDropped) { Writes::default() } else { txn.writes };
-        (KeyResult::Done(results), Some(writes))
+        (KeyResult::Done(results), Some(txn.writes))
     }
 
     /// Fails unless the session exists and `identity` may use it.

@@ -97,6 +97,11 @@ impl Tracker {
         self.entries.iter().filter_map(|(id, entry)| Some((id.as_str(), entry.refused(service.as_str())?)))
     }
 
+    /// Whether a balancer forwards TCP connections to `service`, which is being deployed.
+    pub fn has_tcp_traffic(&self, service: &ServiceName) -> bool {
+        self.connected(service).any(|entry| entry.forwards_tcp(service.as_str()))
+    }
+
     /// Returns the names of the SDK's channels to `service`.
     pub fn channels(&self, service: &ServiceName) -> Vec<&str> {
         let own = self.connected(service).filter(|entry| entry.participant.service.is_some());

@@ -179,6 +179,12 @@ impl Entry {
         Some(self.served.as_ref()?.problems.get(&key).and_then(|note| note.reason.parse().ok()).unwrap_or(0))
     }
 
+    /// Whether it forwards TCP connections to `service`. It says so only during a deploy.
+    pub(super) fn forwards_tcp(&self, service: &str) -> bool {
+        let key = (Table::PORT_NOTES, format!("{}{service}", flux_records::calls::TCP_NOTICE_PREFIX));
+        self.served.as_ref().is_some_and(|served| served.problems.contains_key(&key))
+    }
+
     /// Iterates over the expired instances that it serves, of the services whose names start with `prefix`.
     pub(super) fn expired(&self, prefix: &str) -> impl Iterator<Item = ExpiredInstance> + use<'_> {
         let notes =

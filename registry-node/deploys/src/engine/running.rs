@@ -127,6 +127,9 @@ impl RunningDeploy {
         self.cut +=
             samples.iter().filter_map(|it| it.counts.observations.as_ref()).map(|it| it.cut).sum::<u64>();
         self.refusals.update(view.fleet);
+        if deploy.undoes == 0 && view.fleet.tracker.has_tcp_traffic(&rows.service) {
+            self.note("on TCP ports only the connections were judged, not the responses in them".to_owned());
+        }
         let has_trial = deploy.kind == DeployKind::Version || deploy.is_renewal();
         let mut hosts = Vec::<HostStatus>::new();
         if has_trial {
@@ -262,7 +265,8 @@ impl RunningDeploy {
                 if self.cut > 0 {
                     let calls = if self.cut == 1 { "call" } else { "calls" };
                     rows.latest().note(format!(
-                        "the balancers cut {} {calls} in flight (streamDrainTimeout)",
+                        "the balancers cut {} {calls} in flight; to avoid that, raise --deadline of `run` or `install`, \
+                         and replace any streamDrainTimeout with reconnectAfter",
                         self.cut
                     ));
                 }

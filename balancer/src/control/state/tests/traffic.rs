@@ -42,6 +42,7 @@ fn pick(
         now: Instant::now(),
         key,
         tried,
+        opens_stream: false,
         is_safe: true,
     };
     picker::pick_with_splits(settings, pool, &request, &Pool::take_turn).map(|entry| entry.endpoint.clone())

@@ -41,3 +41,26 @@ fn revision_of_the_previous_cluster_is_dropped() {
     let call = report.take();
     assert_eq!((call.cluster_id.as_str(), call.revision), ("c2", 0));
 }
+
+#[test]
+fn retired_process_reports_only_its_requests() {
+    let problem = || Some(Problem { kind: crate::tables::ProblemKind::Pending, reason: "busy".to_owned() });
+    let fill = |report: &mut Report, id: &str| {
+        report.not_ready(format!("sick-{id}"), "fails");
+        report.in_use(id, "1 request in flight");
+        report.set_selectors([(None, None)]);
+        report.set_problem(Table::Certificates, id, problem());
+        report.set_problem(Table::Pauses, id, problem());
+    };
+    let mut report = Report::default();
+    report.support("pauses");
+    fill(&mut report, "a");
+    report.retire();
+    fill(&mut report, "b");
+    report.resend_all();
+    let sent = report.take();
+    assert_eq!(Vec::from_iter(sent.obstacles.iter().map(|it| &*it.instance_id)), ["a", "b"]);
+    assert_eq!(sent.selectors, Some(wire::Selectors::default()));
+    let problems = report.tables.take().unwrap().problems;
+    assert_eq!(Vec::from_iter(problems.iter().map(|it| &*it.table)), ["pauses"; 2]);
+}

@@ -1,0 +1,56 @@
+//! How long a draining instance may keep its requests. Its supervisor and the balancers apply the same rule.
+
+use std::time::Duration;
+
+/// The metadata key under which an instance has the `--deadline` that its supervisor was given.
+pub const DEADLINE_KEY: &str = "flux-deadline";
+
+/// The deadline of an instance, if it has one of its own.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DrainDeadline(pub Option<Duration>);
+
+impl DrainDeadline {
+    const DEFAULT: Duration = Duration::from_secs(30);
+    /// A barrier waits no longer than this.
+    const MAX: Duration = Duration::from_hours(24);
+    /// The longest deadline that follows from a response timeout.
+    const PENDING_MAX: Duration = Duration::from_mins(10);
+
+    /// Reads the value of [`DEADLINE_KEY`]. One that is not a duration gives the longest deadline, which cuts the least.
+    pub fn from_label(label: Option<&str>) -> DrainDeadline {
+        DrainDeadline(label.map(|text| humantime::parse_duration(text).unwrap_or(Self::MAX)))
+    }
+
+    /// Returns the value of [`DEADLINE_KEY`].
+    pub fn label(self) -> Option<String> {
+        self.0.map(|given| humantime::format_duration(given).to_string())
+    }
+
+    /// Returns the time that every request has.
+    pub fn duration(self) -> Duration {
+        self.0.unwrap_or(Self::DEFAULT).min(Self::MAX)
+    }
+
+    /// Returns the time of a request that still awaits its response head, and has `response_timeout` for that.
+    pub fn of_pending(self, response_timeout: Duration) -> Duration {
+        match self.0 {
+            Some(_) => self.duration(),
+            None => response_timeout.clamp(Self::DEFAULT, Self::PENDING_MAX),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn response_timeout_lengthens_only_the_default_deadline() {
+        let cases = [(None, 0, 30), (None, 120, 120), (None, 3_600, 600), (Some("1m 5s"), 120, 65)];
+        for (label, timeout, expected) in cases {
+            let deadline = DrainDeadline::from_label(label);
+            assert_eq!(deadline.of_pending(Duration::from_secs(timeout)).as_secs(), expected);
+            assert_eq!(deadline.label().as_deref(), label);
+        }
+    }
+}
