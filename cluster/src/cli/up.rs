@@ -115,7 +115,7 @@ fn options(up: &Up, dir: Option<PathBuf>) -> Options {
         host: up.host.unwrap_or(host),
         strategy: up.strategy.clone().or_else(|| stored.is_none().then(|| "adaptive".to_owned())),
         // Only a new cluster takes these.
-        balancer_args: vec!["--keep-expired".to_owned(), "1h".to_owned()],
+        balancer_args: ["--keep-expired", "1h", "--reconnect-after", "10s"].map(str::to_owned).into(),
         node_args: up.log_store.iter().flat_map(|store| ["--log-store".into(), store.clone()]).collect(),
         lifetime: if up.detach { Lifetime::Detached } else { Lifetime::Owned },
         dir,

@@ -1,6 +1,7 @@
 //! Deploys to hosts that run `registryctl run --follow`, and the site that these tests share.
 
 mod checks;
+mod deadlines;
 mod expired;
 mod hosts;
 mod kills;

@@ -1,18 +1,24 @@
 //! The commands that wait for the balancers: `wait` and `drain --wait`.
 
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use clap::Args;
 use flux_client::{Barrier, BarrierOutcome, BarrierReport, Code, Status};
 use flux_records::LostBalancers;
+use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use flux_session::flags::values::duration;
 use flux_session::output::console::printable;
 use flux_session::output::{self, caveats};
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::write::{self, Target};
+
+/// A barrier reports twice a second, so both the start of a drain and its last request can be missed by half of this.
+const PROGRESS_LAG: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]
@@ -40,8 +46,8 @@ pub struct Drain {
     #[arg(long)]
     wait: bool,
     /// With --wait, how long to wait before exiting with 4. The limit applies once to --min-ready and again to the
-    /// balancers. The wait for --min-drain continues beyond it.
-    #[arg(long, default_value = "30s", value_parser = duration, requires = "wait")]
+    /// balancers. The wait for --min-drain continues beyond it. The default outlasts that of `run --deadline`.
+    #[arg(long, default_value = "40s", value_parser = duration, requires = "wait")]
     deadline: Duration,
     /// With --wait, drain even if that leaves fewer ready instances than the service's --min-ready.
     #[arg(long, requires = "wait")]
@@ -67,7 +73,9 @@ pub(crate) async fn drain(session: &mut Session<'_>, what: &Drain) -> Result<(),
     }
     let client = target.reason.apply(&session.client);
     let barrier = client.drain(&target.id).reg_rev(target.reg_rev.unwrap_or(0)).deadline(*deadline);
-    let report = follow(session, &target.id, if *force { barrier.force() } else { barrier }).await?;
+    let report =
+        Box::pin(follow_drain(session, &target.id, if *force { barrier.force() } else { barrier }, None))
+            .await?;
     let has_lost = !ignore_lost_balancers && has_lost_balancer(session, &report).await;
     conclude(session, &target.id, "drained", *deadline, &report, has_lost)
 }
@@ -89,15 +97,65 @@ pub fn follow<'a>(
     subject: &'a str,
     barrier: Barrier,
 ) -> LocalBoxFuture<'a, Result<BarrierReport, CliError>> {
-    Box::pin(async move {
-        let result = barrier
-            .wait_with_progress(|report| session.console.progress(&format!("{subject}: {report}")))
-            .await;
-        session.console.end_progress();
-        result.map_err(|error| match error.code() {
-            Code::NotFound => write::not_registered(subject),
-            _ => CliError::call(format!("cannot wait for {subject:?}"), error),
-        })
+    Box::pin(follow_with(session, subject, barrier, &|_| {}))
+}
+
+/// Like [`follow`], and warns of the requests that the instance still had at its own deadline. `since` is the start of
+/// the drain, if the barrier does not start it.
+pub(crate) async fn follow_drain(
+    session: &Session<'_>,
+    id: &str,
+    barrier: Barrier,
+    since: Option<Instant>,
+) -> Result<BarrierReport, CliError> {
+    let since = Cell::new(since);
+    // For each change of the open requests, when they were last seen.
+    let seen = RefCell::new(Vec::<(Duration, String)>::new());
+    let observe = |report: &BarrierReport| {
+        if report.outcome == BarrierOutcome::BudgetNotMet || report.unconfirmed.is_empty() {
+            return;
+        }
+        let began = since.get().unwrap_or_else(Instant::now);
+        since.set(Some(began));
+        let open = Vec::from_iter(report.unconfirmed.iter().map(ToString::to_string)).join(", ");
+        let mut seen = seen.borrow_mut();
+        seen.pop_if(|(_, last)| *last == open);
+        seen.push((began.elapsed(), open));
+    };
+    let report = follow_with(session, id, barrier, &observe).await?;
+    let seen = seen.into_inner();
+    if report.is_confirmed()
+        && !seen.is_empty()
+        && let Ok(found) = Box::pin(session.client.get(id)).await
+    {
+        let label = found.value.metadata.get(DEADLINE_KEY).map(String::as_str);
+        let deadline = DrainDeadline::from_label(label).duration();
+        if let Some((_, open)) = seen.iter().find(|(at, _)| *at + PROGRESS_LAG >= deadline) {
+            session.log(&format!(
+                "warning: {id} was still in use at its deadline of {}, when the balancers cut streams: {open}; raise \
+                 --deadline of `run` or `install` to avoid that",
+                humantime::format_duration(deadline)
+            ));
+        }
+    }
+    Ok(report)
+}
+
+async fn follow_with(
+    session: &Session<'_>,
+    subject: &str,
+    barrier: Barrier,
+    observe: &dyn Fn(&BarrierReport),
+) -> Result<BarrierReport, CliError> {
+    let progress = |report: &BarrierReport| {
+        observe(report);
+        session.console.progress(&format!("{subject}: {report}"));
+    };
+    let result = barrier.wait_with_progress(progress).await;
+    session.console.end_progress();
+    result.map_err(|error| match error.code() {
+        Code::NotFound => write::not_registered(subject),
+        _ => CliError::call(format!("cannot wait for {subject:?}"), error),
     })
 }
 

@@ -30,6 +30,8 @@ pub(super) enum Event {
     Kept(String),
     /// A sentence for the result of the deploy.
     Note(String),
+    /// A sentence about the requests that a stop cuts, for the result of the deploy or the reload.
+    Cut(String),
     /// The work has failed, or the copy did not start or has exited without being asked to.
     Failed {
         failure: Failure,

@@ -208,7 +208,7 @@ impl Supervisor<'_, '_> {
         self.handover = None;
         self.exiting.cancel();
         for copy in self.copies.values() {
-            copy.order(Order::Stop { force: false });
+            copy.order(self.stop_order(false));
             copy.order(Order::Release);
         }
         let is_unknown =

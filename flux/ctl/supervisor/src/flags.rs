@@ -8,6 +8,7 @@ use clap::{Args, ValueEnum};
 use flux_client::{DRAIN_MIN, Instance, check_version};
 use flux_plan::Settings;
 use flux_probe::{Kind, key};
+use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use flux_records::follow::Profile;
 use flux_session::CliError;
 use flux_session::flags::calls;
@@ -138,10 +139,10 @@ pub struct Run {
     /// How long the program may take to start [default: 5m, or --deadline for a reload].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     start_timeout: Option<Duration>,
-    /// How long a drain may wait before the program is stopped anyway. The limit applies once to the wait for the
-    /// service's --min-ready, and again to the wait for the balancers.
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
-    pub(super) deadline: Duration,
+    /// How long open requests may last once a copy drains. The wait for the service's --min-ready has the same limit
+    /// [default: 30s, or the service's --response-timeout of up to 10m for a request that awaits its response].
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    deadline: Option<Duration>,
     /// The shortest duration of a drain, for proxies and clients that do not confirm drains. At least 500ms.
     #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = drain_time)]
     pub(super) drain: Duration,
@@ -188,6 +189,7 @@ impl Run {
         if self.tcp_port.is_some() && instance.health_path.is_empty() {
             instance.metadata.entry(key::KIND.to_owned()).or_insert_with(|| Kind::Tcp.name().to_owned());
         }
+        instance.metadata.extend(self.deadline().label().map(|label| (DEADLINE_KEY.to_owned(), label)));
         Ok(instance)
     }
 
@@ -290,7 +292,11 @@ impl Run {
     }
 
     pub(super) fn replacement_timeout(&self) -> Duration {
-        self.start_timeout.unwrap_or(self.deadline)
+        self.start_timeout.unwrap_or(self.deadline().duration())
+    }
+
+    pub(super) fn deadline(&self) -> DrainDeadline {
+        DrainDeadline(self.deadline)
     }
 
     /// Fails if the flags contradict each other.

@@ -32,6 +32,9 @@ const ACCESS_PAUSE: Duration = Duration::from_secs(1);
 /// How long a change of the status or the weight may take.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The longest drain while requests are held. They wait for two minutes, and the next copy needs time to start.
+const HELD_DRAIN_MAX: Duration = Duration::from_secs(90);
+
 /// A ready copy's [`CopyRegistration::instance`] with its latest `reg_rev`, for a handover.
 pub(super) type Record = Rc<RefCell<wire::Instance>>;
 
@@ -52,8 +55,25 @@ pub(super) struct CopyRegistration<'a, 's> {
 pub(super) enum Drained {
     /// Every balancer has confirmed it, or there is nothing to drain.
     Everywhere,
-    /// A balancer may still have requests for the copy. The text describes those that a stop will cut.
-    Partly(Option<String>),
+    /// A balancer may still have requests for the copy.
+    Partly(Option<Cut>),
+}
+
+/// The requests that a stop will cut, with a sentence about them.
+pub(super) enum Cut {
+    /// They have outlasted the deadline.
+    Overdue(String),
+    /// The registry cannot say whether there are any.
+    Unknown(String),
+}
+
+/// How a copy drains.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Drain {
+    /// Whether it ignores `minReady`.
+    pub force: bool,
+    /// Whether the balancers hold the service's new requests until the copy has been replaced.
+    pub holds_requests: bool,
 }
 
 enum State {
@@ -302,28 +322,41 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         self.slot.leave(&self.session.client, &self.instance.id).await;
     }
 
-    /// Drains the instance, with `force` regardless of `minReady`.
-    pub async fn drain(&mut self, force: bool) -> Drained {
+    pub async fn drain(&mut self, Drain { force, holds_requests }: Drain) -> Drained {
         self.settle().await;
         let State::Registered(registration) = &self.state else { return Drained::Everywhere };
-        let Run { deadline, grace, drain, .. } = self.launch.flags;
+        let Run { grace, drain, .. } = self.launch.flags;
         self.log("draining");
         if force {
             // If this fails, the drain reports why.
             within(&self.session.client, CHANGE_TIMEOUT, registration.set_status(Status::Draining)).await;
         }
         let progress = |report: &BarrierReport| self.progress(&report.to_string());
-        let result = registration.drain(deadline, progress).await;
+        let limit = if holds_requests { HELD_DRAIN_MAX } else { Duration::MAX };
+        let mut deadline = self.launch.flags.deadline().duration().min(limit);
+        let mut result = registration.drain(deadline, progress).await;
+        if result.as_ref().is_ok_and(|report| report.outcome == BarrierOutcome::TimedOut) {
+            let longer = Box::pin(self.deadline_of_pending()).await.min(limit);
+            if longer > deadline {
+                result = registration.drain(longer - deadline, progress).await;
+                deadline = longer;
+            }
+        }
         result.iter().flat_map(caveats).for_each(|caveat| self.log(&caveat));
         let is_complete = result.as_ref().is_ok_and(|report| report.is_confirmed() && report.lost.is_empty());
         let (id, mut cut) = (&self.instance.id, None);
         match result {
             Ok(report) if report.outcome == BarrierOutcome::TimedOut => {
+                let remedy = match deadline == limit {
+                    true => "--stop-first cannot hold new requests for longer",
+                    false => "raise --deadline of `run` or `install` to avoid that",
+                };
                 let deadline = humantime::format_duration(deadline);
                 self.log(&format!("warning: stopping although it is not drained after {deadline}: {report}"));
                 let open: Vec<_> = report.unconfirmed.iter().map(ToString::to_string).collect();
                 let open = if open.is_empty() { report.to_string() } else { open.join(", ") };
-                cut = Some(format!("cut the drain of {id} after {deadline} (--deadline of `run`): {open}"));
+                cut =
+                    Some(Cut::Overdue(format!("cut the drain of {id} after {deadline} ({remedy}): {open}")));
             }
             Ok(report) => self.log(&format!("drained: {report}")),
             // The balancers send no new requests, but the registry cannot tell when the current ones end.
@@ -334,11 +367,30 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             }
             Err(error) => {
                 self.log(&format!("warning: stopping without a confirmed drain: {error}"));
-                cut = Some(format!("may have cut requests at {id}, because its drain was not confirmed"));
+                cut = Some(Cut::Unknown(format!(
+                    "may have cut requests at {id}, because its drain was not confirmed"
+                )));
             }
         }
         sleep(drain.saturating_sub(flux_client::DRAIN_MIN)).await;
         if is_complete { Drained::Everywhere } else { Drained::Partly(cut) }
+    }
+
+    /// Returns the deadline of the requests that still await their response.
+    async fn deadline_of_pending(&self) -> Duration {
+        let service = &self.instance.service;
+        let settings = self.session.client.service_settings(service).await.ok();
+        let timeout_ms =
+            settings.and_then(|it| Some(it.value.services.get(service)?.calls.response_timeout_ms));
+        self.launch.flags.deadline().of_pending(Duration::from_millis(timeout_ms.unwrap_or(0).into()))
+    }
+
+    /// Deregisters before the program stops. The balancers then know that its exit does not complete a response whose
+    /// only end is the close of its connection.
+    pub async fn announce_cut(&mut self) {
+        self.deregister().await;
+        self.state = State::Unregistered;
+        sleep(flux_client::DRAIN_MIN).await;
     }
 
     pub async fn deregister(&mut self) {

@@ -22,6 +22,7 @@ use self::server::Server;
 use super::checks::Old;
 use super::child::{Stopped, exit_code};
 use super::context::{Context, Event, Identity, describe};
+use super::registration::{Cut, Drain};
 use super::release::Release;
 use super::running::{Purpose, Running};
 use super::slot::Slot;
@@ -32,8 +33,8 @@ const IN_BACKGROUND: &str = "went into the background, where it cannot be superv
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Order {
-    /// Drain and stop, with `force` regardless of `minReady`.
-    Stop { force: bool },
+    /// Drain and stop.
+    Stop(Drain),
     /// Serve again, unless the drain is over.
     Resume,
     /// Do not keep the copy running for a lost balancer.
@@ -136,10 +137,14 @@ impl<'a, 's> Replica<'a, 's> {
                 order = orders.recv() => End::Ordered(order),
                 Err(error) = Box::pin(serve) => End::Failed(error),
             };
-            let (failure, force) = match end {
+            let (failure, drain) = match end {
                 End::Exited(status) => return Box::pin(self.clean_up(copy, status)).await,
-                End::Failed(error) => (Some(self.context.fail(error, running.last_lines().await)), true),
-                End::Ordered(order) => (None, order == Some(Order::Stop { force: true })),
+                End::Failed(error) => (
+                    Some(self.context.fail(error, running.last_lines().await)),
+                    Drain { force: true, ..Drain::default() },
+                ),
+                End::Ordered(Some(Order::Stop(drain))) => (None, drain),
+                End::Ordered(_) => (None, Drain::default()),
             };
             if let Some(Server { entry, .. }) = server.as_deref_mut() {
                 let released = CancellationToken::new();
@@ -157,10 +162,15 @@ impl<'a, 's> Replica<'a, 's> {
                         entry.resume();
                         continue;
                     }
-                    cut = Box::pin(kept::drain(entry, &self.context, force, &released)) => Ok(cut),
+                    cut = Box::pin(kept::drain(entry, &self.context, drain, &released)) => Ok(cut),
                 };
                 match drained {
-                    Ok(cut) => cut.into_iter().for_each(|note| self.context.send(Event::Note(note))),
+                    Ok(None) => {}
+                    Ok(Some(Cut::Unknown(note))) => self.context.send(Event::Cut(note)),
+                    Ok(Some(Cut::Overdue(note))) => {
+                        self.context.send(Event::Cut(note));
+                        Box::pin(entry.announce_cut()).await;
+                    }
                     Err(status) => return failure.unwrap_or(Box::pin(self.clean_up(copy, status)).await),
                 }
             }

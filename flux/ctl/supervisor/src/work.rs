@@ -100,7 +100,7 @@ pub(super) async fn before_deploy(
     let exit = async {
         exiting.cancelled().await;
         session.log("waiting up to --deadline for --before-deploy");
-        sleep(flags.deadline).await;
+        sleep(flags.deadline().duration()).await;
     };
     let result = tokio::select! {
         status = Box::pin(running.wait()) => Ok(status),

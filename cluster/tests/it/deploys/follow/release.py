@@ -15,7 +15,8 @@ lock     works, unless another copy runs
 worker   has no port
 caller   serves / by calling its own service at $WEB_URL
 
-GET /download does not end. It creates the file VERSION.first in the directory $MARKS at its first request.
+GET /download and GET /until-close do not end, and GET /report takes 36 s.
+The program creates the file VERSION.first in the directory $MARKS at its first request.
 """
 
 import fcntl
@@ -47,6 +48,14 @@ class Handler(BaseHTTPRequestHandler):
                 self.wfile.write(b"x")
                 self.wfile.flush()
                 time.sleep(0.5)
+        elif self.path == "/until-close":
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\nx")
+            self.wfile.flush()
+            time.sleep(300)
+        elif self.path == "/report":
+            Path(os.environ["MARKS"], "report").touch()
+            time.sleep(36)
+            self.respond(200)
         elif BEHAVIOUR == "caller" and self.path == "/":
             direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
             with direct.open(os.environ["WEB_URL"] + "/api", timeout=20) as response:

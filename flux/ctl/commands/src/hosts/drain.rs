@@ -13,6 +13,7 @@ use flux_session::flags::values::duration;
 use flux_session::output::{self, line, unix_ms};
 use flux_session::registry::host_list::find;
 use flux_session::{CliError, Session};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::registry::v1 as wire;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -30,6 +31,9 @@ The host stays drained through reboots, until `hosts resume`. Its programs keep 
 Exit codes: 0 the host can be stopped, 6 refused, 4 the host is drained, but still in use at the deadline.";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The most instances that are waited for at a time.
+const BARRIERS_MAX: usize = 16;
 
 /// The most rows of other hosts that one write can depend on.
 const CHECKED_ROWS_MAX: usize = 255;
@@ -59,16 +63,9 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), 
     };
     Box::pin(wait.for_balancers(&host.name, revision)).await?;
     let own = wait.until(async || resting_instances(wait.session, &drain).await).await?;
-    for instance in own {
-        let barrier = wait.session.client.drain(&instance.id).reg_rev(instance.reg_rev).force();
-        match Box::pin(barriers::follow(wait.session, &instance.id, barrier.deadline(wait.left()))).await {
-            Ok(report) => barriers::require_confirmed(wait.session, &wait.state, flags.deadline, &report)?,
-            // A copy that has replaced it has never been in service.
-            Err(CliError::NoInstance { .. }) => {}
-            Err(CliError::Call { error, .. }) if error.code() == Code::Superseded => {}
-            Err(error) => return Err(error),
-        }
-    }
+    // They reach their deadlines together, and the result must name the open requests of each.
+    let drained = |instance| Box::pin(await_drained(&wait, instance, flags.deadline));
+    stream::iter(own).map(Ok).try_for_each_concurrent(BARRIERS_MAX, drained).await?;
     wait.until(async || Box::pin(duties(wait.session, host, flags.force)).await).await?;
     let text = format!(
         "{0} is drained, and can be stopped; `registryctl hosts resume {0}` undoes that\n",
@@ -79,6 +76,18 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), 
     } else {
         text
     })
+}
+
+async fn await_drained(wait: &Wait<'_, '_>, instance: Instance, limit: Duration) -> Result<(), CliError> {
+    let barrier =
+        wait.session.client.drain(&instance.id).reg_rev(instance.reg_rev).force().deadline(wait.left());
+    match barriers::follow_drain(wait.session, &instance.id, barrier, Some(wait.end - limit)).await {
+        Ok(report) => barriers::require_confirmed(wait.session, &wait.state, limit, &report),
+        // A copy that has replaced it has never been in service.
+        Err(CliError::NoInstance { .. }) => Ok(()),
+        Err(CliError::Call { error, .. }) if error.code() == Code::Superseded => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Writes the row unless it exists. Returns it with a revision of the table that has it.

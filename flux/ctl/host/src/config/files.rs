@@ -26,7 +26,7 @@ pub(crate) const INTERNAL_SOCKETS: &str = "etc/systemd/system/flux-balancer.serv
 
 /// The end of `balancer.yaml` for the role `internal`.
 const INTERNAL_SECTION: &str =
-    "strategy: adaptive\nqueue: { size: 100, timeout: 1s }\nstreamDrainTimeout: 10s\nkeepExpired: 1h\n";
+    "strategy: adaptive\nqueue: { size: 100, timeout: 1s }\nreconnectAfter: 10s\nkeepExpired: 1h\n";
 
 const DOCS: &str = "/usr/share/doc/flux/docs/reference";
 
@@ -38,8 +38,9 @@ strategy: adaptive
 # Requests wait here while a service is at its --max-requests.
 queue: { size: 100, timeout: 1s }
 
-# WebSockets, event streams, gRPC calls and TCP connections end this long after their instance starts to drain.
-streamDrainTimeout: 10s
+# WebSockets, event streams of a GET and quiet TCP connections end this long after their instance starts to drain.
+# All other requests have their service's --deadline.
+reconnectAfter: 10s
 
 # If most of a service's leases expire together, its instances are served this long while they pass their health checks.
 keepExpired: 1h

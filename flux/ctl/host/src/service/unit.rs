@@ -328,6 +328,10 @@ impl Service<'_> {
         if let Some(verb) = verb {
             units::control(session, verb, &self.unit).await?;
         }
+        if verb == Some("reload") {
+            // The status is now the result of the reload, with any requests that it has cut.
+            session.log(&format!("{}: {}", self.unit, units::status_text(&self.unit).await));
+        }
         start::enable(session, changes, &self.unit).await?;
         let (UnitStatus::Failed(reason), true) = (self.status().await, starts_anew) else { return Ok(()) };
         units::control(session, "stop", &self.unit).await?;

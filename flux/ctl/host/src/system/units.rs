@@ -64,7 +64,7 @@ pub(crate) async fn control(session: &Session<'_>, verb: &str, unit: &str) -> Re
     Err(CliError::Other(format!("cannot {verb} {unit}: {why}; `journalctl -u {unit}` shows its whole log")))
 }
 
-async fn status_text(unit: &str) -> String {
+pub(crate) async fn status_text(unit: &str) -> String {
     query("systemctl", &["show", "--value", "--property=StatusText", unit]).await
 }
 

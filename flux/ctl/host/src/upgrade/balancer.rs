@@ -15,6 +15,9 @@ const PROGRAM: &str = "balancer";
 /// Twice the default of the balancer's `upgradeTimeout`.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long the old process usually needs: its idle HTTP connections last for `keepAliveTimeout`.
+const EXIT_WAIT: Duration = Duration::from_secs(75);
+
 pub(super) async fn upgrade(session: &Session<'_>, limit: Duration) -> Result<State, CliError> {
     let (state, since) = (running::state(session, UNIT, PROGRAM, limit).await?, SystemTime::now());
     if state != State::Outdated {
@@ -40,7 +43,7 @@ pub(super) async fn upgrade(session: &Session<'_>, limit: Duration) -> Result<St
     }
 }
 
-/// Waits until the replaced processes have finished their connections.
+/// Waits until the replaced processes have finished their connections, or names one that has lasting connections.
 pub(super) async fn await_old(session: &Session<'_>, limit: Duration) -> Result<(), CliError> {
     let main = units::query("systemctl", &["show", "--value", "--property=MainPID", UNIT]).await;
     let read = |pid: &str, file: &str| fs::read(format!("/proc/{pid}/{file}")).ok();
@@ -48,14 +51,24 @@ pub(super) async fn await_old(session: &Session<'_>, limit: Duration) -> Result<
         running::is_installed(pid, PROGRAM).is_ok_and(|is_installed| !is_installed)
             && ["comm", "cgroup"].into_iter().all(|file| read(pid, file) == read(&main, file))
     };
-    let have_exited = async || {
+    let find_old = || {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        match entries.filter_map(|entry| entry.file_name().into_string().ok()).find(is_old) {
-            Some(pid) => {
-                Err(Obstacle::Wait(format!("the old balancer, process {pid}, to finish its connections")))
-            }
-            None => Ok(()),
-        }
+        entries.filter_map(|entry| entry.file_name().into_string().ok()).find(is_old)
     };
-    wait(session, limit, have_exited).await
+    let have_exited = async || match find_old() {
+        Some(pid) => {
+            Err(Obstacle::Wait(format!("the old balancer, process {pid}, to finish its connections")))
+        }
+        None => Ok(()),
+    };
+    match wait(session, limit.min(EXIT_WAIT), have_exited).await {
+        Err(CliError::TimedOut { .. }) => {}
+        result => return result,
+    }
+    if let Some(pid) = find_old() {
+        session.log(&format!(
+            "the old balancer keeps its open connections until they end, for up to a day; `kill {pid}` ends them now"
+        ));
+    }
+    Ok(())
 }

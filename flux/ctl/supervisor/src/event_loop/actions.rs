@@ -13,6 +13,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::Supervisor;
 use crate::checks::Old;
 use crate::context::{Context, Event, Identity};
+use crate::registration::Drain;
 use crate::release::Release;
 use crate::replica::{Order, Replica};
 use crate::slot::Slot;
@@ -56,6 +57,11 @@ impl Handle {
 }
 
 impl<'a, 's> Supervisor<'a, 's> {
+    pub(super) fn stop_order(&self, force: bool) -> Order {
+        let orders = self.assignment.as_ref().and_then(|it| it.orders.as_ref());
+        Order::Stop(Drain { force, holds_requests: orders.is_some_and(|it| it.is_paused) })
+    }
+
     /// Carries out the plan's actions. Breaks if `run` must exit.
     pub(super) fn act(&mut self, now: Instant) -> ControlFlow<()> {
         self.protect_volumes();
@@ -69,7 +75,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                     let (replica, orders) = self.add_copy(start);
                     self.tasks.push(Box::pin(replica.run(orders)));
                 }
-                Action::Stop { id, force } => self.copies[&id].order(Order::Stop { force }),
+                Action::Stop { id, force } => self.copies[&id].order(self.stop_order(force)),
                 Action::Resume(id) => self.copies[&id].order(Order::Resume),
                 Action::Release(id) => self.copies[&id].order(Order::Release),
                 Action::AbortCommand => self.abort_command.cancel(),
@@ -207,6 +213,10 @@ impl<'a, 's> Supervisor<'a, 's> {
             }
             (Event::Waiting(detail), _) => self.plan.describe(id, detail),
             (Event::Note(text), _) => self.plan.note(text),
+            (Event::Cut(text), _) => {
+                self.note_cut_of_reload(&text);
+                self.plan.note(text);
+            }
             (Event::Kept(kept), _) => self.plan.kept(id, kept),
             (Event::Healthy(identity), Some(copy)) => {
                 copy.identity = Some(identity);

@@ -25,6 +25,8 @@ pub(super) enum Reload {
         failure: Option<String>,
         /// Whether no old copy was serving at that time.
         has_stopped: bool,
+        /// A sentence for each copy whose stop has cut requests.
+        cuts: Vec<String>,
     },
     Ended(Reply, Outcome),
 }
@@ -81,7 +83,14 @@ impl Supervisor<'_, '_> {
             return Reload::Ended(reply, Err(self.log_failure("there is no version to start")));
         }
         let release = self.plan.reload(settings, &version);
-        Reload::Running { reply, release, launch: Some(Box::new(next)), failure: None, has_stopped: false }
+        Reload::Running {
+            reply,
+            release,
+            launch: Some(Box::new(next)),
+            failure: None,
+            has_stopped: false,
+            cuts: Vec::new(),
+        }
     }
 
     /// Returns what the release `id` is loaded from.
@@ -117,10 +126,19 @@ impl Supervisor<'_, '_> {
         }
     }
 
+    pub(super) fn note_cut_of_reload(&mut self, text: &str) {
+        if let Some(Reload::Running { cuts, .. }) = &mut self.reload {
+            cuts.push(text.to_owned());
+        }
+    }
+
     pub(super) fn end_reload(&mut self, result: Result<(), String>) {
-        let Some(Reload::Running { reply, failure, has_stopped, .. }) = self.reload.take() else { return };
+        let Some(Reload::Running { reply, failure, has_stopped, cuts, .. }) = self.reload.take() else {
+            return;
+        };
+        let cuts: String = cuts.iter().map(|cut| format!("; it {cut}")).collect();
         let outcome = match (failure, result, self.serving_names()) {
-            (Some(text), ..) => Err(text + &self.describe_return(has_stopped)),
+            (Some(text), ..) => Err(text + &self.describe_return(has_stopped) + &cuts),
             (None, Err(reason), _) => Err(self.log_failure(&reason)),
             (None, Ok(()), None) => Ok("the first start waits for --before-deploy".to_owned()),
             (None, Ok(()), Some((names, is_one))) => {
@@ -131,7 +149,7 @@ impl Supervisor<'_, '_> {
                 let kept =
                     self.plan.report().bounded().copies.into_iter().filter(|it| it.state == CopyState::Kept);
                 let kept: String = kept.map(|it| format!("; it keeps {}", it.describe_kept())).collect();
-                Ok(format!("{names} {} serving{place}{kept}", if is_one { "is" } else { "are" }))
+                Ok(format!("{names} {} serving{place}{kept}{cuts}", if is_one { "is" } else { "are" }))
             }
         };
         self.reload = Some(Reload::Ended(reply, outcome));

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::context::{Context, Event};
-use crate::registration::{CopyRegistration, Drained};
+use crate::registration::{CopyRegistration, Cut, Drain, Drained};
 
 /// How long a copy is kept. The registry forgets a lost balancer after the same time, unless its leader changes.
 const KEEP_MAX: Duration = Duration::from_hours(24);
@@ -23,15 +23,15 @@ const UNKNOWN: &str = "balancers whose state is unknown";
 pub(super) async fn drain(
     entry: &mut CopyRegistration<'_, '_>,
     context: &Context<'_, '_>,
-    force: bool,
+    drain: Drain,
     released: &CancellationToken,
-) -> Option<String> {
+) -> Option<Cut> {
     let end = Instant::now() + KEEP_MAX;
     let mut wait = Wait { context, drained_at: None, kept: None };
     loop {
-        let cut = match entry.drain(force || wait.kept.is_some()).await {
+        let cut = match entry.drain(Drain { force: drain.force || wait.kept.is_some(), ..drain }).await {
             Drained::Everywhere => return None,
-            Drained::Partly(cut) if force => return cut,
+            Drained::Partly(cut) if drain.force => return cut,
             Drained::Partly(cut) => cut,
         };
         match released.run_until_cancelled(timeout_at(end, Box::pin(wait.run(entry)))).await {

@@ -201,7 +201,7 @@ impl<'a, 's> Server<'a, 's> {
 
     /// Waits without a limit, because nothing would be gained by stopping a healthy copy that has no substitute.
     async fn become_ready(&mut self, replica: &Replica<'_, '_>) -> Result<(), CliError> {
-        let (entry, deadline) = (&mut self.entry, replica.release.launch.flags.deadline);
+        let (entry, deadline) = (&mut self.entry, replica.release.launch.flags.deadline().duration());
         let end = Instant::now() + deadline;
         if let Ok(registered) = timeout(deadline, entry.register()).await {
             registered?;

@@ -1,0 +1,86 @@
+//! The deadline of a service in each command that takes a copy away, and what the results say about cut requests.
+
+use std::{net::SocketAddr, time::Duration};
+
+use cluster::Options;
+use testkit::ports::free_address;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+    time::timeout,
+};
+
+use super::{Site, one_node};
+use crate::support::{TIMEOUT, eventually, with_cluster};
+
+/// Returns a cluster with one balancer, which has its internal listener at `internal`.
+fn site(name: &str, internal: SocketAddr) -> Options {
+    let balancer_args = ["--reconnect-after", "10s", "--internal", &internal.to_string()];
+    Options { balancer_args: balancer_args.map(str::to_owned).into(), ..one_node(name) }
+}
+
+async fn get(address: SocketAddr, path: &str) -> TcpStream {
+    let mut stream =
+        eventually("the port is open", TIMEOUT, async || TcpStream::connect(address).await.ok()).await;
+    let request = format!("GET {path} HTTP/1.0\r\nHost: web.internal\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.expect("it is open");
+    stream
+}
+
+async fn response(mut stream: TcpStream) -> std::io::Result<String> {
+    let mut text = String::new();
+    timeout(Duration::from_secs(60), stream.read_to_string(&mut text)).await.expect("it ends")?;
+    Ok(text)
+}
+
+/// Runs a command that must succeed, and returns its standard error.
+async fn messages(site: &Site<'_>, line: &str) -> String {
+    let output = timeout(TIMEOUT, site.command(line).wait_with_output()).await.expect("the command ends");
+    let output = output.expect("it is our child");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+fn reload(site: &Site<'_>) -> String {
+    format!("reload {}", site.hosts[0].id().expect("the host is running"))
+}
+
+#[test]
+fn request_that_awaits_its_response_has_the_response_timeout() {
+    let internal = free_address();
+    with_cluster(site("follow_pending", internal), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1 --internal").await;
+        // Without retries, the next copy cannot hide a cut.
+        site.expect(0, "service set web --response-timeout 2m --retry none --wait").await;
+        let report = get(internal, "/report").await;
+        eventually("the report runs", TIMEOUT, async || site.path("report").exists()).await;
+        let _reload = site.command(&reload(&site));
+        let text = response(report).await.unwrap();
+        assert!(text.ends_with("good1"), "{text}");
+    });
+}
+
+#[test]
+fn client_and_operator_both_learn_of_a_cut() {
+    let internal = free_address();
+    let port = SocketAddr::new(internal.ip(), 6432);
+    with_cluster(site("follow_deadline", internal), async |cluster| {
+        let flags = "--version good1 --internal --tcp-port 6432 --health-path /health --deadline 2s";
+        let site = Site::start(cluster, 1, flags).await;
+        let mut download = get(internal, "/until-close").await;
+        download.read_u8().await.unwrap();
+        let output = messages(&site, &reload(&site)).await;
+        assert!(output.contains("1 request in flight") && output.contains("raise --deadline"), "{output}");
+        assert!(response(download).await.is_err());
+
+        let output = site.deploy(0, "good2").await;
+        assert!(output.contains("only the connections were judged"), "{output}");
+
+        let mut busy = get(port, "/download").await;
+        busy.read_u8().await.unwrap();
+        let id = site.registry.list(Some("web")).await.unwrap().value.remove(0).id;
+        let output = messages(&site, &format!("drain {id} --wait")).await;
+        assert!(output.contains("1 request in flight") && output.contains("raise --deadline"), "{output}");
+        assert!(response(busy).await.is_err());
+    });
+}
