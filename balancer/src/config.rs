@@ -30,6 +30,7 @@ mod load_balancing;
 mod paths;
 mod policies;
 mod registry;
+mod request_buffering;
 mod resolve;
 mod route_sources;
 mod routes;
@@ -46,6 +47,7 @@ pub use flux_input::duration;
 pub use args::Args;
 pub use error::Error;
 pub use file::Sections;
+pub use request_buffering::RequestBuffering;
 pub use security::Credentials;
 pub use source::{Loaded, Source, Task};
 // For the test modules, which import `super::*`.
@@ -97,6 +99,8 @@ pub struct Config {
     pub io_uring: bool,
     /// The directory that caches the endpoints.
     pub state_dir: Option<PathBuf>,
+    /// The directory and the limits for buffered request bodies.
+    pub request_buffering: RequestBuffering,
     /// The file that holds the id of the process that serves requests.
     pub pid_file: Option<PathBuf>,
     /// How long the new process of an upgrade may take to become ready.

@@ -10,6 +10,7 @@
 //!         ├─▶ pause, pages                                     paused services, and error pages
 //!         ├─▶ stream_drain                                     the end of a stream whose endpoint drains
 //!         ├─▶ relay                                            both body transfers, as parts that suit either protocol
+//!         ├─▶ body_store                                       buffered request bodies, in memory or in files
 //!         └─▶ context ─▶ headers, affinity, deploy, worker     the state of a request and of its thread
 //! ```
 //!
@@ -19,6 +20,7 @@
 mod access;
 mod affinity;
 mod asset;
+pub(crate) mod body_store;
 mod cache_control;
 mod comparison;
 mod compression;

@@ -235,6 +235,7 @@ fn restart_only_settings(config: &Config) -> Vec<(&'static str, String)> {
         ("ioUring", config.io_uring.to_string()),
         ("nameServers", format!("{:?}", config.name_servers)),
         ("stateDir", format!("{:?}", config.state_dir)),
+        ("requestBuffering", format!("{:?}", config.request_buffering)),
         (
             "health checks, outlierDetection, zones or slowStart",
             format!(

@@ -143,6 +143,8 @@ pub struct Route {
     pub policies: Vec<Arc<Policy>>,
     /// The largest request body, or `u64::MAX`.
     pub body_bytes_max: u64,
+    /// Whether a request body is read before an instance is chosen.
+    pub buffers_requests: bool,
     /// Present if responses are compressed.
     pub compression: Option<Arc<Compression>>,
     /// Present if browsers get pages in place of errors.
@@ -231,6 +233,7 @@ impl Route {
             session: SESSION.into(),
             policies: Vec::new(),
             body_bytes_max: u64::MAX,
+            buffers_requests: false,
             compression: None,
             error_pages: None,
         }

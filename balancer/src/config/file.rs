@@ -15,6 +15,7 @@ use serde::Deserialize;
 
 use super::error::Error;
 use super::policies::PolicyFile;
+use super::request_buffering::RequestBufferingFile;
 use super::values::{GoDuration, HashKey, LogFormatName, ProbeKind, ProtocolName, RegistryType};
 use super::yaml::{self, Spanned};
 use crate::picker::Strategy;
@@ -190,6 +191,8 @@ pub struct File {
     pub policies: Option<BTreeMap<String, Spanned<PolicyFile>>>,
     /// Largest [request body](policies.md#body-limits). Default: none.
     pub max_body_bytes: Option<BodyLimit>,
+    /// Changes the [limits](#requestbuffering) of the routes that have `bufferRequests`. Default: none.
+    pub request_buffering: Option<RequestBufferingFile>,
     /// [Compresses responses](compression.md): `true`, `false` or a block. Default: `false`.
     pub compress: Option<Compression>,
     /// [Error pages](pauses.md#error-pages): a directory, `true`, `false` or a block. Without it, only routes from the

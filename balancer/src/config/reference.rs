@@ -10,7 +10,7 @@ use super::*;
 const TOP_LEVEL: &str = "top level";
 
 /// Keys whose default is described in words because no single value expresses it.
-const DEFAULTS_IN_WORDS: [&str; 2] = ["hashBalanceFactor", "workers"];
+const DEFAULTS_IN_WORDS: [&str; 3] = ["dir", "hashBalanceFactor", "workers"];
 
 /// The pages of the manual that show balancer configuration.
 const PAGES: [&str; 7] = [
@@ -86,6 +86,7 @@ fn documented_defaults_match_parser() {
         (TOP_LEVEL, "?"),
         ("outlierDetection", "outlierDetection: { ? }"),
         ("queue", "maxRequestsPerEndpoint: 1\nqueue: { ? }"),
+        ("requestBuffering", "requestBuffering: { ? }"),
         ("tracing", "tracing: { endpoint: 'http://127.0.0.1:4318', ? }"),
     ] {
         let unset = effective(&template.replace('?', ""));

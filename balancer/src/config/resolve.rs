@@ -119,6 +119,10 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         Some(text) => sink(&text, "")?,
         None => sink(file.access_log.as_deref().unwrap_or("off"), &file.origin)?,
     };
+    let state_dir = flags.state_dir.or(file.state_dir.map(|dir| paths::existing(dir, &file.origin)));
+    let buffering_keys = file.request_buffering.unwrap_or_default();
+    let request_buffering =
+        super::request_buffering::resolve(buffering_keys, state_dir.as_deref(), &file.origin)?;
     let cores = std::thread::available_parallelism().map_or(2, usize::from);
     let health = state::Policy::default();
     Ok(Config {
@@ -140,7 +144,8 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         warnings: warnings.iter().map(|warning| shorten(warning)).collect(),
         workers: within("workers", flags.workers.or(file.workers).unwrap_or(cores.max(2)), 1, 1024)?,
         io_uring: file.io_uring.unwrap_or(true),
-        state_dir: flags.state_dir.or(file.state_dir.map(|dir| paths::existing(dir, &file.origin))),
+        state_dir,
+        request_buffering,
         name_servers,
         pid_file: flags.pid_file,
         upgrade_timeout: span("upgradeTimeout", file.upgrade_timeout, Duration::from_secs(30))?,

@@ -1,6 +1,7 @@
 //! The state of one request that does not depend on the protocol: its route, its deadline and its telemetry.
 //!
-//! A request keeps the route that it matched, even if the configuration is reloaded while it is in flight.
+//! A request keeps the route that it matched, even if the configuration is reloaded while it is in flight. Only a request
+//! whose body is buffered is matched again, when the body has arrived.
 
 use std::rc::Rc;
 use std::task::Context;
@@ -160,6 +161,28 @@ impl RequestContext {
             context.record = Some(telemetry.open(request, client, context.request_id(request)));
         }
         context
+    }
+
+    /// Matches a public request against the latest routes after its body has been buffered, and restarts its total timeout.
+    /// Returns whether it has the same route as before. If not, the new route has yet to admit it.
+    pub fn route_again(&mut self, request: &Request, client: &ClientInfo<'_>) -> bool {
+        let latest = RequestContext::new(&self.worker, request, client);
+        let mut earlier = std::mem::replace(self, latest);
+        self.metrics.take_over(&mut earlier.metrics);
+        self.generated_id = earlier.generated_id;
+        self.record = earlier.record.take();
+        // Tables share a route until it is changed or the file is reloaded.
+        let is_same_route = std::ptr::eq(self.route(), earlier.route());
+        if is_same_route {
+            self.identity = earlier.identity.take();
+        }
+        if let Some(record) = &mut self.record {
+            if !is_same_route {
+                record.remove_user();
+            }
+            record.was_buffered(self.metrics.started().elapsed());
+        }
+        is_same_route
     }
 
     /// Returns the matched route.

@@ -7,7 +7,7 @@ use balancer_http1::{Framing, Request, Response};
 
 use super::context::RequestContext;
 use super::headers::LocalReplyParts;
-use super::relay::{Download, DownloadError, Upload, UploadError};
+use super::relay::{ClientError, Download, DownloadError, Upload, UploadError};
 use crate::message::Trailers;
 use crate::net::deadline::Deadline;
 use crate::telemetry::request_info::ClientInfo;
@@ -76,6 +76,9 @@ pub trait Downstream {
     /// Returns the request head. The attempt loop has no other access to it.
     fn request(&self) -> &Request;
 
+    /// Returns the request head, so that it can describe a body that has been buffered.
+    fn request_mut(&mut self) -> &mut Request;
+
     /// Returns the client's address and protocol.
     fn client(&self) -> ClientInfo<'_>;
 
@@ -99,6 +102,9 @@ pub trait Downstream {
     fn poll_left(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.poll_closed(cx)
     }
+
+    /// Appends the next part of the request body to `data`, without framing. Ready with whether the body has ended.
+    fn poll_body(&mut self, cx: &mut Context<'_>, data: &mut Vec<u8>) -> Poll<Result<bool, ClientError>>;
 
     /// Prepares to send the request body from its start, before each attempt.
     fn rewind_body(&mut self, upload: &mut Upload);

@@ -3,7 +3,7 @@
 //! | phase | function | what happens |
 //! |---|---|---|
 //! | 1. Route | [`Exchange::new`] | Match a route and start the request's telemetry. |
-//! | 2. Filter | [`Exchange::filter`] | Apply policies and limits, and answer requests that need no endpoint. |
+//! | 2. Filter | [`Exchange::filter`] | Apply policies and limits, and answer requests that need no endpoint. Buffer the body if the route asks for it. |
 //! | 3. Select | [`UpstreamSelector`] | Pick an endpoint. Wait if all are at their limit, or the service is paused. |
 //! | 4. Connect | [`Exchange::connect`] | Take an idle connection or open a new one. |
 //! | 5. Send | [`Exchange::poll_response_head`] | Send the request, forward 1xx responses, wait for the final head. |
@@ -45,6 +45,7 @@ use crate::upstream::reuse::SentRequest;
 use crate::{clock, grpc};
 
 mod body_watch;
+mod buffering;
 mod compress;
 mod elsewhere;
 mod ending;
@@ -124,6 +125,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     pub async fn run(&mut self) -> Outcome {
         let mut selection = match self.filter() {
             Some(reply) => Selection::LocalReply(reply),
+            None if self.must_buffer() => match Box::pin(self.buffer_and_select()).await {
+                Some(selection) => selection,
+                None => return self.client_closed(),
+            },
             None if self.context.route().policies.iter().any(|policy| policy.authenticates()) => {
                 match Box::pin(access::authenticate(&mut self.context, &mut self.downstream)).await {
                     Access::Admitted => self.first_selection(),
@@ -248,7 +253,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             return Poll::Ready(Some(selection));
         }
         // The body is not read while the request is queued, so a close behind it cannot be detected.
-        if self.downstream.request().has_body() {
+        if self.downstream.request().has_body() && !self.upload.replay.is_stored() {
             return Poll::Pending;
         }
         self.downstream.poll_closed(cx).map(|()| None)
@@ -533,14 +538,14 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             framing: if download.filter.is_some() { Framing::UntilClose } else { received },
             is_buffered: is_buffered && download.filter.is_none(),
             is_over: download.decoder.is_done() && download.filter.is_none() && !upstream.has_trailers(),
-            request_complete: self.upload.complete,
+            request_complete: self.upload.is_received(),
         };
         self.downstream.start_response(&self.context, response, &mut download, self.head).ok()?;
         self.context.response_started(self.response.status);
         self.context.call.read_head(self.response);
         let body = || self.upload.buffered_body().map(|data| (data, self.downstream.request_trailers()));
         mirror::spawn(&self.context, self.downstream.request(), &self.downstream.client(), body);
-        self.upload.replay.discard();
+        self.upload.discard_replay();
         self.upload.upstream_closed = false;
         self.call_drain = None;
         // A body of known length cannot end early.
@@ -654,6 +659,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
                 self.context.reject(Reason::TooLarge);
                 Some(LocalReply::too_large(self.context.route().body_bytes_max))
             }
+            ClientError::BufferFailed => Some(self.buffer_failed()),
             ClientError::Malformed(why) => {
                 self.context.reject(Reason::Malformed);
                 Some(LocalReply::plain(StatusCode::BAD_REQUEST, format!("Bad request: {why}")))
@@ -699,7 +705,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
 
     /// Returns whether the whole request has been read from the client.
     pub fn is_request_complete(&self) -> bool {
-        self.upload.complete || !self.downstream.request().has_body()
+        self.upload.is_received() || !self.downstream.request().has_body()
     }
 
     fn body_for_retry(&self) -> RequestBody {

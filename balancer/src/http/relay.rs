@@ -2,7 +2,8 @@
 //! client's side depends on its protocol and lives in `h1::body` and `h2::body`.
 //!
 //! A transfer reads from one side only after the other side has accepted all earlier data, so a slow receiver slows the
-//! sender down. Only a short request body is buffered, for retries and mirroring.
+//! sender down. Only a short request body is buffered, for retries and mirroring, unless the route has
+//! `bufferRequests`.
 
 use std::borrow::Cow;
 use std::io;
@@ -11,13 +12,15 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use balancer_http1::{BodyDecoder, BodyRanges, Framing, Malformed, Request};
+use bytes::Bytes;
 use tokio::io::AsyncWrite;
 
+use super::body_store::StoredBody;
 use super::compression::encoder::{Encoder, Then};
 use super::stream_drain::BodyCloser;
 use crate::message::{BodyPart, Data, Trailers};
 use crate::net::buffer::WriteBuffer;
-use crate::upstream::connection::UpstreamConnection;
+use crate::upstream::connection::{RequestPart, UpstreamConnection};
 use crate::upstream::retry::RequestBody;
 use crate::{clock, grpc};
 
@@ -58,6 +61,8 @@ pub enum ClientError {
     Timeout,
     /// The body is longer than `maxBodyBytes`.
     TooLarge,
+    /// The file that holds the body in place of the client cannot be read.
+    BufferFailed,
 }
 
 /// Why an upload stopped.
@@ -80,41 +85,68 @@ pub enum DownloadError {
     Upstream,
 }
 
-/// A copy of the part of the request body that has been sent, without framing. It holds either all of that part or nothing.
-#[derive(Debug, Default)]
+/// The part of the request body that can be sent again, without framing.
+#[derive(Default)]
 pub struct ReplayBuffer {
-    bytes: Vec<u8>,
-    is_discarded: bool,
+    kept: Kept,
     is_mirrored: bool,
+}
+
+enum Kept {
+    /// A copy of all that has been sent.
+    Sent(Vec<u8>),
+    /// The whole body, which was read before the first attempt.
+    Stored(Box<StoredBody>),
+    Discarded,
+}
+
+impl Default for Kept {
+    fn default() -> Kept {
+        Kept::Sent(Vec::new())
+    }
 }
 
 impl ReplayBuffer {
     /// Appends `slices` if the request is mirrored or `may_retry`, and if they fit. Otherwise discards the buffer.
     pub fn append(&mut self, may_retry: bool, slices: &[&[u8]]) {
         let len: usize = slices.iter().map(|slice| slice.len()).sum();
-        if len == 0 || self.is_discarded {
+        let Kept::Sent(bytes) = &mut self.kept else { return };
+        if len == 0 {
             return;
         }
-        if !(may_retry || self.is_mirrored) || self.bytes.len() + len > REPLAY_BYTES_MAX {
-            return self.discard();
+        if !(may_retry || self.is_mirrored) || bytes.len() + len > REPLAY_BYTES_MAX {
+            self.kept = Kept::Discarded;
+            return;
         }
-        self.bytes.reserve(len);
-        slices.iter().for_each(|slice| self.bytes.extend_from_slice(slice));
+        bytes.reserve(len);
+        slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
     }
 
-    /// Frees the buffer. The body can no longer be sent again.
-    pub fn discard(&mut self) {
-        (self.bytes, self.is_discarded) = (Vec::new(), true);
+    /// Makes every attempt send `body`, instead of reading from the client.
+    pub fn store(&mut self, body: StoredBody) {
+        self.kept = Kept::Stored(Box::new(body));
     }
 
-    /// Removes and returns the buffered bytes.
+    /// Returns whether the body is sent with [`Upload::poll_send_stored`].
+    pub fn is_stored(&self) -> bool {
+        matches!(self.kept, Kept::Stored(_))
+    }
+
+    /// Removes and returns the copy of the bytes that have been sent.
     pub fn take(&mut self) -> Vec<u8> {
-        std::mem::take(&mut self.bytes)
+        match &mut self.kept {
+            Kept::Sent(bytes) => std::mem::take(bytes),
+            Kept::Stored(_) | Kept::Discarded => Vec::new(),
+        }
     }
 
-    /// Returns the buffered bytes, or `None` if they were discarded.
+    /// Returns the buffered bytes, or `None` if they were discarded or are in a file.
     pub fn bytes(&self) -> Option<&[u8]> {
-        (!self.is_discarded).then_some(&self.bytes)
+        match &self.kept {
+            Kept::Sent(bytes) => Some(bytes),
+            Kept::Stored(body) => body.in_memory(),
+            Kept::Discarded => None,
+        }
     }
 
     /// Returns whether the body of `request` will be available for a retry after all of it has been sent.
@@ -128,7 +160,7 @@ impl ReplayBuffer {
 
     /// Returns whether the body of `request` is available for a retry.
     pub fn availability(&self, request: &Request) -> RequestBody {
-        match (request.has_body(), self.is_discarded) {
+        match (request.has_body(), matches!(self.kept, Kept::Discarded)) {
             (false, _) => RequestBody::None,
             (_, false) => RequestBody::Whole,
             (_, true) => RequestBody::Consumed,
@@ -180,6 +212,58 @@ impl Upload {
     pub fn restart(&mut self) {
         (self.head_sent, self.complete, self.upstream_closed) = (false, false, false);
         self.last_progress = clock::now();
+        if let Kept::Stored(body) = &mut self.replay.kept {
+            body.rewind();
+            self.body_bytes = 0;
+        }
+    }
+
+    /// Frees the body that was kept for another attempt. A stored body stays if the current attempt still needs it.
+    pub fn discard_replay(&mut self) {
+        if self.complete || !self.replay.is_stored() {
+            self.replay.kept = Kept::Discarded;
+        }
+    }
+
+    /// Returns whether the end of the body has been read from the client.
+    pub fn is_received(&self) -> bool {
+        self.complete || self.replay.is_stored()
+    }
+
+    /// Writes `head`, unless it has been sent, and then the stored body and `trailers`. Ready when the whole request has
+    /// been written.
+    #[inline(never)]
+    pub fn poll_send_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: &Request,
+        trailers: &Trailers<'_>,
+        upstream: &mut UpstreamConnection,
+        head: &[u8],
+    ) -> Poll<Result<(), UploadError>> {
+        loop {
+            ready!(self.poll_flush(cx, upstream))?;
+            let body = match &mut self.replay.kept {
+                Kept::Stored(body) if !self.complete => body,
+                _ => return Poll::Ready(Ok(())),
+            };
+            let data = match body.poll_read(cx) {
+                Poll::Ready(read) => read.map_err(|_| UploadError::Client(ClientError::BufferFailed))?,
+                Poll::Pending if self.head_sent => return Poll::Pending,
+                // The head does not wait for the disk, because the endpoint may close an idle connection meanwhile.
+                Poll::Pending => Bytes::new(),
+            };
+            let is_last = body.is_at_end();
+            let part = RequestPart {
+                head: if self.head_sent { &[] } else { head },
+                data: &[&data],
+                shared: Some(&data),
+                is_chunked: request.framing == Framing::Chunked,
+                end: is_last.then(|| trailers.clone()),
+            };
+            upstream.send(cx, &part).map_err(|_| self.write_error())?;
+            self.record_write(data.len(), is_last);
+        }
     }
 
     /// Returns whether part of the request remains to be sent and `upstream` still accepts it.

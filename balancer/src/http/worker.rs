@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
+use super::body_store::BodyStore;
 use super::compression::encoder::Encoders;
 use super::date::DateCache;
 use super::endpoint_monitor::EndpointMonitor;
@@ -58,6 +59,8 @@ pub struct Shared {
     pub open: CancellationToken,
     /// The latest routing table.
     pub table: Arc<ArcSwap<Table>>,
+    /// Holds buffered request bodies.
+    pub bodies: Arc<BodyStore>,
     /// The queue of requests that wait for an endpoint with a free slot.
     pub pending_queue: Arc<PendingQueue>,
     /// Checks the passwords of basic authentication.
@@ -113,6 +116,8 @@ impl ExchangeBuffers {
 pub struct Worker {
     /// The latest routing table.
     pub table: TableCache,
+    /// Holds buffered request bodies.
+    pub bodies: Arc<BodyStore>,
     /// See [`Shared::pending_queue`].
     pub pending_queue: Arc<PendingQueue>,
     /// Checks the passwords of basic authentication.
@@ -187,6 +192,7 @@ impl Worker {
         );
         Worker {
             table: TableCache::new(&shared.table),
+            bodies: shared.bodies.clone(),
             pending_queue: shared.pending_queue.clone(),
             passwords: shared.passwords.clone(),
             limits: shared.limits.clone(),

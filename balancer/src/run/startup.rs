@@ -33,6 +33,7 @@ use crate::control::tcp_ports::OpenPorts;
 use crate::control::{Control, DiscoveryStatus, Parts, traffic};
 use crate::floating_address;
 use crate::http::Shared;
+use crate::http::body_store::BodyStore;
 use crate::net::listeners::ListenerSockets;
 use crate::net::tls::automatic::Automatic;
 use crate::policy::PasswordChecker;
@@ -329,6 +330,7 @@ fn worker_state(
     let (for_metrics, discovery) = (admin.clone(), admin.discovery.clone());
     Shared {
         open: admin.open.clone(),
+        bodies: BodyStore::new(config.request_buffering.clone(), common.metrics.buffered_bytes.clone()),
         table: common.table.clone(),
         pending_queue: common.pending_queue.clone(),
         suspensions: Arc::default(),

@@ -136,6 +136,8 @@ pub struct Metrics {
     pub expired_endpoints: IntGauge,
     /// Requests that wait for their service to resume.
     pub held: IntGauge,
+    /// The size of all buffered request bodies.
+    pub buffered_bytes: IntGauge,
     /// Errors that were sent as a page.
     pub error_pages: IntCounter,
     /// Certificate reloads, by result.
@@ -267,6 +269,7 @@ impl Metrics {
                 "Endpoints that are served although their lease has expired",
             ),
             held: gauge(r, "balancer_requests_held", "Requests waiting for their service to resume"),
+            buffered_bytes: gauge(r, "balancer_request_buffer_bytes", "Size of all buffered request bodies"),
             error_pages: counter(r, "balancer_error_pages_total", "Errors that were sent as an HTML page"),
             tls_reloads: counters(
                 r,

@@ -253,6 +253,19 @@ impl RequestRecord {
         JsonObject::resume(&mut self.line).text(name, text.as_bytes(), TEXT_BYTES_MAX);
     }
 
+    /// Removes the fields from `user` on, before another route authenticates the request.
+    pub fn remove_user(&mut self) {
+        // Quotes within a value are escaped, so only a field's name can match.
+        if let Some(at) = memchr::memmem::find(&self.line, b",\"user\":") {
+            self.line.truncate(at);
+        }
+    }
+
+    /// Adds how long it took to receive the buffered body.
+    pub fn was_buffered(&mut self, time: Duration) {
+        JsonObject::resume(&mut self.line).millis("buffered_ms", Some(time));
+    }
+
     /// Adds how long the request waited for its service to resume.
     pub fn was_held(&mut self, time: Duration) {
         JsonObject::resume(&mut self.line).millis("held_ms", Some(time));

@@ -117,6 +117,13 @@ impl RequestMetrics {
         self.local = local.clone();
     }
 
+    /// Continues the measurement of a request that has been routed again before its first attempt.
+    pub fn take_over(&mut self, earlier: &mut RequestMetrics) {
+        self.started = earlier.started;
+        self.has_waited = true;
+        earlier.exclude();
+    }
+
     /// Excludes this request from the request metrics.
     pub fn exclude(&mut self) {
         self.counted = false;

@@ -45,6 +45,7 @@ mod protocol;
 mod registry;
 mod registry_routes;
 mod registry_tls;
+mod request_buffering;
 mod rfc9113;
 mod routes;
 mod routing;

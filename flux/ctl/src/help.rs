@@ -109,7 +109,17 @@ const FLAG_GROUPS: [(&str, &[&str]); 9] = [
     ("Program", &["port", "copies", "directory", "env", "env-file", "unset-env", "restart", "no-capture"]),
     (
         "Routes and calls",
-        &["route", "strip-prefix", "policy", "share-host", "internal", "tcp-port", "tcp-tag", "uses"],
+        &[
+            "route",
+            "strip-prefix",
+            "policy",
+            "buffer-requests",
+            "share-host",
+            "internal",
+            "tcp-port",
+            "tcp-tag",
+            "uses",
+        ],
     ),
     (
         "Versions and deploys",

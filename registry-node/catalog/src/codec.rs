@@ -39,7 +39,7 @@ const VERSION: u16 = 9;
 /// differently, needs the next level. It must not be replicated until
 /// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
 /// supports it.
-pub const FEATURE_LEVEL: u32 = 8;
+pub const FEATURE_LEVEL: u32 = 9;
 
 /// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
 pub const DEPLOYS_LEVEL: u32 = 1;
@@ -68,6 +68,9 @@ pub const LEVEL_7: u32 = 7;
 /// The feature level of history ids, the rollback alarm, the remaining times of sessions and lock delays, the settings of
 /// internal calls and the grant `tcp-port`.
 pub const LEVEL_8: u32 = 8;
+
+/// The feature level that adds the key `bufferRequests` to stored routes.
+pub const LEVEL_9: u32 = 9;
 
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {

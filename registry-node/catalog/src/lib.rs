@@ -51,7 +51,8 @@ use std::sync::Arc;
 
 pub use codec::{
     AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8,
-    decode_foreign, decode_outcome, decode_proposal, encode_foreign, encode_outcome, encode_proposal,
+    LEVEL_9, decode_foreign, decode_outcome, decode_proposal, encode_foreign, encode_outcome,
+    encode_proposal,
 };
 pub use conflict::{Conflict, EXTERNAL_ATTRIBUTE};
 use cow_map::CowMap;

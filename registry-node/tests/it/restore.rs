@@ -101,6 +101,30 @@ async fn resumed_restore_has_all_settings_of_a_service() {
 }
 
 #[tokio::test]
+async fn route_with_request_buffering_needs_level_9() {
+    let (old, dir) = serve(8, Fault::None).await;
+    let set = ["service", "set", "web", "--route", "a.test", "--buffer-requests"];
+    let file = backup(&dir, &[], async |node| {
+        ctl(node, &set).await.expect(0, "");
+    })
+    .await;
+    for command in [&set[..], &["snapshot", "restore", &file]] {
+        let refused = ctl(&old, command).await;
+        assert!(refused.err.contains("need feature level 9"), "{refused:?}");
+    }
+    let off = dir.path().join("routes.yaml").display().to_string();
+    std::fs::write(&off, "- { bufferRequests: false }").expect("a file");
+    ctl(&old, &["service", "set", "web", "--routes-file", &off]).await.expect(0, "");
+
+    let (new, _dir) = serve(9, Fault::None).await;
+    ctl(&new, &["snapshot", "restore", &file]).await.expect(0, "");
+    assert_eq!(
+        ctl(&new, &["routes", "-o", "json"]).await.json()["routes"][0]["action"],
+        "web, buffer requests"
+    );
+}
+
+#[tokio::test]
 async fn first_batch_is_repeated_after_a_lost_response() {
     let (node, dir) = serve(4, Fault::LoseRestoreResponse).await;
     let file = backup(&dir, &[], async |_| ()).await;

@@ -188,6 +188,8 @@ async fn run_adds_only_missing_routes() {
         .expect(6, "without a policy");
     let other = run(node, "run web --port auto --route a.com/x --policy sso -- true").await;
     assert!(other.err.contains("a.com/x keeps its stored options (web, policy office)"), "{other:?}");
+    let buffered = run(node, "run web --port auto --route c.com/y --buffer-requests -- true").await;
+    assert!(buffered.err.contains("c.com/y keeps its stored options (web)"), "{buffered:?}");
 }
 
 #[tokio::test]

@@ -63,14 +63,7 @@ pub fn poll_upload(
             (consumed, _) = decoded.map_err(|why| UploadError::Client(ClientError::Malformed(why)))?;
         } else if upload.head_sent {
             upload.awaiting_client = true;
-            // Flush interim responses without waiting: a client that does not read may still be sending.
-            let write_failed =
-                matches!(client.output.poll_flush(cx, &mut client.stream), Poll::Ready(Err(_)));
-            match if write_failed { Input::Failed } else { ready!(client.poll_input(cx)) } {
-                Input::Data => {}
-                Input::End => return Poll::Ready(Err(UploadError::Client(ClientError::HalfClosed))),
-                Input::Failed => return Poll::Ready(Err(UploadError::Client(ClientError::Closed))),
-            }
+            ready!(poll_more_input(cx, client)).map_err(UploadError::Client)?;
             upload.last_progress = clock::now();
             continue;
         }
@@ -97,6 +90,39 @@ pub fn poll_upload(
         client.input.consume(consumed);
         upload.record_write(ranges.len(), is_end);
     }
+}
+
+/// Appends the next part of the request body to `data`. Ready with whether the body has ended.
+pub fn poll_read(
+    cx: &mut Context<'_>,
+    client: &mut Client,
+    request: &mut Request,
+    data: &mut Vec<u8>,
+) -> Poll<Result<bool, ClientError>> {
+    if client.input.is_empty() {
+        ready!(poll_more_input(cx, client))?;
+    }
+    let mut ranges = BodyRanges::default();
+    let input = client.input.bytes();
+    let (consumed, _) =
+        client.decoder.advance(input, request, &mut ranges).map_err(ClientError::Malformed)?;
+    data.reserve(ranges.len());
+    ranges.iter().for_each(|range| data.extend_from_slice(&input[range]));
+    client.input.consume(consumed);
+    Poll::Ready(Ok(body_end(&client.decoder).is_some()))
+}
+
+/// Ready when more of the request body is in the client's read buffer.
+fn poll_more_input(cx: &mut Context<'_>, client: &mut Client) -> Poll<Result<(), ClientError>> {
+    // Flush interim responses without waiting: a client that does not read may still be sending.
+    if let Poll::Ready(Err(_)) = client.output.poll_flush(cx, &mut client.stream) {
+        return Poll::Ready(Err(ClientError::Closed));
+    }
+    client.poll_input(cx).map(|input| match input {
+        Input::Data => Ok(()),
+        Input::End => Err(ClientError::HalfClosed),
+        Input::Failed => Err(ClientError::Closed),
+    })
 }
 
 /// Returns the trailers of the request body, if the body has ended.

@@ -156,6 +156,10 @@ impl Downstream for H1Downstream<'_> {
         self.request
     }
 
+    fn request_mut(&mut self) -> &mut Request {
+        self.request
+    }
+
     fn listener(&self) -> &ListenerKind {
         &self.client.listener
     }
@@ -201,6 +205,10 @@ impl Downstream for H1Downstream<'_> {
         }
     }
 
+    fn poll_body(&mut self, cx: &mut Context<'_>, data: &mut Vec<u8>) -> Poll<Result<bool, ClientError>> {
+        body::poll_read(cx, self.client, self.request, data)
+    }
+
     fn rewind_body(&mut self, _: &mut Upload) {
         // `body::poll_upload` sends the replay buffer together with the head.
     }
@@ -212,6 +220,9 @@ impl Downstream for H1Downstream<'_> {
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), UploadError>> {
+        if upload.replay.is_stored() {
+            return upload.poll_send_stored(cx, self.request, &self.request_trailers(), upstream, head);
+        }
         let result = ready!(body::poll_upload(cx, upload, self.client, self.request, upstream, head));
         if result != Err(UploadError::Client(ClientError::HalfClosed)) {
             return Poll::Ready(result);

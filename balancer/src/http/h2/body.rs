@@ -108,6 +108,14 @@ impl RequestReader {
         }
     }
 
+    /// Appends the next part of the body to `data`. Ready with whether the body has ended.
+    pub fn poll_read(&mut self, cx: &mut Context<'_>, data: &mut Vec<u8>) -> Poll<Result<bool, ClientError>> {
+        if let Some(frame) = ready!(self.poll_data(cx))? {
+            data.extend_from_slice(&frame);
+        }
+        Poll::Ready(Ok(self.ended))
+    }
+
     /// Returns the trailers, once the body has ended.
     pub fn trailers(&self) -> Trailers<'_> {
         self.trailers.as_deref().map_or(Trailers::NONE, |map| Trailers::Map(Cow::Borrowed(map)))

@@ -19,7 +19,7 @@ use crate::http::downstream::{Abort, Downstream, InvalidField, ListenerKind, Out
 use crate::http::exchange::Exchange;
 use crate::http::forwarded::{self, RealClient};
 use crate::http::headers::{self, DownstreamResponseParts, LocalReplyParts};
-use crate::http::relay::{Download, DownloadError, Upload, UploadError};
+use crate::http::relay::{ClientError, Download, DownloadError, Upload, UploadError};
 use crate::http::worker::Worker;
 use crate::http::{local_reply, response_head};
 use crate::message::{Http2Fields, Trailers};
@@ -67,7 +67,7 @@ pub fn serve(
                 let downstream = H2Downstream {
                     client: &client,
                     real_client,
-                    request: &request,
+                    request: &mut request,
                     reader,
                     writer: &writer,
                     timer,
@@ -127,7 +127,7 @@ async fn send_local_reply(worker: &Worker, writer: &Writer, reply: &LocalReplyPa
 struct H2Downstream<'a> {
     client: &'a Client,
     real_client: Option<Box<RealClient>>,
-    request: &'a Request,
+    request: &'a mut Request,
     reader: RequestReader,
     writer: &'a Writer,
     timer: Deadline,
@@ -137,6 +137,10 @@ impl Downstream for H2Downstream<'_> {
     const IS_HTTP2: bool = true;
 
     fn request(&self) -> &Request {
+        self.request
+    }
+
+    fn request_mut(&mut self) -> &mut Request {
         self.request
     }
 
@@ -166,6 +170,14 @@ impl Downstream for H2Downstream<'_> {
         Poll::Pending
     }
 
+    fn poll_body(&mut self, cx: &mut Context<'_>, data: &mut Vec<u8>) -> Poll<Result<bool, ClientError>> {
+        let polled = self.reader.poll_read(cx, data);
+        if self.reader.needs_wide_window() {
+            self.client.streams.request_wide_windows();
+        }
+        polled
+    }
+
     fn rewind_body(&mut self, upload: &mut Upload) {
         self.reader.rewind(upload);
     }
@@ -177,6 +189,9 @@ impl Downstream for H2Downstream<'_> {
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), UploadError>> {
+        if upload.replay.is_stored() {
+            return upload.poll_send_stored(cx, self.request, &self.request_trailers(), upstream, head);
+        }
         let polled = self.reader.poll_upload(cx, upload, self.request, upstream, head);
         if self.reader.needs_wide_window() {
             self.client.streams.request_wide_windows();

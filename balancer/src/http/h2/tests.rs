@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::frames::{ConnectionError, Frames};
 use super::{Peer, heads, serve};
 use crate::config::{DebugHeaders, Limits};
+use crate::http::body_store::BodyStore;
 use crate::http::worker::{Shared, Worker};
 use crate::picker::{Queue, Settings, Strategy};
 use crate::policy::PasswordChecker;
@@ -240,6 +241,7 @@ fn worker(table: Table) -> Rc<Worker> {
         readiness: Arc::default(),
         suspensions: Arc::default(),
         io_uring: false,
+        bodies: BodyStore::new(Default::default(), metrics.buffered_bytes.clone()),
         open: CancellationToken::new(),
         table: Arc::new(ArcSwap::from_pointee(table)),
         pending_queue: Arc::default(),

@@ -21,8 +21,12 @@ pub enum Reason {
     Unauthenticated,
     /// The authentication service failed, or the users' file cannot be read. Status: 503.
     AuthFailed,
-    /// The request body exceeds `maxBodyBytes`. Status: 413, or as sent.
+    /// The request body exceeds `maxBodyBytes`, or is too large to be buffered. Status: 413, or as sent.
     TooLarge,
+    /// The [buffered bodies](routes.md#request-buffering) have reached their total limit. Status: 503.
+    BufferFull,
+    /// The file of a buffered body cannot be written or read, for example because the disk is full. Status: 503.
+    BufferFailed,
     /// The service is [paused](pauses.md), and the request was held for too long or too many are held. Status: 503.
     Paused,
     /// The service is [stopped](pauses.md). Status: 503.
@@ -58,7 +62,7 @@ pub enum Reason {
     Removed,
     /// The client disconnected. Status: 499, or as sent.
     ClientLeft,
-    /// The request body stalled. Status: 408, or as sent.
+    /// The request body stalled, or was not buffered in time. Status: 408, or as sent.
     ClientSilent,
     /// The endpoint closed the connection during its response. Status: as sent.
     UpstreamBroke,
@@ -70,7 +74,7 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Reason; 31] = [
+    pub const ALL: [Reason; 33] = [
         Reason::Malformed,
         Reason::Method,
         Reason::NoRoute,
@@ -81,6 +85,8 @@ impl Reason {
         Reason::Unauthenticated,
         Reason::AuthFailed,
         Reason::TooLarge,
+        Reason::BufferFull,
+        Reason::BufferFailed,
         Reason::Paused,
         Reason::Stopped,
         Reason::NoEndpoint,
@@ -117,6 +123,8 @@ impl Reason {
             Reason::Unauthenticated => "unauthenticated",
             Reason::AuthFailed => "auth_failed",
             Reason::TooLarge => "too_large",
+            Reason::BufferFull => "buffer_full",
+            Reason::BufferFailed => "buffer_failed",
             Reason::Paused => "paused",
             Reason::Stopped => "stopped",
             Reason::NoEndpoint => "no_endpoint",

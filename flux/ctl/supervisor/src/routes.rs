@@ -108,7 +108,8 @@ async fn require_options(
     let policies =
         |route: &StoredRoute| Vec::from_iter(route.spec().policies.iter().map(|name| name.value.clone()));
     let strips = |route: &StoredRoute| route.spec().rewrite.prefix.is_some();
-    if !wanted.iter().any(|route| strips(route) || !policies(route).is_empty()) {
+    let buffers = |route: &StoredRoute| route.spec().buffers_requests;
+    if !wanted.iter().any(|route| strips(route) || buffers(route) || !policies(route).is_empty()) {
         return Ok(());
     }
     let listed = match session.client.routes(Some(service)).await {
@@ -129,7 +130,10 @@ async fn require_options(
                 );
                 return Err(CliError::Refused { what, hint });
             }
-            if (!asked.is_empty() && has != asked) || (strips(route) && !strips(&stored)) {
+            if (!asked.is_empty() && has != asked)
+                || (strips(route) && !strips(&stored))
+                || (buffers(route) && !buffers(&stored))
+            {
                 session.log(&format!(
                     "warning: the route {name} keeps its stored options ({}); {hint}",
                     stored.action()

@@ -92,6 +92,7 @@ pub fn route(file: &Spanned<RouteFile>) -> Result<Spec, Problem> {
         of.retry.as_ref().map(|s| ("retry", s.referenced)),
         of.upgrades.as_ref().map(|s| ("upgrades", s.referenced)),
         of.max_body_bytes.as_ref().map(|s| ("maxBodyBytes", s.referenced)),
+        of.buffer_requests.as_ref().map(|s| ("bufferRequests", s.referenced)),
         of.compress.as_ref().map(|s| ("compress", s.referenced)),
     ];
     if let (false, Some((key, place))) =
@@ -145,6 +146,7 @@ pub fn route(file: &Spanned<RouteFile>) -> Result<Spec, Problem> {
         route.policies.push(policy.clone());
     }
     route.body_bytes_max = of.max_body_bytes.as_ref().map(|limit| limit.value.0);
+    route.buffers_requests = of.buffer_requests.as_ref().is_some_and(|buffers| buffers.value);
     route.compression = of.compress.as_ref().map(|compress| compress.value.clone());
     route.error_pages = of.error_pages.clone();
     Ok(route)

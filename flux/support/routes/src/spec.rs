@@ -59,6 +59,8 @@ pub struct Spec {
     pub deny: Vec<IpNet>,
     /// The largest request body.
     pub body_bytes_max: Option<u64>,
+    /// Whether a request body is read before an instance is chosen.
+    pub buffers_requests: bool,
     /// Which responses are compressed.
     pub compression: Option<Compression>,
     /// What browsers get in place of an error.

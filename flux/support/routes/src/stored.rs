@@ -171,6 +171,9 @@ impl StoredRoute {
             to => format!("replace prefix with {to}"),
         }));
         parts.extend(self.spec.policies.iter().map(|policy| format!("policy {}", policy.value)));
+        if self.spec.buffers_requests {
+            parts.push("buffer requests".to_owned());
+        }
         parts.join(", ")
     }
 

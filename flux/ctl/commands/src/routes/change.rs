@@ -32,7 +32,7 @@ pub(crate) struct ChangeFlags {
     short: RouteFlags,
     /// Replace the service's routes with those in this YAML or JSON file, or - for standard input. It has a list of routes
     /// with the keys of the route reference.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["policy", "strip_prefix"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["policy", "strip_prefix", "buffer_requests"])]
     routes_file: Option<PathBuf>,
     /// Keep the service's other routes, which --route and --routes-file would otherwise remove. A route with the same
     /// match is replaced.

@@ -289,7 +289,9 @@ impl Service<'_> {
             if files.shares_host {
                 Box::pin(routes.share(session, self.layout)).await?;
             }
-            routes.check(session, flags.has("policy") || flags.has("strip-prefix")).await?;
+            let has_options =
+                ["policy", "strip-prefix", "buffer-requests"].iter().any(|flag| flags.has(flag));
+            routes.check(session, has_options).await?;
             if flags.has("internal") {
                 let stored = Box::pin(flux_supervisor::make_internal(&routes.client, &run, false)).await;
                 stored.map_err(|error| failed("cannot use --internal", &error))?;

@@ -19,6 +19,10 @@ pub struct RouteFlags {
     /// Protect --route with this access policy, which the balancers' configuration defines.
     #[arg(long, value_name = "NAME", requires = "route")]
     policy: Option<String>,
+    /// Make the balancers read the whole body of each request to --route before they forward it. Slow uploads then do not
+    /// occupy the program's workers.
+    #[arg(long, requires = "route")]
+    buffer_requests: bool,
 }
 
 impl RouteFlags {
@@ -41,7 +45,11 @@ impl RouteFlags {
 
     /// Validates the routes.
     pub fn parse(&self, service: &str) -> Result<Vec<StoredRoute>, CliError> {
-        let options = Shorthand { strip_prefix: self.strip_prefix, policy: self.policy.clone() };
+        let options = Shorthand {
+            strip_prefix: self.strip_prefix,
+            policy: self.policy.clone(),
+            buffer_requests: self.buffer_requests,
+        };
         let parse = |text: &String| {
             // Each message starts with `route "TEXT":`.
             let invalid = |message: String| CliError::Usage {

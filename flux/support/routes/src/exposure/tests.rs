@@ -16,6 +16,7 @@ fn routes(text: &str) -> Vec<StoredRoute> {
         None => {
             let options = Shorthand {
                 strip_prefix: word.contains('-'),
+                buffer_requests: false,
                 policy: word.contains('!').then(|| "p".into()),
             };
             StoredRoute::from_shorthand("web", word.trim_end_matches(['!', '-']), &options)

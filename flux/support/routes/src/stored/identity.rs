@@ -15,7 +15,8 @@ pub fn sort(rules: &mut Rules) {
 }
 
 /// The keys that have a number or a boolean. The reader also accepts them in quotes or in upper case.
-const TYPED_KEYS: [&str; 8] = [
+const TYPED_KEYS: [&str; 9] = [
+    "/bufferRequests",
     "/hashBalanceFactor",
     "/mirror/percent",
     "/rateLimit/burst",
@@ -55,6 +56,10 @@ pub fn write_clean(rules: &Rules, route: &mut Json) {
                 text.truncate(text.trim_end_matches('\n').len());
             }
         }
+    }
+    // Older nodes and balancers refuse this key, even with its default value.
+    if let Some(keys) = route.as_object_mut() {
+        keys.retain(|key, value| key != "bufferRequests" || *value != false);
     }
     route.sort_all_objects();
 }

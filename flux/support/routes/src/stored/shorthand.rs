@@ -12,6 +12,8 @@ pub struct Shorthand {
     pub strip_prefix: bool,
     /// The name of an access policy.
     pub policy: Option<String>,
+    /// Whether a request body is read before an instance is chosen.
+    pub buffer_requests: bool,
 }
 
 /// Returns the route as JSON.
@@ -52,6 +54,9 @@ pub fn json(text: &str, options: &Shorthand) -> Result<String, String> {
     }
     if let Some(policy) = &options.policy {
         route["policy"] = policy.as_str().into();
+    }
+    if options.buffer_requests {
+        route["bufferRequests"] = true.into();
     }
     Ok(route.to_string())
 }

@@ -3,7 +3,7 @@ use expect_test::expect;
 use super::*;
 
 fn short(text: &str) -> Result<StoredRoute, Problem> {
-    StoredRoute::from_shorthand("web", text, &Shorthand { strip_prefix: true, policy: None })
+    StoredRoute::from_shorthand("web", text, &Shorthand { strip_prefix: true, ..Shorthand::default() })
 }
 
 fn file(text: &str) -> String {

@@ -1,0 +1,235 @@
+//! Stores the request bodies of routes with `bufferRequests`: a small body in memory, and a larger one in a file.
+//!
+//! A file has no name, so the kernel frees it when it is closed, even after a crash. Creating, writing, reading and
+//! closing it can all block, so none of them runs on a worker's thread.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use prometheus::IntGauge;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tracing::warn;
+
+use crate::config::RequestBuffering;
+
+/// The largest body that stays in memory, as in nginx. A larger one is written whenever more than this has arrived.
+const MEMORY_BYTES_MAX: usize = 16 * 1024;
+
+/// The size of one read from a file. A request holds this much while its endpoint is not reading.
+const READ_BYTES: u64 = 64 * 1024;
+
+/// The most file operations at once. Each occupies a thread, and a slow disk would otherwise start hundreds.
+const OPERATIONS_MAX: usize = 8;
+
+/// A file operation fails after this time, so that a hung disk does not hold requests indefinitely.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The least time between two warnings. A full disk fails every upload.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Why a body cannot be stored or read back.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    /// All bodies together have reached their limit.
+    #[error("the buffered bodies have reached their limit; raise requestBuffering.maxTotalBytes")]
+    Full,
+    /// A file operation failed.
+    #[error("{0}; check the directory and its free space, or set requestBuffering.dir")]
+    File(#[from] io::Error),
+}
+
+/// The space for bodies, which all workers share.
+pub struct BodyStore {
+    /// The directory and the limits.
+    pub settings: RequestBuffering,
+    used_bytes: AtomicU64,
+    gauge: IntGauge,
+    operations: Arc<Semaphore>,
+    last_warning: Mutex<Option<Instant>>,
+}
+
+impl BodyStore {
+    /// Creates an empty store that reports its size to `gauge`.
+    pub fn new(settings: RequestBuffering, gauge: IntGauge) -> Arc<BodyStore> {
+        Arc::new(BodyStore {
+            settings,
+            used_bytes: AtomicU64::new(0),
+            gauge,
+            operations: Arc::new(Semaphore::new(OPERATIONS_MAX)),
+            last_warning: Mutex::default(),
+        })
+    }
+
+    /// Returns how many more bytes fit at present.
+    pub fn free_bytes(&self) -> u64 {
+        self.settings.total_bytes_max - self.used_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Logs `error`, unless another was logged recently.
+    pub fn warn(&self, error: &StoreError) {
+        let mut last = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *last = Some(Instant::now());
+            warn!(dir = %self.settings.dir.display(), %error, "cannot buffer a request body");
+        }
+    }
+
+    fn reserve(&self, bytes: u64) -> Result<(), StoreError> {
+        let add = |used: u64| Some(used + bytes).filter(|sum| *sum <= self.settings.total_bytes_max);
+        self.used_bytes
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .map_err(|_| StoreError::Full)?;
+        self.gauge.add(bytes as i64);
+        Ok(())
+    }
+
+    fn release(&self, bytes: u64) {
+        self.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.gauge.sub(bytes as i64);
+    }
+
+    /// Starts `operation` on a blocking thread. It has its own task, so that a request which stops polling it cannot keep
+    /// a permit.
+    fn spawn<T: Send + 'static>(
+        &self,
+        operation: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> JoinHandle<io::Result<T>> {
+        let operations = self.operations.clone();
+        tokio::spawn(async move {
+            let _permit = operations.acquire().await;
+            spawn_blocking(operation).await?
+        })
+    }
+
+    /// Runs `operation` on a blocking thread, and waits for it up to [`OPERATION_TIMEOUT`].
+    fn run<T, F>(&self, operation: F) -> impl Future<Output = io::Result<T>> + use<T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce() -> io::Result<T> + Send + 'static,
+    {
+        let task = self.spawn(operation);
+        async move { tokio::time::timeout(OPERATION_TIMEOUT, task).await?? }
+    }
+}
+
+type PendingRead = Pin<Box<dyn Future<Output = io::Result<Bytes>>>>;
+
+/// One body, without framing. It is written once, and then read for each attempt.
+pub struct StoredBody {
+    store: Arc<BodyStore>,
+    /// The number of bytes that have been appended. All of them are reserved in the store.
+    length: u64,
+    /// The bytes that are not in the file.
+    memory: Vec<u8>,
+    file: Option<Arc<File>>,
+    read_bytes: u64,
+    pending_read: Option<PendingRead>,
+}
+
+impl StoredBody {
+    /// Creates an empty body.
+    pub fn new(store: Arc<BodyStore>) -> StoredBody {
+        StoredBody { store, length: 0, memory: Vec::new(), file: None, read_bytes: 0, pending_read: None }
+    }
+
+    /// Returns the number of bytes.
+    pub fn length(&self) -> u64 {
+        self.length
+    }
+
+    /// Returns the whole body if it is in memory.
+    pub fn in_memory(&self) -> Option<&[u8]> {
+        self.file.is_none().then_some(&self.memory)
+    }
+
+    /// Appends `data`. After the last part, the body is either all in memory or all in its file.
+    pub async fn append(&mut self, data: Vec<u8>, is_last: bool) -> Result<(), StoreError> {
+        self.store.reserve(data.len() as u64)?;
+        self.length += data.len() as u64;
+        if self.memory.is_empty() {
+            self.memory = data;
+        } else {
+            self.memory.extend(data);
+        }
+        if self.memory.len() > MEMORY_BYTES_MAX || (is_last && self.file.is_some()) {
+            self.move_to_file().await?;
+        }
+        Ok(())
+    }
+
+    async fn move_to_file(&mut self) -> io::Result<()> {
+        let file = match &self.file {
+            Some(file) => file.clone(),
+            None => {
+                let dir = self.store.settings.dir.clone();
+                let file = self.store.run(move || tempfile::tempfile_in(dir)).await?;
+                self.file.insert(Arc::new(file)).clone()
+            }
+        };
+        let data = std::mem::take(&mut self.memory);
+        let offset = self.length - data.len() as u64;
+        self.store.run(move || file.write_all_at(&data, offset)).await
+    }
+
+    /// Makes the next read start at the beginning.
+    pub fn rewind(&mut self) {
+        self.read_bytes = 0;
+        self.pending_read = None;
+    }
+
+    /// Returns whether all bytes have been read.
+    pub fn is_at_end(&self) -> bool {
+        self.read_bytes == self.length
+    }
+
+    /// Returns the next part of a complete body. Logs a failure.
+    pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, StoreError>> {
+        let offset = self.read_bytes;
+        let Some(file) = &self.file else {
+            self.read_bytes = self.length;
+            return Poll::Ready(Ok(Bytes::copy_from_slice(&self.memory[offset as usize..])));
+        };
+        let read = self.pending_read.get_or_insert_with(|| {
+            let file = file.clone();
+            let length = READ_BYTES.min(self.length - offset) as usize;
+            Box::pin(self.store.run(move || {
+                let mut data = vec![0; length];
+                file.read_exact_at(&mut data, offset)?;
+                Ok(Bytes::from(data))
+            }))
+        });
+        let result = ready!(read.as_mut().poll(cx)).map_err(StoreError::File);
+        self.pending_read = None;
+        match &result {
+            Ok(data) => self.read_bytes += data.len() as u64,
+            Err(error) => self.store.warn(error),
+        }
+        Poll::Ready(result)
+    }
+}
+
+impl Drop for StoredBody {
+    fn drop(&mut self) {
+        // The space is released before the file is closed. Otherwise, when the store is full, the other uploads would fail
+        // together with the one that makes room for them.
+        self.store.release(self.length);
+        // A worker that is exiting has no runtime, and closes the file itself.
+        if let Some(file) = self.file.take()
+            && Handle::try_current().is_ok()
+        {
+            self.store.spawn(move || {
+                drop(file);
+                Ok(())
+            });
+        }
+    }
+}
