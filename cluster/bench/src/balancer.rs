@@ -23,6 +23,7 @@ pub(crate) mod sick;
 mod slow;
 mod tools;
 pub(crate) mod training;
+mod uploads;
 
 use std::{
     net::SocketAddr,
@@ -113,6 +114,8 @@ enum Section {
     Unrouted,
     /// Latency with many routed endpoints, during a scrape and changes.
     Scrapes,
+    /// Memory and latency while slow uploads are buffered. It needs 4 GB in the temporary directory.
+    Uploads,
     /// Latency while slow clients never finish their request headers.
     // This section runs last, because closing thousands of connections keeps the machine busy for a while.
     Slow,
@@ -138,7 +141,7 @@ impl Section {
             Section::H2c => 3 * proxies,
             Section::Tcp => 2 * proxies.min(2),
             Section::Passwords => 4,
-            Section::Memory => 0,
+            Section::Memory | Section::Uploads => 0,
             Section::Full | Section::Slow => 2,
             Section::Others | Section::Unrouted => 3,
             Section::Changes | Section::Scrapes => 5,
@@ -236,7 +239,10 @@ pub(super) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let large =
         run.sections.iter().filter(|section| matches!(section, Section::Unrouted | Section::Scrapes)).count();
     let setup = Duration::from_secs(45) + catalogs::SETUP_TIME * large as u32;
-    let total = round * args.rounds + setup;
+    let mut total = round * args.rounds + setup;
+    if run.sections.contains(&Section::Uploads) {
+        total += uploads::DURATION;
+    }
     note(&format!("estimated duration: {} s", total.as_secs()));
     run.report.load.push(("before".into(), machine::load_average()));
     let measured = tokio::time::timeout(2 * total + Duration::from_secs(60), run.measure(dir.path(), &found));
@@ -317,6 +323,7 @@ impl Run<'_> {
                 Section::Changes => self.with_churn(dir, &addresses, &proxies[0]).await?,
                 Section::Unrouted => Box::pin(self.unrouted(dir, &addresses, &proxies[0])).await?,
                 Section::Scrapes => Box::pin(self.scrapes(dir, &addresses)).await?,
+                Section::Uploads => Box::pin(self.uploads(dir, found)).await?,
                 Section::Slow => self.with_slow_clients(dir, &addresses, &proxies[0]).await?,
             }
         }

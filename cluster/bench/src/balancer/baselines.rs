@@ -147,7 +147,7 @@ pub(super) struct Proxy {
     process: Process,
 }
 
-/// The configuration of a proxy. The baselines use `Bare`, `Downloads`, `H2c`, `Tls`, `Gzip` and `Tcp`.
+/// The configuration of a proxy. The baselines use `Bare`, `Downloads`, `Uploads`, `H2c`, `Tls`, `Gzip` and `Tcp`.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Setup<'a> {
     /// The defaults: one pool, metrics, retries and outlier detection.
@@ -160,6 +160,8 @@ pub(super) enum Setup<'a> {
     ManyServices,
     /// The defaults for the balancer. HAProxy splices responses, and nginx has [`NGINX_DOWNLOADS`].
     Downloads,
+    /// Request buffering, with room for all uploads.
+    Uploads,
     /// HTTP/2 to the backends.
     H2c,
     /// TLS for HTTP/2 clients.
@@ -189,6 +191,7 @@ impl Setup<'_> {
             Setup::Full => "full",
             Setup::ManyServices => "many-services",
             Setup::Downloads => "downloads",
+            Setup::Uploads => "uploads",
             Setup::H2c => "h2c",
             Setup::Tls(_) => "tls",
             Setup::Gzip(_) => "gzip",
@@ -224,6 +227,11 @@ impl Setup<'_> {
                 "policies: {{staff: {{basicAuth: {{usersFile: '{}'}}}}}}\nroutes:\n\
                  - {{match: {{path: /private}}, service: bench, policy: staff}}\n- {{service: bench}}\n",
                 dir.join("users").display()
+            )),
+            Setup::Uploads => Some(format!(
+                "requestBuffering: {{dir: '{}', maxTotalBytes: 4GiB}}\n\
+                 routes:\n- {{service: bench, bufferRequests: true}}\n",
+                dir.display()
             )),
             Setup::NoIoUring => Some("ioUring: false\n".to_owned()),
             Setup::Alternatives => Some("strategy: adaptive\ncompress: true\nioUring: false\n".to_owned()),
@@ -394,6 +402,7 @@ impl Proxy {
                 (" ssl", format!("ssl_protocols TLSv1.3; ssl_certificate {cert}; ssl_certificate_key {key};"))
             }
             Setup::Downloads => ("", NGINX_DOWNLOADS.to_owned()),
+            Setup::Uploads => ("", "client_max_body_size 100m;".to_owned()),
             Setup::Gzip(level) => {
                 ("", format!("gzip on; gzip_comp_level {level}; proxy_buffer_size 64k; proxy_buffers 4 64k;"))
             }

@@ -398,7 +398,8 @@ impl Backend {
         .await
     }
 
-    async fn listen<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> Result<Backend>
+    /// Starts a backend that passes each connection to `serve`.
+    pub async fn listen<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> Result<Backend>
     where
         F: Future<Output = ()> + Send + 'static,
     {
