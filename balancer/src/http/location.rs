@@ -64,22 +64,32 @@ fn translate(context: &RequestContext, request: &Request, location: &str) -> Opt
         false => format!("{public}{rest}"),
     };
     match url.authority {
-        Some(authority) if is_own_host => Some(format!("{}//{authority}{path}{}", url.scheme, url.suffix)),
-        Some(_) if url.scheme.is_empty() => Some(format!("//{host}{path}{}", url.suffix)),
-        Some(_) => {
-            // The endpoint's scheme belongs to its own address.
-            let is_reported = !context.is_internal
-                && request.fields.first(Name::XForwardedProto).is_some_and(|it| it == b"https");
-            Some(format!(
-                "{}://{host}{path}{}",
-                if is_reported { "https" } else { context.scheme },
-                url.suffix
-            ))
+        Some(authority) => {
+            let authority = if is_own_host { authority } else { host };
+            let scheme = scheme(context, request, &url, is_own_host);
+            Some(format!("{scheme}//{authority}{path}{}", url.suffix))
         }
         // A browser would read such a path as another host.
         None if path.starts_with("//") || path.starts_with("/\\") => None,
         None => Some(format!("{path}{}", url.suffix)),
     }
+}
+
+/// Returns the scheme, with its colon, by which the client reaches the translated `url`.
+fn scheme<'a>(context: &RequestContext, request: &Request, url: &Url<'a>, is_own_host: bool) -> &'a str {
+    if url.scheme.is_empty() {
+        return "";
+    }
+    // An internal listener has no TLS, whatever `X-Forwarded-Proto` has told the endpoint.
+    if context.is_internal {
+        return "http:";
+    }
+    // The endpoint chooses the scheme of a public host. The scheme of its own address means nothing to the client.
+    if is_own_host {
+        return url.scheme;
+    }
+    let is_reported = request.fields.first(Name::XForwardedProto).is_some_and(|it| it == b"https");
+    if is_reported || context.scheme == "https" { "https:" } else { "http:" }
 }
 
 /// Whether a client that follows `url` reaches a different route, which the endpoint may have intended.

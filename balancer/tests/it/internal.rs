@@ -83,13 +83,17 @@ async fn redirect_leads_back_to_the_service() {
     let _lb = start(&registry, internal, "").await;
     let of_nginx = format!("http://{}:{}/b", internal.ip(), backend.url().rsplit(':').next().unwrap());
     let absolute = format!("http://{internal}/pay/b");
+    let with_tls = format!("https://{internal}/b");
+    let of_other_service = format!("http://localhost:{}/reply/b", internal.port());
     for (path, location, expected) in [
         ("/pay/reply", "/b", "/pay/b"),
         ("/pay/reply", of_nginx.as_str(), absolute.as_str()),
+        ("/pay/reply", with_tls.as_str(), absolute.as_str()),
+        ("/pay/reply", of_other_service.as_str(), of_other_service.as_str()),
         ("/pay/reply", "/pay/b", "/pay/b"),
         ("/reply/reply", "/reply/1", "/reply/reply/1"),
     ] {
-        let headers = [("x-status", "302"), ("x-reply-location", location)];
+        let headers = [("x-forwarded-proto", "https"), ("x-status", "302"), ("x-reply-location", location)];
         let reply =
             Client::new(true).send(request("GET", &format!("http://{internal}{path}"), &headers, "")).await;
         assert_eq!(reply.header("location"), expected);
