@@ -6,6 +6,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use failpoints::Bug;
+
 use crate::cidr::AddressRange;
 
 mod htpasswd;
@@ -63,7 +65,7 @@ impl Policy {
         let allow = self.allow.as_deref().filter(|_| !self.satisfy_any);
         let Some(client) = client else { return allow.is_none() && self.deny.is_empty() };
         let has = |list: &[AddressRange]| list.iter().any(|range| range.contains(client));
-        !has(&self.deny) && allow.is_none_or(has)
+        !has(&self.deny) && (allow.is_none_or(has) || failpoints::is(Bug::AllowListIgnored))
     }
 
     /// Whether the address of `client` takes the place of authentication.

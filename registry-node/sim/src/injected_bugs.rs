@@ -37,6 +37,13 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::NoSessionGrace | Bug::RenewalKeepsRecord => 300,
         Bug::VoteNotPersisted => 500,
         Bug::ReadPointReused => 1_000,
+        // These bugs prove the rules of the site test.
+        Bug::KeyWriteDropped
+        | Bug::ExpiredNotKept
+        | Bug::AllowListIgnored
+        | Bug::PostStreamEnded
+        | Bug::GoodReleaseRejected
+        | Bug::ReadyCopiesNotCounted => return None,
         // These bugs are in sled's files, the watch client or the balancer.
         Bug::SkipFdatasync
         | Bug::RevisionAdvances

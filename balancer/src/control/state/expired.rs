@@ -277,7 +277,7 @@ impl State {
     }
 
     fn obstacle_to_keeping(&self, member: &EndpointState) -> Option<&'static str> {
-        if !member.is_routed || !member.is_probed() {
+        if !member.is_routed || !member.is_probed() || failpoints::is(Bug::ExpiredNotKept) {
             return Some("it is not checked any more");
         }
         // A former primary still passes its health check.

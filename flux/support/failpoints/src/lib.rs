@@ -112,6 +112,18 @@ bugs! {
     NoSessionGrace = "no-session-grace",
     /// A renewal is acknowledged although the catalog still has the session's earlier remaining time.
     RenewalKeepsRecord = "renewal-keeps-record",
+    /// A write of keys is acknowledged, but not stored.
+    KeyWriteDropped = "key-write-dropped",
+    /// The balancer drops every expired instance, in spite of `keepExpired`.
+    ExpiredNotKept = "expired-not-kept",
+    /// An access policy admits the addresses that its `allow` list lacks.
+    AllowListIgnored = "allow-list-ignored",
+    /// A drain ends the event stream of a POST like that of a GET, although its client cannot reconnect.
+    PostStreamEnded = "post-stream-ended",
+    /// A deploy takes any request to the new version for proof that this version is too slow.
+    GoodReleaseRejected = "good-release-rejected",
+    /// A placement counts none of its copies as ready, so `doctor` reports healthy hosts.
+    ReadyCopiesNotCounted = "ready-copies-not-counted",
 }
 
 impl Display for Bug {

@@ -73,7 +73,8 @@ impl Keys {
         if txn.overfills(bytes_max) {
             return (KeyResult::Refused(KeyRefusal::StoreFull { bytes_max }), None);
         }
-        (KeyResult::Done(results), Some(txn.writes))
+        let writes = if failpoints::is(Bug::KeyWriteDropped) { Writes::default() } else { txn.writes };
+        (KeyResult::Done(results), Some(writes))
     }
 
     /// Fails unless the session exists and `identity` may use it.

@@ -8,6 +8,8 @@ mod measured;
 mod statuses;
 mod warm_up;
 
+use failpoints::Bug;
+
 use self::likelihood::{PROOF, SUSPICION, above, is_above};
 pub(super) use self::{
     measured::{KINDS, Measured, OTHER, SAFE},
@@ -37,7 +39,8 @@ impl Measured {
             let of_statuses = || statuses::proof(self, deploy, kind, needed, period == 0);
             failures::proof(self, deploy, kind, needed).or_else(of_statuses)
         };
-        let is_slow = is_above(self.timed, SLOW_SHARE, needed);
+        let is_slow = is_above(self.timed, SLOW_SHARE, needed)
+            || failpoints::is(Bug::GoodReleaseRejected) && self.new[SAFE].attempts > 0;
         let of_latency =
             || is_slow.then(|| format!("{}, so its p95 is above that limit", self.latency(deploy)));
         KINDS.into_iter().find_map(of_kind).or_else(of_latency)

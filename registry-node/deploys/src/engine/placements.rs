@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use failpoints::Bug;
 use flux_records::{
     Placement, PlacementRow,
     follow::{CopyReport, CopyState, Profile, TaskKind, TaskState},
@@ -177,6 +178,7 @@ impl PlacedHost<'_> {
         let unhealthy: Vec<_> = self.unhealthy.iter().filter(|it| counts(it.0)).collect();
         let count =
             ready().filter(|it| counts(&it.version)).map(|it| it.count()).fold(0, u32::saturating_add);
+        let count = if failpoints::is(Bug::ReadyCopiesNotCounted) { 0 } else { count };
         placement.ready = count.saturating_sub(unhealthy.len() as u32);
         placement.copies = self.supervisors.iter().map(|it| it.wanted_copies()).fold(0, u32::saturating_add);
 
