@@ -1,6 +1,7 @@
 //! The format of `site.json`, which has everything that the users of a site saw during a site test. Times are
 //! nanoseconds since the start of the run.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::path::Path;
@@ -12,19 +13,20 @@ use crate::history::Error;
 
 mod commands;
 mod faults;
+mod kinds;
 mod layout;
+mod requests;
+mod time;
 
 pub(crate) use commands::{Access, Action, Command, Deploy, Setting, State};
 pub(crate) use faults::{Damage, Effect, Fault};
+pub(crate) use kinds::{Kind, PART_INTERVAL};
 pub(crate) use layout::{FIRST_VERSION, Flaw, Host, Layout, Placement, Role, Service};
+pub(crate) use requests::{Client, Delivery, Ending, Page, Request, Session};
+pub(crate) use time::{At, COMMAND_TIMEOUT, DRAIN_GRACE, NEVER, RECONNECT_AFTER, REQUEST_TIMEOUT, SECOND};
 
 /// The file name, next to the history.
 pub(crate) const FILE: &str = "site.json";
-pub(crate) const SECOND: u64 = 1_000_000_000;
-/// Later than everything in a run, with room to add to it.
-pub(crate) const NEVER: u64 = u64::MAX / 2;
-/// A client gives a request up after this time.
-pub(crate) const REQUEST_TIMEOUT: u64 = 20 * SECOND;
 
 /// The content of the file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -40,10 +42,24 @@ pub(crate) struct SiteLog {
     /// Other records refer to a copy by its index here.
     pub copies: Vec<Process>,
     pub requests: Vec<Request>,
+    /// By the id of the request, oldest first.
+    pub deliveries: BTreeMap<u64, Vec<Delivery>>,
     pub writes: Vec<Write>,
     pub diagnoses: Vec<Diagnosis>,
     /// The last comparison of the hosts and balancers with the registry.
     pub survey: Option<Survey>,
+}
+
+impl SiteLog {
+    pub fn deliveries_of(&self, request: &Request) -> &[Delivery] {
+        self.deliveries.get(&request.id).map_or(&[], Vec::as_slice)
+    }
+
+    /// The copy that responded to the request, or else the last one that received it.
+    pub fn copy_of(&self, request: &Request) -> Option<&Process> {
+        let last = self.deliveries_of(request).last().map(|delivery| delivery.copy);
+        request.copy.or(last).map(|copy| &self.copies[copy])
+    }
 }
 
 /// The operator changed a service's variables on all hosts.
@@ -69,7 +85,7 @@ pub(crate) struct Process {
     pub generation: u32,
     pub started: u64,
     pub ended: Option<u64>,
-    /// Whether it ended because its release or its variables are broken.
+    /// Whether it ended because its release or its variables are broken, or because of a fatal request.
     pub has_crashed: bool,
 }
 
@@ -85,84 +101,10 @@ impl fmt::Display for Process {
     }
 }
 
-/// Where a request comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Client {
-    /// An address that the access policy admits.
-    Allowed,
-    Outsider,
-    /// A program on the balancer's host, which uses the internal listener.
-    Local,
-}
-
-/// What a request asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Page {
-    /// The public route of `web`.
-    Front,
-    /// The route of a service that [`Setting::Access`] controls.
-    Guarded(Service),
-    /// The internal name of `pay`.
-    Internal,
-    /// A route that spreads its requests over all services that are not internal.
-    Any,
-}
-
-impl Page {
-    /// The host name and the path.
-    pub fn address(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Front => ("web.test", "/"),
-            Self::Guarded(Service::Web) => ("web.test", "/admin"),
-            Self::Guarded(Service::Pay) => ("pay.test", "/"),
-            Self::Internal => ("pay.internal", "/"),
-            Self::Any => ("any.test", "/"),
-        }
-    }
-
-    pub fn service(self) -> Option<Service> {
-        match self {
-            Self::Front => Some(Service::Web),
-            Self::Guarded(service) => Some(service),
-            Self::Internal => Some(Service::Pay),
-            Self::Any => None,
-        }
-    }
-}
-
-impl fmt::Display for Page {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (host, path) = self.address();
-        write!(f, "{host}{path}")
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Request {
-    pub balancer: Host,
-    pub client: Client,
-    pub page: Page,
-    pub is_post: bool,
-    pub during: Range<u64>,
-    /// `None` if no response arrived.
-    pub status: Option<u16>,
-    /// The copy that made the response, unless the balancer made it.
-    pub copy: Option<usize>,
-    /// The requests from this balancer that the copy had in progress, including this one.
-    pub in_flight: u32,
-    /// The body of an error response, or the reason why no response arrived.
-    pub error: String,
-}
-
-impl Request {
-    pub fn is_served(&self) -> bool {
-        self.status == Some(200)
-    }
-}
-
-/// A write to the registry, which shows whether the registry is of use.
+/// A write of a new key, which also shows whether the registry is of use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Write {
+    pub key: String,
     pub during: Range<u64>,
     pub is_acknowledged: bool,
 }
@@ -193,6 +135,7 @@ pub(crate) struct Survey {
     pub services: Vec<ServiceView>,
     pub instances: Vec<Instance>,
     pub balancers: Vec<BalancerView>,
+    pub keys: Vec<String>,
 }
 
 /// The registry's records of a service.
@@ -222,15 +165,6 @@ pub(crate) struct BalancerView {
     pub host: Host,
     /// The id of each instance, and whether the balancer takes its status to be up.
     pub instances: Vec<(String, bool)>,
-}
-
-/// Formats a time as seconds.
-pub(crate) struct At(pub u64);
-
-impl fmt::Display for At {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:.1} s", self.0 as f64 / SECOND as f64)
-    }
 }
 
 /// Reads the file in `dir`. Returns `None` if the run was not a site test.

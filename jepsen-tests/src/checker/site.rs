@@ -1,11 +1,15 @@
 //! Checks a site test by what its users saw.
 //!
 //! ```text
-//! served      Served           failed requests, and the excuses for them
+//! served      Served, Whole    requests that failed or were cut, and responses that mislead
+//! deliveries  Once, True       requests that reached the copies too often or too early
+//! promoted    Promoted         good releases that were not promoted
+//! kept        Kept             acknowledged keys that are missing
 //! settings    True, Private    responses that contradict the operator's settings
 //! releases    True, P3, P8     copies and responses that contradict the result of a deploy
 //! settled     Settled          differences from the registry after the faults
 //! diagnosed   Diagnosed        wrong results of `doctor`
+//! excuses                      the reasons for which a request may fail
 //! model                        what a balancer can know at a given time
 //! ```
 
@@ -18,8 +22,12 @@ use super::{Report, coverage};
 use crate::history::{CheckedCounts, History};
 use crate::site_log::{Action, At, Client, Command, Effect, SECOND, Service, SiteLog};
 
+mod deliveries;
 mod diagnosed;
+mod excuses;
+mod kept;
 mod model;
+mod promoted;
 mod releases;
 mod served;
 mod settings;
@@ -42,7 +50,7 @@ pub struct Tally {
     pub succeeded: u64,
     /// The requests of all clients.
     pub requests: u64,
-    /// The failed requests that do not violate Served.
+    /// The failed requests that do not violate Served or Whole.
     pub excused: BTreeMap<Excuse, u64>,
     /// The seed, the site, and one line for each command and fault.
     pub story: Vec<String>,
@@ -53,7 +61,8 @@ impl fmt::Display for Tally {
         let Self { commands, succeeded, requests, excused, .. } = self;
         write!(f, "{commands} commands ({succeeded} succeeded), {requests} requests")?;
         if !excused.is_empty() {
-            write!(f, ", excused: {excused:?}")?;
+            let percent = 100.0 * excused.values().sum::<u64>() as f64 / *requests as f64;
+            write!(f, ", {percent:.1} % excused: {excused:?}")?;
         }
         Ok(())
     }
@@ -77,6 +86,9 @@ pub(crate) fn analyze(history: &History, log: &SiteLog) -> Report {
 fn check(log: &SiteLog) -> Verdicts {
     let mut verdicts = Verdicts::default();
     let harmed = served::check(log, &mut verdicts);
+    deliveries::check(log, &mut verdicts);
+    promoted::check(log, &mut verdicts);
+    kept::check(log, &mut verdicts);
     settings::check(log, &mut verdicts);
     releases::check(log, &mut verdicts);
     settled::check(log, &mut verdicts);
@@ -117,6 +129,12 @@ fn missed(log: &SiteLog) -> Vec<String> {
                 seconds / 8,
             ));
         }
+    }
+    for kind in &log.layout.traffic {
+        // Deploys may cut all of the longest requests, so a response that has begun is enough.
+        let begun = log.requests.iter().filter(|it| it.kind == *kind && it.status == Some(200));
+        let reported = begun.filter(|request| !log.deliveries_of(request).is_empty()).count();
+        counts.push((format!("requests of the kind {kind:?} got a copy's response"), reported, 1));
     }
     let too_few = counts.into_iter().filter(|(_, count, min)| count < min);
     let mut missed: Vec<String> =

@@ -3,17 +3,20 @@
 //! Each seed uses only some kinds of commands and flags, and therefore uses those more often. This makes a given
 //! combination more likely than it would be if every seed used everything (swarm testing).
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::rng;
-use crate::site_log::{Layout, Placement, Service};
+use crate::site_log::{Kind, Layout, Placement, Service};
 
 mod commands;
 mod faults;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use commands::{Invocation, POLICY, Step, make_internal, opening, protect, rollback};
+pub(crate) use commands::{
+    Invocation, POLICY, Step, TCP_PORT, make_internal, opening, protect, publish, rollback,
+};
 pub(crate) use faults::Planned;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +26,8 @@ pub(crate) struct Plan {
     pub faults: Vec<Planned>,
     /// The steps of operators who work at the same time. Each has more steps than fit into the time limit.
     pub operators: Vec<Vec<Step>>,
+    /// The periods in which the operator begins no outage, because a long fault would keep them from ending it.
+    pub cautious: Vec<Range<Duration>>,
 }
 
 pub(crate) fn plan(seed: u64, limit: Duration) -> Plan {
@@ -30,7 +35,12 @@ pub(crate) fn plan(seed: u64, limit: Duration) -> Plan {
     let mut operators: Vec<Vec<Step>> =
         Service::ALL.into_iter().map(|service| commands::releases(seed, service, limit)).collect();
     operators.push(commands::settings(seed, &layout, limit));
-    Plan { faults: faults::schedule(seed, &layout, limit), operators, layout }
+    let faults = faults::schedule(seed, &layout, limit);
+    // Some seeds still test that a pause or a stop outlasts such a fault.
+    let is_cautious = rng(seed, "caution").u8(..8) > 0;
+    let cautious =
+        if is_cautious { faults.iter().filter_map(Planned::obstruction).collect() } else { Vec::new() };
+    Plan { layout, faults, operators, cautious }
 }
 
 fn layout(seed: u64) -> Layout {
@@ -57,5 +67,43 @@ fn layout(seed: u64) -> Layout {
         copies: 1,
         stops_first: rng.u8(..5) == 0,
     };
-    Layout { hosts, nodes, is_plain, placements: vec![web, pay] }
+    let has_one_worker = rng.u8(..5) == 0;
+    Layout {
+        hosts,
+        nodes,
+        is_plain,
+        placements: vec![web, pay],
+        traffic: traffic(seed, has_one_worker),
+        deadline_s: if rng.u8(..4) == 0 { 20 } else { 10 },
+        has_one_worker,
+        buffers_requests: has_one_worker || rng.bool(),
+    }
+}
+
+fn traffic(seed: u64, has_one_worker: bool) -> Vec<Kind> {
+    let mut rng = rng(seed, "traffic");
+    let mut draw = |mut kinds: Vec<Kind>| {
+        // Only a service without long requests can have a low `--max-requests`.
+        let has_any = rng.u8(..4) > 0;
+        kinds.retain(|_| has_any && rng.u8(..3) > 0);
+        kinds
+    };
+    let pay = draw(vec![Kind::UnaryCall, Kind::StreamingCall, Kind::BusyConnection, Kind::IdleConnection]);
+    let web = if has_one_worker {
+        // Streams would occupy every worker.
+        vec![Kind::SlowGet, Kind::Upload]
+    } else {
+        draw(vec![
+            Kind::SlowGet,
+            Kind::SlowPost,
+            Kind::Download,
+            Kind::Answer,
+            Kind::LongAnswer,
+            Kind::Events,
+            Kind::WebSocket,
+            Kind::Upload,
+            Kind::Session,
+        ])
+    };
+    [web, pay].concat()
 }

@@ -8,6 +8,8 @@
 //! processes   starts, kills and restarts their processes, in place of systemd
 //! app         the program of the services, and the record of its copies
 //! load        the clients
+//! exchange    one request of a client
+//! wire        the messages between the clients and the copies
 //! ctl         runs `registryctl`, and reads its results
 //! operator    executes the planned commands, and probes the registry
 //! faults      injects the planned faults
@@ -38,12 +40,14 @@ use crate::site_log::{Role, Service, SiteLog};
 pub mod app;
 mod context;
 mod ctl;
+mod exchange;
 mod faults;
 mod hosts;
 mod load;
 mod operator;
 mod processes;
 mod survey;
+mod wire;
 
 use context::{Log, Site, network_host};
 
@@ -84,7 +88,7 @@ async fn run_on(settings: &Settings, plan: &Plan, network: &Network) -> anyhow::
     let stall_detector = StallDetector::begin(&dir, &log.recorder)?;
     let site = Site::new(&dir, &settings.exe, plan, network, log.clone()).await?;
     let outcome = tokio::select! {
-        outcome = Box::pin(drive(&site, plan, settings.time_limit)) => outcome,
+        outcome = Box::pin(drive(&site, plan, settings)) => outcome,
         error = site.processes.keep_running() => Err(error),
     };
     // The copies that end with the run are not part of it.
@@ -109,11 +113,14 @@ fn header(settings: &Settings, plan: &Plan) -> Header {
     }
 }
 
-async fn drive(site: &Site<'_>, plan: &Plan, limit: Duration) -> anyhow::Result<()> {
+async fn drive(site: &Site<'_>, plan: &Plan, settings: &Settings) -> anyhow::Result<()> {
+    let limit = settings.time_limit;
     Box::pin(hosts::set_up(site)).await.context("the site did not start")?;
     info!("the site is up: {}", plan.layout);
     let (stop_commands, stop_load) = (CancellationToken::new(), CancellationToken::new());
-    let clients = load::clients(site, &stop_load).into_iter();
+    // The last long requests end while the site settles.
+    let long_clients = load::long_clients(site, settings.seed, &stop_commands);
+    let clients = load::short_clients(site, &stop_load).into_iter().chain(long_clients);
     let clients = clients.map(|(name, client)| spawn_worker(name, client)).collect();
     let loaded = site.log.now();
     try_join_all(Service::ALL.map(async |service| ctl::invoke(site, &opening(service)).await)).await?;
@@ -129,8 +136,12 @@ async fn drive(site: &Site<'_>, plan: &Plan, limit: Duration) -> anyhow::Result<
         stop_commands.cancel();
         injected.context("the nemesis failed")
     };
-    let operators =
-        plan.operators.iter().map(|steps| Box::pin(operator::work(site, steps, &deploys, &stop_commands)));
+    let is_cautious =
+        || plan.cautious.iter().any(|period| period.contains(&Duration::from_nanos(site.log.now() - began)));
+    let operators = plan
+        .operators
+        .iter()
+        .map(|steps| Box::pin(operator::work(site, steps, &deploys, is_cautious, &stop_commands)));
     let (injected, worked, ..) = tokio::join!(
         faults,
         join_all(operators),

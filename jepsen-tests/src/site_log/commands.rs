@@ -102,6 +102,18 @@ pub(crate) enum Setting {
     },
 }
 
+impl Setting {
+    /// Returns whether the setting keeps allowed clients from the service.
+    pub fn is_outage(self) -> bool {
+        matches!(
+            self,
+            Self::State(State::Paused { .. } | State::Stopped)
+                | Self::Access(Access::NoRoute)
+                | Self::Internal(false)
+        )
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum State {
     Running,

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use super::kinds::Kind;
 use super::layout::{Host, Role, Service};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +35,12 @@ pub(crate) enum Effect {
     /// The node of another cluster has the address of this host's node.
     Stranger(Host),
     ExpiredToken(Role),
+    /// One request through this host's balancer crashes each copy of `web` that receives it.
+    FatalRequest(Host, Kind),
+    /// The host's balancer gets SIGTERM. The fault ends when it has exited and is started again.
+    Restart(Host),
+    /// The host's balancer gets SIGUSR2. The fault ends when it has started its successor.
+    Upgrade(Host),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +64,9 @@ impl Effect {
             Self::Rewind { .. } => "rewind",
             Self::Stranger(_) => "stranger",
             Self::ExpiredToken(_) => "expire-token",
+            Self::FatalRequest(..) => "fatal-request",
+            Self::Restart(_) => "restart",
+            Self::Upgrade(_) => "upgrade",
         }
     }
 
@@ -69,6 +79,9 @@ impl Effect {
             Self::KillCopies(_, host) => vec![Role::Services(*host)],
             Self::FullDisk(host) => vec![Role::Node(*host), Role::Balancer(*host), Role::Services(*host)],
             Self::Stranger(host) => vec![Role::Node(*host)],
+            Self::FatalRequest(host, _) | Self::Restart(host) | Self::Upgrade(host) => {
+                vec![Role::Balancer(*host)]
+            }
         };
         roles.sort();
         roles.dedup();
@@ -78,6 +91,16 @@ impl Effect {
     /// Returns whether the fault kills the processes of `role`.
     pub fn kills(&self, role: Role) -> bool {
         matches!(self, Self::Crash(roles) | Self::Rewind { roles, .. } if roles.contains(&role))
+    }
+
+    /// Returns whether the fault may keep `role` from working with the registry.
+    pub fn separates(&self, role: Role) -> bool {
+        let matters = |it: Role| it == role || it.is_node();
+        match self {
+            Self::Links(_, links) => links.iter().any(|(from, to)| matters(*from) && matters(*to)),
+            Self::KillCopies(..) | Self::FatalRequest(..) | Self::Upgrade(_) => false,
+            _ => self.roles().into_iter().any(matters),
+        }
     }
 
     /// Returns the same fault with the nodes of two hosts exchanged.
@@ -97,7 +120,11 @@ impl Effect {
                 Self::Rewind { roles: roles.iter().map(role).collect(), copied: *copied }
             }
             Self::Stranger(it) => Self::Stranger(host(*it)),
-            Self::KillCopies(..) | Self::ExpiredToken(_) => self.clone(),
+            Self::KillCopies(..)
+            | Self::ExpiredToken(_)
+            | Self::FatalRequest(..)
+            | Self::Restart(_)
+            | Self::Upgrade(_) => self.clone(),
         }
     }
 }
@@ -114,6 +141,7 @@ impl fmt::Display for Effect {
                 links.iter().try_for_each(|(from, to)| write!(f, " {from}>{to}"))
             }
             Self::KillCopies(service, host) => write!(f, " of {service} on {}", Role::Services(*host)),
+            Self::FatalRequest(host, kind) => write!(f, " {kind:?} through {}", Role::Balancer(*host)),
             Self::FullDisk(host) => write!(f, " disk of host-{host}"),
             _ => self.roles().iter().try_for_each(|role| write!(f, " {role}")),
         }

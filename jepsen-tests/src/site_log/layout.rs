@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::kinds::Kind;
+
 /// The number of a host, from 1.
 pub(crate) type Host = u8;
 
@@ -18,6 +20,14 @@ pub(crate) struct Layout {
     /// Whether the balancers reach the nodes without TLS.
     pub is_plain: bool,
     pub placements: Vec<Placement>,
+    /// The kinds of requests that clients send besides `Get` and `Post`.
+    pub traffic: Vec<Kind>,
+    /// The supervisors' `--deadline`.
+    pub deadline_s: u64,
+    /// Whether a copy of `web` handles one request at a time, including its health checks.
+    pub has_one_worker: bool,
+    /// Whether the public route of `web` is set with `--buffer-requests`.
+    pub buffers_requests: bool,
 }
 
 /// A service that runs on the hosts from 1 to `hosts`.
@@ -36,6 +46,10 @@ impl Layout {
         *self.placements.iter().find(|it| it.service == service).expect("a site has every service")
     }
 
+    pub fn uses_tcp_port(&self) -> bool {
+        self.traffic.iter().any(|kind| kind.is_tcp())
+    }
+
     pub fn node_roles(&self) -> Vec<Role> {
         (1..=self.nodes).map(Role::Node).collect()
     }
@@ -49,7 +63,9 @@ impl fmt::Display for Layout {
             let flag = if *stops_first { " --stop-first" } else { "" };
             write!(f, "; {service} --copies {copies}{flag} on {hosts}")?;
         }
-        Ok(())
+        let worker = if self.has_one_worker { "; web has one worker" } else { "" };
+        let buffers = if self.buffers_requests { "; --buffer-requests" } else { "" };
+        write!(f, "; --deadline {}s{worker}{buffers}; traffic: {:?}", self.deadline_s, self.traffic)
     }
 }
 

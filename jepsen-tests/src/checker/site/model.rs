@@ -11,27 +11,16 @@ use crate::site_log::{
 /// The time for a change to reach a balancer while nothing is wrong. It takes milliseconds on an idle machine.
 pub(super) const PROPAGATION: u64 = 5 * SECOND;
 /// The time after a fault for an election, for TCP's retransmissions and for the pauses between a client's attempts.
-const RECOVERY: u64 = 20 * SECOND;
+pub(super) const RECOVERY: u64 = 20 * SECOND;
 
 pub(super) fn overlap(one: &Range<u64>, other: &Range<u64>) -> bool {
     one.start <= other.end && other.start <= one.end
 }
 
-/// Returns whether the fault may keep `role` from working with the registry.
-pub(super) fn separates(effect: &Effect, role: Role) -> bool {
-    let matters = |it: Role| it == role || it.is_node();
-    match effect {
-        Effect::Links(_, links) => links.iter().any(|(from, to)| matters(*from) && matters(*to)),
-        Effect::KillCopies(..) => false,
-        _ => effect.roles().into_iter().any(matters),
-    }
-}
-
 /// Returns the time by which news of the time `since` must have passed between `roles` and the registry. Without
 /// faults, that takes `usual`.
 pub(super) fn caught_up(log: &SiteLog, roles: &[Role], since: u64, usual: u64) -> u64 {
-    let in_the_way =
-        log.faults.iter().filter(|fault| roles.iter().any(|role| separates(&fault.effect, *role)));
+    let in_the_way = log.faults.iter().filter(|fault| roles.iter().any(|role| fault.effect.separates(*role)));
     in_the_way.fold(since + usual, |time, fault| match fault.during.start <= time {
         true => time.max(fault.during.end + RECOVERY),
         false => time,

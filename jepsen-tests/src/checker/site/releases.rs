@@ -5,8 +5,8 @@
 //! - P3: a host stops its old version only after the new one is recorded.
 //! - P8: without faults, a version that fails every request is not promoted once it has been judged.
 
+use super::excuses::restartable;
 use super::model::overlap;
-use super::served::restartable;
 use super::verdicts::Verdicts;
 use crate::site_log::{At, Command, Deploy, Effect, Flaw, Host, Process, Role, SECOND, Service, SiteLog};
 

@@ -94,7 +94,7 @@ fn contradiction<'a>(view: &View<'a>, request: &Request, copy: &Process) -> Opti
             unless(view.possible(Access::NoRoute, access), |it| *it != Access::NoRoute, "True", what)
         }
         Page::Internal => unless(view.possible(false, internal), |it| *it, "True", what),
-        Page::Front | Page::Any => None,
+        Page::Front | Page::Account | Page::Any => None,
     };
     // A route for all services does not belong to the paused one.
     let state = || {

@@ -5,9 +5,9 @@ use std::ops::Range;
 use super::{check, missed};
 use crate::site_log::Service::{Pay, Web};
 use crate::site_log::{
-    Access, Action, BalancerView, Client, Command, Damage, Deploy, Diagnosis, Edit, Effect, Fault, Host,
-    Instance, Layout, Page, Placement, Problem, Process, Request, Role, SECOND, Service, ServiceView,
-    Setting, SiteLog, State, Survey, Write,
+    Access, Action, BalancerView, Client, Command, Damage, Delivery, Deploy, Diagnosis, Edit, Effect, Ending,
+    Fault, Host, Instance, Kind, Layout, Page, Placement, Problem, Process, Request, Role, SECOND, Service,
+    ServiceView, Session, Setting, SiteLog, State, Survey, Write,
 };
 
 const ADMIN: Page = Page::Guarded(Web);
@@ -32,6 +32,8 @@ impl Site {
             nodes: 1,
             is_plain: false,
             placements: vec![placement(Web, 2), placement(Pay, 1)],
+            deadline_s: 10,
+            ..Layout::default()
         };
         let site = Self(SiteLog { layout, turmoil: time(5..200), ..SiteLog::default() });
         let site = site.copy(Web, 1, "v1", 0).copy(Web, 2, "v1", 0).copy(Pay, 1, "v1", 0);
@@ -122,7 +124,10 @@ impl Site {
             balancer: 1,
             client,
             page,
-            is_post: false,
+            id: self.0.requests.len() as u64,
+            kind: Kind::Get,
+            session: None,
+            ending: Ending::Complete,
             during,
             status,
             copy,
@@ -152,6 +157,27 @@ impl Site {
 
     fn lasting(self, seconds: u64) -> Self {
         self.such_that(|request| request.during.end += seconds * SECOND)
+    }
+
+    /// Adds a request whose response from the first copy begins, and does not complete.
+    fn ended(self, seconds: Range<u64>, kind: Kind, ending: Ending) -> Self {
+        let site = self.served(seconds.start, WEB_1).lasting(seconds.end - seconds.start);
+        site.of_kind(kind).such_that(|request| request.ending = ending)
+    }
+
+    fn refused(self, at: u64) -> Self {
+        self.failed(at).such_that(|it| it.status = None).such_that(|it| it.ending = Ending::Broken)
+    }
+
+    fn of_kind(self, kind: Kind) -> Self {
+        self.such_that(|request| request.kind = kind)
+    }
+
+    /// Lets a copy report the last request.
+    fn delivered(mut self, at: u64, copy: usize) -> Self {
+        let id = self.0.requests.last().unwrap().id;
+        self.0.deliveries.entry(id).or_default().push(Delivery { copy, at: at * SECOND });
+        self
     }
 
     fn doctor(mut self, at: u64, checks: &[&str]) -> Self {
@@ -231,7 +257,7 @@ fn crash_of_a_copy_excuses_a_post_and_the_wait_for_its_replacement() {
     let crashed = Site::new().crash(WEB_1, 20);
     let with_other = crashed.clone().served(19, WEB_2).served(21, WEB_2).failed(20);
     with_other.gives("Served");
-    with_other.such_that(|request| request.is_post = true).gives("CopyCrashed");
+    with_other.such_that(|request| request.kind = Kind::Post).gives("CopyCrashed");
     crashed.clone().failed(25).gives("CopyCrashed");
     crashed.clone().copy(Web, 1, "v1", 22).served(23, 3).failed(25).gives("Served");
     crashed.clone().failed(50).gives("Served");
@@ -386,8 +412,9 @@ fn hosts_and_balancers_agree_with_the_registry_in_the_end() {
 #[test]
 fn doctor_notices_thirty_seconds_of_failures() {
     let mut unwritable = Site::new();
-    unwritable.0.writes =
-        (10..60).map(|at| Write { during: time(at..at), is_acknowledged: at < 20 }).collect();
+    unwritable.0.writes = (10..60)
+        .map(|at| Write { key: at.to_string(), during: time(at..at), is_acknowledged: at < 20 })
+        .collect();
     unwritable.clone().doctor(45, &[]).doctor(55, &["quorum"]).gives("");
     unwritable.doctor(55, &[]).gives("Diagnosed");
 
@@ -420,4 +447,128 @@ fn idle_run_and_invalid_command_miss_the_coverage() {
     ] {
         assert!(missed.iter().any(|it| it.contains(part)), "{part} is not in {missed:?}");
     }
+}
+
+#[test]
+fn nothing_excuses_a_response_that_misleads() {
+    let crashed = Site::new().crash(WEB_1, 20);
+    crashed.clone().ended(15..20, Kind::Answer, Ending::Broken).gives("CopyCrashed");
+    crashed.clone().ended(15..20, Kind::Answer, Ending::Shortened).gives("Whole");
+    crashed.clone().ended(15..20, Kind::Events, Ending::Wrong).gives("Whole");
+    crashed.served(20, PAY).gives("Whole");
+}
+
+#[test]
+fn only_its_own_copy_link_or_balancer_excuses_a_cut_response() {
+    let site = Site::new().ended(15..20, Kind::Download, Ending::Broken);
+    site.clone().crash(WEB_2, 20).gives("Whole");
+    site.clone().cut(18..30, Role::Balancer(1), Role::Services(2)).gives("Whole");
+    site.clone().cut(18..30, Role::Balancer(1), Role::Services(1)).gives("CopyUnreachable");
+    site.clone().set(16, Web, Setting::State(State::Paused { max_hold_s: 3 })).gives("Whole");
+    site.fault(20..25, Effect::Crash(vec![Role::Balancer(1)])).gives("BalancerCrashed");
+}
+
+#[test]
+fn drain_ends_only_clients_that_reconnect_before_the_deadline() {
+    let deployed = || Site::new().deployed("v2", "deploy");
+    deployed().ended(28..35, Kind::Events, Ending::Shortened).gives("Reconnects");
+    deployed().ended(28..31, Kind::Events, Ending::Shortened).gives("Whole");
+    deployed().ended(10..20, Kind::WebSocket, Ending::Broken).gives("Whole");
+    deployed().ended(28..35, Kind::BusyConnection, Ending::Broken).gives("Whole");
+    deployed().ended(34..39, Kind::Answer, Ending::Broken).gives("Whole");
+    deployed().failed(34).lasting(4).of_kind(Kind::UnaryCall).delivered(34, WEB_1).gives("Whole");
+    deployed().ended(28..39, Kind::LongAnswer, Ending::Broken).gives("PastDeadline");
+    deployed().ended(28..39, Kind::LongAnswer, Ending::Shortened).gives("Whole");
+}
+
+#[test]
+fn restart_of_a_balancer_waits_only_for_clients_that_do_not_reconnect() {
+    let restarted = || Site::new().fault(20..30, Effect::Restart(1)).served(32, WEB_1);
+    restarted().refused(21).refused(31).gives("BalancerRestarted");
+    restarted().refused(33).gives("Served");
+    restarted().failed(31).gives("Served");
+    restarted().ended(19..22, Kind::Answer, Ending::Broken).gives("Whole");
+    restarted()
+        .ended(19..30, Kind::LongAnswer, Ending::Broken)
+        .refused(28)
+        .gives("BalancerRestarted PastDeadline");
+    restarted().ended(19..30, Kind::IdleConnection, Ending::Broken).refused(28).gives("Served Reconnects");
+}
+
+#[test]
+fn upgrade_of_a_balancer_excuses_nothing() {
+    let upgraded = Site::new().fault(20..21, Effect::Upgrade(1));
+    upgraded.clone().refused(20).gives("Served");
+    upgraded.ended(19..31, Kind::IdleConnection, Ending::Broken).gives("Whole");
+}
+
+#[test]
+fn session_stays_on_a_copy_that_is_in_service() {
+    let site = Site::new().request(35, (Client::Allowed, Page::Account), 401, Some(WEB_2));
+    let moved = site.such_that(|it| it.session = Some(Session { copy: WEB_1, began: 31 * SECOND }));
+    moved.gives("Served");
+    moved.clone().crash(WEB_1, 33).gives("SessionMoved");
+    moved.deployed("v2", "deploy").gives("SessionMoved");
+}
+
+#[test]
+fn only_an_idempotent_request_is_repeated_and_only_once() {
+    let twice = Site::new().served(20, WEB_2).delivered(20, WEB_1).delivered(20, WEB_2);
+    twice.gives("");
+    twice.clone().of_kind(Kind::Post).gives("Once");
+    twice.delivered(20, WEB_2).gives("Once");
+}
+
+#[test]
+fn buffered_upload_reaches_its_copy_when_it_is_complete() {
+    let plain = Site::new().served(20, WEB_1).lasting(6).of_kind(Kind::Upload);
+    plain.clone().delivered(20, WEB_1).gives("");
+    let buffered = plain.command(1..2, Action::Other, "set --buffer-requests");
+    buffered.clone().delivered(26, WEB_1).gives("");
+    buffered.delivered(20, WEB_1).gives("True");
+}
+
+#[test]
+fn good_release_is_promoted_unless_it_is_disturbed() {
+    let ended =
+        |end, line, exit| Site::new().command(30..end, Action::Deploy(Web), line).amend(|it| it.exit = exit);
+    let rolled_back = || ended(40, "deploy v2", Some(7));
+    rolled_back().gives("Promoted");
+    rolled_back().fault(32..33, Effect::Upgrade(1)).crash(PAY, 35).gives("Promoted");
+    rolled_back().cut(1..5, Role::Services(1), Role::Node(1)).gives("Promoted");
+    rolled_back().cut(20..35, Role::Services(1), Role::Node(1)).gives("");
+    rolled_back().crash(WEB_1, 35).gives("");
+    rolled_back().set(32, Web, Setting::State(State::Stopped)).gives("");
+    rolled_back().command(20..21, Action::Deploy(Web), "deploy --detach").gives("");
+    ended(40, "deploy v2-exits", Some(7)).gives("");
+    ended(40, "deploy v2 --manual", Some(8)).gives("");
+    ended(33, "deploy v2", None).gives("");
+    ended(70, "deploy v2", None).gives("Promoted");
+}
+
+#[test]
+fn acknowledged_key_is_lost_only_with_a_return_to_older_data() {
+    let mut site = Site::new();
+    let write = |key: &str, is_acknowledged| Write { key: key.into(), during: time(30..31), is_acknowledged };
+    site.0.writes = vec![write("a", true), write("b", false)];
+    site.clone().surveyed(|it| it.keys.push("a".into())).gives("");
+    let lost = || site.clone().surveyed(|_| ());
+    lost().gives("Kept");
+    let rewind = |role, copied| Effect::Rewind { roles: vec![role], copied: copied * SECOND };
+    lost().fault(40..41, rewind(Role::Node(1), 20)).gives("");
+    lost().fault(40..41, rewind(Role::Node(1), 35)).gives("Kept");
+    lost().fault(25..26, rewind(Role::Node(1), 20)).gives("Kept");
+    lost().fault(40..41, rewind(Role::Balancer(1), 20)).gives("Kept");
+    let restore = Action::Restore { saved: 20 * SECOND };
+    lost().command(40..41, restore, "restore --replace").gives("Kept");
+    lost().command(40..41, restore, "restore --replace --revert=keys").gives("");
+}
+
+#[test]
+fn stall_can_explain_only_a_timeout() {
+    let may_be_stall = |site: Site| check(&site.0).findings.list()[0].during.is_some();
+    let timed_out = Site::new().refused(20).lasting(20).such_that(|it| it.ending = Ending::TimedOut);
+    assert!(may_be_stall(timed_out.clone()));
+    assert!(!may_be_stall(timed_out.failed(21)));
+    assert!(!may_be_stall(Site::new().refused(20)));
 }

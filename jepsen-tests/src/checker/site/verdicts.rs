@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::checker::Findings;
 
-/// Why a failed request does not violate Served. `docs/reference/guarantees.md` lists these for users.
+/// Why a failed request does not violate Served or Whole. `docs/reference/guarantees.md` lists these for users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Excuse {
     /// The operator has stopped the service, removed its route, drained all its copies, or held the request for longer
@@ -15,7 +15,7 @@ pub enum Excuse {
     Ordered,
     /// A broken release made the response.
     BrokenRelease,
-    /// A copy crashed while it had a POST, or the balancer has no other copy and cannot know the replacement yet.
+    /// A copy crashed with a request that cannot be repeated, or the balancer has no other copy and cannot know the replacement yet.
     CopyCrashed,
     /// The balancer crashed, and has not served the service since.
     BalancerCrashed,
@@ -23,6 +23,14 @@ pub enum Excuse {
     CopyUnreachable,
     /// The operator replaced copies that cannot overlap, although the balancer was cut off from the registry.
     BalancerIgnored,
+    /// The balancer accepted no connection, because it was finishing its requests after SIGTERM or starting again.
+    BalancerRestarted,
+    /// A WebSocket, the event stream of a GET or a quiet TCP connection was ended by a drain or a restart.
+    Reconnects,
+    /// The request outlasted the `--deadline` of its copy, or the `drainGrace` of its balancer.
+    PastDeadline,
+    /// The copy that had the session in its memory was being replaced, or was drained, dead or unreachable.
+    SessionMoved,
 }
 
 #[derive(Debug, Default)]

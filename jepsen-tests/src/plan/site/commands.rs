@@ -10,6 +10,10 @@ use crate::site_log::{Access, Action, FIRST_VERSION, Flaw, Host, Layout, Page, S
 
 /// The name of the balancers' access policy.
 pub(crate) const POLICY: &str = "office";
+/// The TCP port of `pay`, in a site whose clients use it.
+pub(crate) const TCP_PORT: u16 = 6400;
+/// The time for which the operator makes a service unavailable. The requests of that time prove little.
+const OUTAGE_MS: Range<u64> = 500..2_000;
 const OPENING_VERSION: &str = "v1";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,9 +74,17 @@ pub(crate) fn protect(service: Service) -> Invocation {
     command.with(guarded_route(service)).with(format!("--policy={POLICY}"))
 }
 
+/// The command that replaces the routes of `web` with its public one.
+pub(crate) fn publish(layout: &Layout, action: Action) -> Invocation {
+    let command = Invocation::new(action, "service set", &[Service::Web.name()])
+        .with(format!("--route={}", Page::Front.address().0));
+    if layout.buffers_requests { command.with("--buffer-requests") } else { command }
+}
+
 /// The command that makes `pay` internal.
-pub(crate) fn make_internal() -> Invocation {
-    Invocation::set(Service::Pay, Setting::Internal(true), "service set").with("--internal")
+pub(crate) fn make_internal(layout: &Layout) -> Invocation {
+    let command = Invocation::set(Service::Pay, Setting::Internal(true), "service set").with("--internal");
+    if layout.uses_tcp_port() { command.with(format!("--tcp-port={TCP_PORT}")) } else { command }
 }
 
 /// The deploy that precedes the faults, so that every run checks one that no fault can excuse.
@@ -203,7 +215,7 @@ impl Draw {
         }
         let own = [("--manual", 12), ("--min-requests=5", 15), ("--no-pin", 30), ("--max-errors=10%", 20)];
         let command =
-            self.vary(command, &[&REPLACEMENT_FLAGS[..], &own, &[("--max-latency=5s", 20)]].concat());
+            self.vary(command, &[&REPLACEMENT_FLAGS[..], &own, &[("--max-latency=15s", 20)]].concat());
         let waits = command.flags.iter().any(|flag| flag == "--manual");
         self.steps.push(Step::Run(command));
         if waits {
@@ -241,7 +253,7 @@ impl Draw {
 /// The steps of the operator who changes the settings of both services, and makes and restores backups.
 pub(super) fn settings(seed: u64, layout: &Layout, limit: Duration) -> Vec<Step> {
     let mut draw = Draw::new(seed, "settings");
-    draw.limit(Service::Web);
+    draw.limit(layout, Service::Web);
     while draw.waited <= limit {
         draw.wait(300..2_000);
         let service = draw.pick(&[Service::Web, Service::Web, Service::Pay]);
@@ -264,17 +276,15 @@ pub(super) fn settings(seed: u64, layout: &Layout, limit: Duration) -> Vec<Step>
                 let host = draw.rng.u8(1..=layout.placement(service).hosts);
                 draw.drain(service, host);
             }
-            "route" => draw.route(service),
+            "route" => draw.route(layout, service),
             "internal" => {
-                for is_internal in [false, true] {
-                    let command =
-                        Invocation::set(Service::Pay, Setting::Internal(is_internal), "service set");
-                    draw.change(command.with(format!("--internal={is_internal}")));
-                    draw.wait(1_000..3_000);
-                }
+                let command = Invocation::set(Service::Pay, Setting::Internal(false), "service set");
+                draw.change(command.with("--internal=false"));
+                draw.wait(OUTAGE_MS);
+                draw.insist(make_internal(layout));
             }
-            "limit" => draw.limit(service),
-            "calls" => draw.calls(),
+            "limit" => draw.limit(layout, service),
+            "calls" => draw.calls(layout),
             "hosts drain" => draw.drain_host(layout),
             "backup" => draw.backup(),
             _ => {
@@ -300,22 +310,32 @@ impl Draw {
         self.steps.push(Step::Run(command));
     }
 
-    fn limit(&mut self, service: Service) {
-        let limit = self.pick(&[0, 1, 1, 2]);
+    /// Ends an outage.
+    fn insist(&mut self, command: Invocation) {
+        let command = self.awaited(command);
+        self.steps.push(Step::Insist(Invocation { kill_after: None, ..command }));
+    }
+
+    fn limit(&mut self, layout: &Layout, service: Service) {
+        // Further kinds of requests would overload a service with a low limit.
+        let is_busy = layout.traffic.iter().any(|kind| kind.client_and_page().1.service() == Some(service));
+        let limit = self.pick(if is_busy { &[0, 0, 100, 200] } else { &[0, 1, 1, 2] });
         let command = Invocation::set(service, Setting::Limit(limit), "service set");
         self.change(command.with(format!("--max-requests={limit}")));
     }
 
     /// Changes the settings of the calls to `pay`. Each value leaves the retries that hide a crash.
-    fn calls(&mut self) {
-        let choices: [&[&str]; 4] = [
-            &["--response-timeout=20s", "--response-timeout=none"],
+    fn calls(&mut self, layout: &Layout) {
+        let choices: [&[&str]; 3] = [
+            &["--response-timeout=16s", "--response-timeout=none"],
             &["--retry=connect,stale,broke", "--retry=all"],
             &["--add-prefix=true", "--add-prefix=false"],
-            &["--tcp-port=6400", "--tcp-port=6401", "--tcp-port=none"],
         ];
         let mut command = Invocation::new(Action::Other, "service set", &[Service::Pay.name()]);
         command.flags.extend(choices.map(|values| self.pick(values).to_owned()));
+        if !layout.uses_tcp_port() {
+            command = command.with(self.pick(&["--tcp-port=6400", "--tcp-port=6401", "--tcp-port=none"]));
+        }
         if self.uses("--tcp-tag", 40) {
             command = command.with("--tcp-tag=none");
         }
@@ -325,15 +345,15 @@ impl Draw {
     fn pause(&mut self, service: Service) {
         if self.uses("stop", 30) {
             self.change(Invocation::set(service, Setting::State(State::Stopped), "service stop"));
+            self.wait(OUTAGE_MS);
         } else {
             let max_hold_s = self.pick(&[3, 30, 30]);
             let command =
                 Invocation::set(service, Setting::State(State::Paused { max_hold_s }), "service pause");
             self.change(command.with(format!("--max-hold={max_hold_s}s")));
+            self.wait(1_000..5_000);
         }
-        self.wait(1_000..8_000);
-        let resume = self.awaited(Invocation::set(service, Setting::State(State::Running), "service resume"));
-        self.steps.push(Step::Insist(Invocation { kill_after: None, ..resume }));
+        self.insist(Invocation::set(service, Setting::State(State::Running), "service resume"));
     }
 
     fn drain(&mut self, service: Service, host: Host) {
@@ -360,13 +380,13 @@ impl Draw {
         self.steps.push(Step::ResumeHost(host, command("hosts resume").with("--deadline=10s")));
     }
 
-    fn route(&mut self, service: Service) {
+    fn route(&mut self, layout: &Layout, service: Service) {
         let set = |access| Invocation::set(service, Setting::Access(access), "service set");
         let mut command = match (service, self.rng.u8(..4)) {
             (_, 0 | 1) => return self.change(protect(service)),
             (_, 2) => set(Access::Public).with("--add").with(guarded_route(service)),
             // Without its own route, the path belongs to the public one.
-            (Service::Web, _) => set(Access::Public).with(format!("--route={}", Page::Front.address().0)),
+            (Service::Web, _) => publish(layout, set(Access::Public).action),
             (Service::Pay, _) => set(Access::NoRoute).with("--route=none"),
         };
         if self.rng.bool() {
@@ -375,7 +395,12 @@ impl Draw {
             // The registry must refuse this if the path is protected.
             command.action = Action::Other;
         }
+        let is_outage = command.action == set(Access::NoRoute).action;
         self.change(command);
+        if is_outage {
+            self.wait(OUTAGE_MS);
+            self.change(protect(service));
+        }
     }
 
     fn backup(&mut self) {
@@ -393,6 +418,7 @@ impl Draw {
             "--revert=routes",
             "--revert=routes,policies",
             "--revert=shares",
+            "--revert=keys",
         ]);
         let only = self.pick(&["--only=routes:web", "--only=settings", "--only=instances"]);
         let command = self.vary(command, &[(revert, 30), (only, 20), ("--skip-tokens", 30)]);

@@ -1,7 +1,7 @@
 //! Draws the faults of a site test.
 //!
 //! One partial fault follows another. One of them is long, and consecutive seeds take its kind from a list in turn. In
-//! most seeds, short crashes or further link faults overlap them.
+//! most seeds, short crashes or further link faults overlap them, and so do restarts and upgrades of balancers.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use crate::plan::rng;
-use crate::site_log::{Damage, Effect, Layout, Role, Service};
+use crate::site_log::{self, Damage, Effect, Layout, Role, Service};
 
 /// The time without faults at the start, in which the first commands begin.
 const CALM_MS: u64 = 3_000;
@@ -19,6 +19,10 @@ const LONG_MS: Range<u64> = 45_000..52_000;
 const SHORT_MS: Range<u64> = 2_000..8_000;
 /// Leases expire, and balancers count as lost.
 const MEDIUM_MS: Range<u64> = 12_000..28_000;
+/// The time that a balancer gets to start before it is sent a signal.
+const STARTUP: Duration = Duration::from_secs(5);
+/// The time that is reserved for a restart, an upgrade or a fatal request. Each ends by itself.
+const EVENT_MS: u64 = 12_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Planned {
@@ -27,6 +31,17 @@ pub(crate) struct Planned {
     pub during: Range<Duration>,
     /// Whether the leader at that time takes the place of node 1.
     pub aims_at_leader: bool,
+}
+
+impl Planned {
+    /// If the fault may keep the operator from the registry for long, returns the period in which an outage would
+    /// extend into it.
+    pub(super) fn obstruction(&self) -> Option<Range<Duration>> {
+        let Range { start, end } = self.during;
+        let short = Duration::from_millis(SHORT_MS.end);
+        let is_long = end - start > short && !matches!(self.effect, Effect::Rewind { .. });
+        (is_long && self.effect.separates(Role::Operator)).then(|| start.saturating_sub(short)..end)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,8 +123,21 @@ pub(super) fn schedule(seed: u64, layout: &Layout, limit: Duration) -> Vec<Plann
             });
         }
     }
+    if draw.rng.u8(..4) > 0 {
+        draw.fill(calm_ms..limit_ms, 1_000..20_000, |draw| (draw.event(), EVENT_MS));
+        let all = draw.faults.clone();
+        draw.faults.retain(|fault| !all.iter().any(|other| prevents(other, fault)));
+    }
     draw.faults.sort_by_key(|fault| fault.during.start);
     draw.faults
+}
+
+/// Returns whether `fault` kills the balancer to which `event` sends a signal.
+fn prevents(fault: &Planned, event: &Planned) -> bool {
+    let (Effect::Restart(host) | Effect::Upgrade(host)) = event.effect else { return false };
+    fault.effect.kills(Role::Balancer(host))
+        && fault.during.start < event.during.end
+        && event.during.start < fault.during.end + STARTUP
 }
 
 /// How many nodes a fault touches.
@@ -221,6 +249,16 @@ impl Draw<'_> {
 
     fn one_or_all(&mut self, roles: Vec<Role>) -> Vec<Role> {
         if self.rng.u8(..5) < 2 { roles } else { vec![self.pick(&roles)] }
+    }
+
+    fn event(&mut self) -> Effect {
+        let host = self.host();
+        match self.rng.u8(..8) {
+            0..4 => Effect::Upgrade(host),
+            4 => Effect::Restart(host),
+            5..7 => Effect::FatalRequest(host, site_log::Kind::FatalGet),
+            _ => Effect::FatalRequest(host, site_log::Kind::FatalPost),
+        }
     }
 
     fn crash(&mut self) -> Effect {

@@ -68,7 +68,7 @@ fn twenty_seeds_use_every_command_and_flag() {
         let flags = it.flags.iter().map(|flag| flag.split('=').next().unwrap_or_default().to_owned());
         used.extend(flags.chain([it.verb.to_owned()]));
     }
-    let all = "--abort-command --add --add-prefix --allow-public --allow-status-change --check --deadline --detach --force --hold \
+    let all = "--abort-command --add --add-prefix --allow-public --allow-status-change --buffer-requests --check --deadline --detach --force --hold \
         --ignore-lost-balancers --internal --keep --manual --max-errors --max-hold --max-latency --max-requests \
         --min-drain --min-ready --min-requests --no-pin --only --policy --queue --replace --response-timeout --retry --revert --route \
         --skip-tokens --standby --start-timeout --steps --stop-first --tcp-port --tcp-tag --to --wait --yes backup deploy drain \
@@ -76,4 +76,15 @@ fn twenty_seeds_use_every_command_and_flag() {
         promote restart rollback service pause service resume service set service stop snapshot restore snapshot save";
     assert_eq!(Vec::from_iter(used).join(" "), all);
     assert!(kills >= 20, "{kills}");
+}
+
+#[test]
+fn twenty_seeds_have_every_kind_of_traffic_and_event() {
+    let plans: Vec<Plan> = (1..=20).map(|seed| plan(seed, LIMIT)).collect();
+    let kinds: BTreeSet<_> = plans.iter().flat_map(|plan| &plan.layout.traffic).collect();
+    assert_eq!(kinds.len(), 13, "{kinds:?}");
+    assert!(plans.iter().any(|plan| plan.layout.has_one_worker));
+    for name in ["restart", "upgrade", "fatal-request"] {
+        assert!(plans.iter().flat_map(|plan| &plan.faults).any(|it| it.effect.name() == name), "{name}");
+    }
 }

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -36,6 +37,7 @@ pub(super) const ADMIN_PORT: u16 = 8060;
 pub(super) struct Log {
     pub recorder: Recorder,
     content: Arc<Mutex<SiteLog>>,
+    next_request_id: Arc<AtomicU64>,
     /// The wall clock at the start of the run.
     began: Duration,
 }
@@ -44,11 +46,15 @@ impl Log {
     pub fn new(recorder: Recorder, content: SiteLog) -> Self {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let began = wall.saturating_sub(Duration::from_nanos(recorder.now()));
-        Self { recorder, content: Arc::new(Mutex::new(content)), began }
+        Self { recorder, content: Arc::new(Mutex::new(content)), next_request_id: Arc::default(), began }
     }
 
     pub fn now(&self) -> u64 {
         self.recorder.now()
+    }
+
+    pub fn new_request_id(&self) -> u64 {
+        self.next_request_id.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Converts a timestamp of the registry.
@@ -117,7 +123,7 @@ impl<'a> Site<'a> {
         let reports = listener.local_addr()?;
         let recording = app::record_copies(listener, {
             let log = log.clone();
-            move |change| log.with(|content| change(&mut content.copies, log.now()))
+            move |change| log.with(|content| change(content, log.now()))
         });
         let mut site = Self {
             processes: Processes::default(),

@@ -13,13 +13,13 @@ use tracing::info;
 
 use super::context::Site;
 use crate::plan::site::Invocation;
-use crate::site_log::{At, Command, Deploy, Role};
+use crate::site_log::{At, COMMAND_TIMEOUT, Command, Deploy, Role};
 
 #[cfg(test)]
 mod tests;
 
 /// An operator interrupts a command that takes longer than this.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_nanos(COMMAND_TIMEOUT);
 
 pub(super) struct Output {
     pub during: Range<u64>,

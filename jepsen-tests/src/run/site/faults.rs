@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use tracing::info;
 
 use super::context::{Site, network_host};
+use super::load::Visit;
 use super::{ctl, hosts};
 use crate::history::{Phase, Target};
 use crate::plan::links::Rule;
@@ -81,7 +82,7 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// Keeps the effect in force until the time `end`.
+    /// Keeps the effect in force until the time `end`, unless it ends by itself.
     async fn apply(&self, number: usize, effect: &Effect, end: u64) -> anyhow::Result<()> {
         let (site, processes, ends) = (self.site, &self.site.processes, self.site.log.sleep_until(end));
         match effect {
@@ -114,6 +115,9 @@ impl<'a> Nemesis<'a> {
                     pid.signal(Signal::SIGKILL);
                 }
             }),
+            Effect::FatalRequest(host, kind) => drop(Visit::new(site, *host, *kind).make().await),
+            Effect::Restart(host) => processes.restart(Role::Balancer(*host)).await?,
+            Effect::Upgrade(host) => processes.upgrade(Role::Balancer(*host)).await?,
             Effect::HungDisk(role) => {
                 let machine = &site.machines[role];
                 anyhow::ensure!(machine.clock_reads() > 0, "choose a --dir that is not mounted noexec");

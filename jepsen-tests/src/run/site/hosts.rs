@@ -12,8 +12,10 @@ use super::context::{HTTP_PORT, Site};
 use super::processes::Running;
 use super::{ctl, operator, survey};
 use crate::checker::site::differences;
-use crate::plan::site::{Invocation, POLICY, make_internal, protect};
-use crate::site_log::{Action, FIRST_VERSION, Host, Page, Placement, Role, Service};
+use crate::plan::site::{Invocation, POLICY, make_internal, protect, publish};
+use crate::site_log::{
+    Action, DRAIN_GRACE, FIRST_VERSION, Host, Page, Placement, RECONNECT_AFTER, Role, SECOND, Service,
+};
 
 /// Longer than the defaults, so that a busy machine causes few elections and idle nodes take little CPU time.
 const NODE_FLAGS: [&str; 4] =
@@ -22,6 +24,8 @@ const NODE_FLAGS: [&str; 4] =
 const PLAIN_FLAGS: [&str; 2] = ["--tls-mode=allow", "--peer-tls-mode=require"];
 /// The least time for which a copy drains. A deploy that does not wait for it is seen to end within this time.
 const DRAIN: &str = "--drain=700ms";
+/// With these settings, one slow request makes a copy with one worker fail its health checks.
+const QUICK_CHECKS: &str = "healthCheckInterval: 1s\nhealthCheckTimeout: 1s\n";
 const RETRY: Duration = Duration::from_millis(200);
 
 pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
@@ -44,9 +48,12 @@ pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
         operator::edit(site, placement.service, false)?;
         (1..=placement.hosts).try_for_each(|host| start_supervisor(site, host, placement))?;
     }
-    let web = Invocation::new(Action::Other, "service set", &["web"]).with("--add");
-    let routes =
-        [web.with(format!("--route={}", Page::Front.address().0)), protect(Service::Web), make_internal()];
+    let routes = [
+        publish(&site.layout, Action::Other).with("--add"),
+        protect(Service::Web),
+        protect(Service::Pay),
+        make_internal(&site.layout),
+    ];
     let versions =
         Service::ALL.map(|it| Invocation::new(Action::Other, "deploy", &[it.name(), FIRST_VERSION]));
     until_settled(site).await?;
@@ -165,7 +172,19 @@ fn start_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
     let (role, file) = (Role::Balancer(host), site.etc(host, "balancer.yaml"));
     let mut config =
         format!("workers: 1\npolicies: {{ {POLICY}: {{ allow: [{}] }} }}\n", site.address(Role::Operator));
-    let (any, _) = Page::Any.address();
+    // The sum of these two is shorter than an idle connection, which an upgrade must keep in spite of them.
+    config += &format!("keepAliveTimeout: 1s\ndrainGrace: {}s\n", DRAIN_GRACE / SECOND);
+    // A request at a copy that has become unreachable is repeated before its client gives up.
+    config += "responseTimeout: 15s\n";
+    config += "stickySecret: the-secret-of-the-site-test\n";
+    if site.layout.has_one_worker {
+        config += QUICK_CHECKS;
+    }
+    let any = format!("{{ match: {{ host: {} }}, service: \"*\" }}", Page::Any.address().0);
+    let account = format!(
+        "{{ match: {{ host: {} }}, service: web, strategy: sticky_sessions }}",
+        Page::Account.address().0
+    );
     for line in
         std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?.lines()
     {
@@ -173,7 +192,11 @@ fn start_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
             "metrics" => {
                 line.replace(&site.address(Role::Node(host)).to_string(), &site.address(role).to_string())
             }
-            "routes" => format!("{line}\n  - {{ match: {{ host: {any} }}, service: \"*\" }}"),
+            "routes" => format!("{line}\n  - {any}\n  - {account}"),
+            // The executable's own `init` has chosen the key.
+            key @ ("reconnectAfter" | "streamDrainTimeout") => {
+                format!("{key}: {}s", RECONNECT_AFTER / SECOND)
+            }
             "serviceRegistryURL" if site.layout.is_plain => line.replace("https:", "http:"),
             "registryCaFile" if site.layout.is_plain => continue,
             _ => line.to_owned(),
@@ -196,7 +219,14 @@ fn start_supervisor(site: &Site<'_>, host: Host, placement: &Placement) -> anyho
     command.arg(format!("--host={}", site.address(role))).arg(format!("--copies={}", placement.copies));
     command.arg("--state-dir").arg(state).arg("--env-file").arg(site.variables_file(host, service));
     command.args(placement.stops_first.then_some("--stop-first"));
+    command.arg(format!("--deadline={}s", site.layout.deadline_s));
+    if service == Service::Pay && site.layout.traffic.iter().any(|kind| kind.is_grpc()) {
+        command.arg("--meta=protocol=h2c");
+    }
     command.arg("--").arg(std::env::current_exe()?).arg("app");
+    if service == Service::Web && site.layout.has_one_worker {
+        command.arg("--one-worker");
+    }
     command.args([&site.reports.to_string(), service.name(), &host.to_string(), "{version}"]);
     site.start(role, format!("{service}-{host}"), command)
 }

@@ -1,21 +1,26 @@
-//! The clients of a site. Each request has its own connection, and does not wait for the previous one.
+//! The clients of a site, and when they send which request.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::Context as _;
-use cluster::in_netns;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpSocket;
+use fastrand::Rng;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::app::{BALANCER, COPY, IN_FLIGHT, WORK_MS};
 use super::context::{HTTP_PORT, INTERNAL_PORT, Log, Site};
-use crate::site_log::{Client, Host, Page, REQUEST_TIMEOUT, Request, Role, Service};
+use super::exchange::{Exchange, body_bytes};
+use super::wire::Order;
+use crate::plan::rng;
+use crate::plan::site::TCP_PORT;
+use crate::site_log::{
+    Client, Ending, Host, Kind, PART_INTERVAL, Page, REQUEST_TIMEOUT, Request, Role, Service, Session,
+};
 
-/// Each balancer gets ten requests a second.
+/// Each balancer gets ten short requests a second. None waits for the previous one.
 const EVERY: Duration = Duration::from_millis(100);
 /// The requests of one round, which takes two seconds.
 const ROUND: [(Client, Page); 20] = {
@@ -32,128 +37,162 @@ const ROUND: [(Client, Page); 20] = {
 /// The time that a copy works on a request for the front page. One copy then has half a request in flight from each
 /// balancer, which is within the lowest `--max-requests`.
 const WORK: Duration = Duration::from_millis(100);
-/// The body of every seventh request. It needs several large packets.
-const LARGE_BYTES: usize = 3_000;
+/// The time between two long requests or sessions of one client.
+const PAUSE_MS: Range<u64> = 200..2_000;
+/// The same for the only client whose requests block a copy with one worker.
+const BLOCKING_PAUSE_MS: Range<u64> = 8_000..16_000;
+/// The requests that follow a login. An open page keeps polling even if its session is lost.
+const POLLS: usize = 10;
 
-pub(super) struct Response {
-    pub status: u16,
-    head: String,
-    pub body: String,
-}
+/// The name and the task of a client. The task ends when its last request has.
+type Task = (String, BoxFuture<'static, ()>);
 
-impl Response {
-    fn number(&self, header: &str) -> Option<usize> {
-        self.head.lines().find_map(|line| line.strip_prefix(header)?.strip_prefix(':')?.trim().parse().ok())
-    }
-}
-
-/// Sends a request from a network namespace. `head` is its request line and headers, without the last line break.
-pub(super) async fn send(
-    namespace: &str,
-    to: SocketAddr,
-    head: &str,
-    body_bytes: usize,
-) -> anyhow::Result<Response> {
-    let mut stream = in_netns(namespace, TcpSocket::new_v4)??.connect(to).await?;
-    let body = "x".repeat(body_bytes);
-    stream
-        .write_all(
-            format!("{head}\r\nconnection: close\r\ncontent-length: {body_bytes}\r\n\r\n{body}").as_bytes(),
-        )
-        .await?;
-    let mut text = String::new();
-    // A server that has not read the body may reset the connection after its response.
-    let read = stream.read_to_string(&mut text).await;
-    let Some((head, body)) = text.split_once("\r\n\r\n") else {
-        read?;
-        anyhow::bail!("the connection was closed");
-    };
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).context("invalid response")?;
-    Ok(Response { status, head: head.to_ascii_lowercase(), body: body.to_owned() })
-}
-
-/// Returns the name and the task of each balancer's clients. A task ends when its last request has, after `stop`.
-pub(super) fn clients(
-    site: &Site<'_>,
-    stop: &CancellationToken,
-) -> Vec<(String, impl Future<Output = ()> + use<>)> {
+/// Returns the clients that send short requests until `stop`.
+pub(super) fn short_clients(site: &Site<'_>, stop: &CancellationToken) -> Vec<Task> {
     let of_balancer = |host: Host| {
-        let public = SocketAddr::new(site.address(Role::Balancer(host)), HTTP_PORT);
-        let round = ROUND.map(|(client, page)| {
-            let (from, to) = match client {
-                Client::Allowed => (Role::Operator, public),
-                Client::Outsider => (Role::Outsider, public),
-                Client::Local => (Role::Balancer(host), (Ipv4Addr::LOCALHOST, INTERNAL_PORT).into()),
-            };
-            Visit { balancer: host, client, page, namespace: site.namespace(from), to }
-        });
-        (
-            format!("the clients of {}", Role::Balancer(host)),
-            repeat(round.to_vec(), site.log.clone(), stop.clone()),
-        )
+        let round = ROUND.map(|way| Visit::to_page(site, host, Kind::Get, way));
+        (format!("the clients of {}", Role::Balancer(host)), repeat(round.to_vec(), stop.clone()).boxed())
     };
     (1..=site.layout.hosts).map(of_balancer).collect()
 }
 
-async fn repeat(round: Vec<Visit>, log: Log, stop: CancellationToken) {
+/// Returns a client for each balancer and each further kind of the site's traffic.
+pub(super) fn long_clients(site: &Site<'_>, seed: u64, stop: &CancellationToken) -> Vec<Task> {
+    let mut tasks = Vec::new();
+    for &kind in &site.layout.traffic {
+        let blocks = site.layout.has_one_worker && kind == Kind::SlowGet;
+        let balancers = if blocks { 1 } else { site.layout.hosts };
+        for host in 1..=balancers {
+            let name = format!("the {kind:?} client of {}", Role::Balancer(host));
+            let pause_ms = if blocks { BLOCKING_PAUSE_MS } else { PAUSE_MS };
+            let task = one_at_a_time(Visit::new(site, host, kind), pause_ms, rng(seed, &name), stop.clone());
+            tasks.push((name, task.boxed()));
+        }
+    }
+    tasks
+}
+
+async fn repeat(round: Vec<Visit>, stop: CancellationToken) {
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut open = JoinSet::new();
-    for (number, visit) in round.iter().cycle().enumerate() {
+    for (number, mut visit) in round.into_iter().cycle().enumerate() {
         if stop.run_until_cancelled(ticks.tick()).await.is_none() {
             break;
         }
-        open.spawn(visit.clone().make(number, log.clone()));
+        if number.is_multiple_of(7) || number.is_multiple_of(3) {
+            visit.kind = Kind::Post;
+        }
+        open.spawn(async move { drop(visit.make().await) });
     }
     open.join_all().await;
 }
 
+async fn one_at_a_time(first: Visit, pause_ms: Range<u64>, mut rng: Rng, stop: CancellationToken) {
+    while !stop.is_cancelled() {
+        let mut visit = first.clone();
+        let request = visit.make().await;
+        if visit.kind == Kind::Session && request.is_served() {
+            visit.session = request.copy.map(|copy| Session { copy, began: request.during.start });
+            for _ in (0..POLLS).take_while(|_| !stop.is_cancelled()) {
+                sleep(PART_INTERVAL).await;
+                visit.make().await;
+            }
+        }
+        stop.run_until_cancelled(sleep(Duration::from_millis(rng.u64(pause_ms.clone())))).await;
+    }
+}
+
+/// A client that is about to make a request.
 #[derive(Clone)]
-struct Visit {
+pub(super) struct Visit {
     balancer: Host,
     client: Client,
     page: Page,
+    kind: Kind,
+    work: Duration,
+    session: Option<Session>,
+    cookie: Option<String>,
     namespace: String,
     to: SocketAddr,
+    log: Log,
 }
 
 impl Visit {
-    async fn make(self, number: usize, log: Log) {
-        let Self { balancer, client, page, namespace, to } = self;
-        let body_bytes =
-            if number.is_multiple_of(7) { LARGE_BYTES } else { usize::from(number.is_multiple_of(3)) };
-        let is_post = body_bytes > 0;
-        let (method, (host, path)) = (if is_post { "POST" } else { "GET" }, page.address());
-        let work_ms = if page == Page::Front { WORK.as_millis() } else { 0 };
-        let head = format!(
-            "{method} {path} HTTP/1.1\r\nhost: {host}\r\n{BALANCER}: {balancer}\r\n{WORK_MS}: {work_ms}"
-        );
-        let begun = log.now();
-        let sent =
-            timeout(Duration::from_nanos(REQUEST_TIMEOUT), send(&namespace, to, &head, body_bytes)).await;
-        let during = begun..log.now();
-        let mut request = Request {
+    pub fn new(site: &Site<'_>, balancer: Host, kind: Kind) -> Self {
+        Self::to_page(site, balancer, kind, kind.client_and_page())
+    }
+
+    fn to_page(site: &Site<'_>, balancer: Host, kind: Kind, (client, page): (Client, Page)) -> Self {
+        let public = SocketAddr::new(site.address(Role::Balancer(balancer)), HTTP_PORT);
+        let local_port = if kind.is_tcp() { TCP_PORT } else { INTERNAL_PORT };
+        let (from, to) = match client {
+            Client::Allowed => (Role::Operator, public),
+            Client::Outsider => (Role::Outsider, public),
+            Client::Local => (Role::Balancer(balancer), (Ipv4Addr::LOCALHOST, local_port).into()),
+        };
+        let work = match kind {
+            Kind::SlowGet | Kind::SlowPost | Kind::UnaryCall => kind.duration(),
+            Kind::BusyConnection => PART_INTERVAL,
+            // A single worker could not do this work for several balancers.
+            Kind::Get if page == Page::Front && !site.layout.has_one_worker => WORK,
+            _ => Duration::ZERO,
+        };
+        let namespace = site.namespace(from);
+        Self {
             balancer,
             client,
             page,
-            is_post,
-            during,
+            kind,
+            work,
+            session: None,
+            cookie: None,
+            namespace,
+            to,
+            log: site.log.clone(),
+        }
+    }
+
+    /// Makes the request, and records it.
+    pub async fn make(&mut self) -> Request {
+        let Self { balancer, client, page, kind, session, .. } = *self;
+        let id = self.log.new_request_id();
+        let order = Order {
+            id,
+            query: 0,
+            balancer,
+            kind,
+            work_ms: self.work.as_millis() as u64,
+            body_bytes: body_bytes(kind, id),
+            session: session.map(|session| session.copy),
+        };
+        let begun = self.log.now();
+        let mut request = Request {
+            id,
+            balancer,
+            client,
+            page,
+            kind,
+            session,
+            during: begun..begun,
             status: None,
+            ending: Ending::TimedOut,
             copy: None,
             in_flight: 0,
             error: String::new(),
         };
-        match sent.context("timed out").flatten() {
-            Ok(response) => {
-                request.status = Some(response.status);
-                request.copy = response.number(COPY);
-                request.in_flight = response.number(IN_FLIGHT).unwrap_or_default() as u32;
-                if !request.is_served() {
-                    request.error = response.body.trim().chars().take(120).collect();
-                }
+        let exchange = Exchange { order, record: &mut request, cookie: &mut self.cookie };
+        let patience = kind.duration() + Duration::from_nanos(REQUEST_TIMEOUT);
+        match timeout(patience, Box::pin(exchange.run(&self.namespace, self.to))).await {
+            Ok(Ok(ending)) => request.ending = ending,
+            Ok(Err(error)) => {
+                request.ending = Ending::Broken;
+                request.error = format!("{error:#}");
             }
-            Err(error) => request.error = error.to_string(),
+            Err(_) => request.error = "timed out".to_owned(),
         }
-        log.with(|log| log.requests.push(request));
+        request.during.end = self.log.now();
+        self.log.with(|log| log.requests.push(request.clone()));
+        request
     }
 }

@@ -23,18 +23,23 @@ const WRITE_BYTES: [usize; 2] = [10, 3_000];
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Executes `steps` until `stop`. A command that replaces copies shares `deploys`, and a restore takes it alone,
-/// because the manual forbids a deploy during a restore.
+/// because the manual forbids a deploy during a restore. No outage begins while `is_cautious` holds.
 pub(super) async fn work(
     site: &Site<'_>,
     steps: &[Step],
     deploys: &RwLock<()>,
+    is_cautious: impl Fn() -> bool,
     stop: &CancellationToken,
 ) -> anyhow::Result<()> {
     // The file of the last snapshot, and the time at which its command began.
     let mut snapshot: Option<(String, u64)> = None;
-    for (number, step) in steps.iter().enumerate().take_while(|_| !stop.is_cancelled()) {
+    // The operator still ends an outage after `stop`.
+    let is_due = |step: &&Step| !stop.is_cancelled() || matches!(step, Step::Wait(_) | Step::Insist(_));
+    for (number, step) in steps.iter().take_while(is_due).enumerate() {
         match step {
             Step::Wait(time) => drop(stop.run_until_cancelled(sleep(*time)).await),
+            Step::Run(Invocation { action: Action::Set(_, setting), .. })
+                if setting.is_outage() && is_cautious() => {}
             Step::Run(command) => {
                 let is_setting = matches!(command.action, Action::Set(..) | Action::Other);
                 let _shared = if is_setting { None } else { Some(deploys.read().await) };
@@ -229,11 +234,12 @@ pub(super) async fn change_host(
     Ok(())
 }
 
-/// Writes a key again and again until `stop`.
+/// Writes one new key after another until `stop`.
 pub(super) async fn write(site: &Site<'_>, stop: &CancellationToken) {
-    for bytes in WRITE_BYTES.into_iter().cycle().take_while(|_| !stop.is_cancelled()) {
-        if let Ok(output) = ctl::run(site, &["kv", "put", "probe", &"x".repeat(bytes)], ctl::PATIENCE).await {
-            let write = Write { is_acknowledged: output.exit == Some(0), during: output.during };
+    for (number, bytes) in WRITE_BYTES.into_iter().cycle().enumerate().take_while(|_| !stop.is_cancelled()) {
+        let key = format!("probe/{number}");
+        if let Ok(output) = ctl::run(site, &["kv", "put", &key, &"x".repeat(bytes)], ctl::PATIENCE).await {
+            let write = Write { key, is_acknowledged: output.exit == Some(0), during: output.during };
             site.log.with(|log| log.writes.push(write));
         }
         stop.run_until_cancelled(sleep(WRITE_EVERY)).await;

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::context::{ADMIN_PORT, Site};
-use super::{ctl, load, operator};
+use super::{ctl, exchange, operator};
 use crate::checker::site::{differences, may_be_paused, unfounded_problems};
 use crate::plan::site::{Invocation, make_internal, protect, rollback};
 use crate::site_log::{
@@ -52,6 +53,9 @@ async fn try_to_take(site: &Site<'_>) -> anyhow::Result<Survey> {
             is_paused: !ctl::read(site, &["service", "get", service.name()]).await?["pause"].is_null(),
         });
     }
+    let keys = ctl::read(site, &["kv", "list"]).await?;
+    let entries = keys["entries"].as_array().context("`kv list` has no entries")?;
+    survey.keys = entries.iter().map(|entry| ctl::text(&entry["key"])).collect();
     survey.instances = operator::instances(site).await?;
     for host in 1..=site.layout.hosts {
         let view = timeout(ADMIN_TIMEOUT, ask_balancer(site, host)).await.context("timed out").flatten();
@@ -64,12 +68,14 @@ async fn try_to_take(site: &Site<'_>) -> anyhow::Result<Survey> {
 
 async fn ask_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<BalancerView> {
     let token = std::fs::read_to_string(site.etc(host, "balancer/admin.token"))?;
-    let head =
-        format!("GET /v1/endpoints HTTP/1.1\r\nhost: 127.0.0.1\r\nauthorization: Bearer {}", token.trim());
     let namespace = site.namespace(Role::Balancer(host));
-    let response = load::send(&namespace, (Ipv4Addr::LOCALHOST, ADMIN_PORT).into(), &head, 0).await?;
-    let list: Value =
-        serde_json::from_str(&response.body).with_context(|| format!("status {}", response.status))?;
+    let mut stream = exchange::connect(&namespace, (Ipv4Addr::LOCALHOST, ADMIN_PORT).into()).await?;
+    let headers = format!("host: 127.0.0.1\r\nconnection: close\r\nauthorization: Bearer {}", token.trim());
+    stream.write_all(format!("GET /v1/endpoints HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes()).await?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    let (head, body) = response.split_once("\r\n\r\n").context("the connection was closed")?;
+    let list: Value = serde_json::from_str(body).with_context(|| head.to_owned())?;
     let endpoints = list["endpoints"].as_array().context("no endpoints")?.iter();
     let is_up = |endpoint: &Value| endpoint["state"] != "draining" && endpoint["state"] != "maintenance";
     Ok(BalancerView { host, instances: endpoints.map(|it| (ctl::text(&it["id"]), is_up(it))).collect() })
@@ -164,7 +170,7 @@ async fn acknowledge_rollback(site: &Site<'_>, diagnosis: &Diagnosis) -> anyhow:
         for command in Service::ALL.map(protect) {
             ctl::invoke(site, &command).await?;
         }
-        ctl::invoke(site, &make_internal()).await?;
+        ctl::invoke(site, &make_internal(&site.layout)).await?;
         ctl::invoke(site, &Invocation::new(Action::Other, "cluster clear-alarm", &[])).await?;
     }
     Ok(())

@@ -1,0 +1,203 @@
+//! Makes one request of any kind on its own connection, and compares the response with what a copy sends.
+
+use std::net::SocketAddr;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use cluster::in_netns;
+use futures_util::{SinkExt as _, StreamExt as _};
+use http::header::{
+    ACCEPT, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION,
+    SET_COOKIE, TE, UPGRADE,
+};
+use http::{HeaderMap, Method, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use hyper::body::{Frame, Incoming};
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::handshake::client::generate_key;
+use tokio_tungstenite::tungstenite::protocol::Role;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::wire::{Body, COPY, GRPC_STATUS, IN_FLIGHT, ORDER, Order, full, grpc_message, paced, streamed};
+use crate::site_log::{Ending, Kind, Request};
+
+/// The size of each part of an upload. The whole is too large for a balancer to keep for a retry.
+const UPLOAD_PART_BYTES: usize = 8 * 1024;
+
+pub(super) async fn connect(namespace: &str, to: SocketAddr) -> anyhow::Result<TcpStream> {
+    let stream = in_netns(namespace, TcpSocket::new_v4)??.connect(to).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+/// The length of a request's body. That of every third POST needs several large packets.
+pub(super) fn body_bytes(kind: Kind, id: u64) -> usize {
+    match kind {
+        _ if kind.is_idempotent() => 0,
+        _ if kind.is_grpc() => grpc_message(&[]).len(),
+        Kind::Upload => (kind.intervals() + 1) * UPLOAD_PART_BYTES,
+        _ if id.is_multiple_of(3) => 3_000,
+        _ => 1,
+    }
+}
+
+pub(super) struct Exchange<'a> {
+    pub order: Order,
+    /// Gets what is known of the response as it arrives, because the exchange may time out.
+    pub record: &'a mut Request,
+    /// The client's cookie, as `NAME=VALUE`.
+    pub cookie: &'a mut Option<String>,
+}
+
+impl Exchange<'_> {
+    /// Fails if the client would see an error of the connection or the stream.
+    pub async fn run(mut self, namespace: &str, to: SocketAddr) -> anyhow::Result<Ending> {
+        let kind = self.order.kind;
+        let stream = TokioIo::new(connect(namespace, to).await?);
+        if kind.is_grpc() {
+            let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
+            let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+            let response = sender.send_request(self.request()?).await?;
+            return self.read(response).await;
+        }
+        let (mut sender, connection) = http1::handshake(stream).await?;
+        let connection = AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades()));
+        let queries = if kind == Kind::BusyConnection { kind.intervals() } else { 1 };
+        for query in 0..queries {
+            self.order.query = query;
+            sender.ready().await?;
+            let response = sender.send_request(self.request()?).await?;
+            let ending = self.read(response).await?;
+            if ending != Ending::Complete || self.record.status != Some(200) {
+                return Ok(ending);
+            }
+        }
+        if kind == Kind::IdleConnection && timeout(kind.duration(), connection).await.is_ok() {
+            anyhow::bail!("the idle connection was closed");
+        }
+        Ok(Ending::Complete)
+    }
+
+    fn request(&self) -> anyhow::Result<http::Request<Body>> {
+        let Order { kind, body_bytes, .. } = self.order;
+        let (host, path) = self.record.page.address();
+        let mut request = http::Request::builder()
+            .method(if kind.is_idempotent() { Method::GET } else { Method::POST })
+            .header(ORDER, serde_json::to_string(&self.order)?);
+        if kind.is_grpc() {
+            request = request.uri(format!("http://{host}/test.Pay/{kind:?}")).header(TE, "trailers");
+            return Ok(request.header(CONTENT_TYPE, "application/grpc").body(full(grpc_message(&[])))?);
+        }
+        request = request.uri(path).header(HOST, host);
+        if let Some(cookie) = self.cookie.as_deref() {
+            request = request.header(COOKIE, cookie);
+        }
+        let request = match kind {
+            Kind::Events => request.header(ACCEPT, "text/event-stream").body(full("")),
+            Kind::WebSocket => request
+                .header(CONNECTION, "upgrade")
+                .header(UPGRADE, "websocket")
+                .header(SEC_WEBSOCKET_VERSION, 13)
+                .header(SEC_WEBSOCKET_KEY, generate_key())
+                .body(full("")),
+            Kind::Upload => {
+                let part = Bytes::from_static(&[b'x'; UPLOAD_PART_BYTES]);
+                let parts = paced(std::iter::repeat_n(part, body_bytes / UPLOAD_PART_BYTES));
+                request.header(CONTENT_LENGTH, body_bytes).body(streamed(parts.map(Frame::data)))
+            }
+            _ => request.body(full("x".repeat(body_bytes))),
+        };
+        Ok(request?)
+    }
+
+    async fn read(&mut self, response: Response<Incoming>) -> anyhow::Result<Ending> {
+        let headers = response.headers();
+        self.record.status = Some(status(&response));
+        self.record.copy = number(headers, COPY);
+        self.record.in_flight = number(headers, IN_FLIGHT).unwrap_or_default() as u32;
+        if let Some(cookie) = text(headers, SET_COOKIE.as_str()) {
+            *self.cookie = cookie.split(';').next().map(str::to_owned);
+        }
+        if self.record.status != Some(200) {
+            let mut error = text(headers, "grpc-message").unwrap_or_default().to_owned();
+            // A server that has not read the request's body may reset the connection after its response.
+            error += &String::from_utf8_lossy(&response.collect().await.unwrap_or_default().to_bytes());
+            self.record.error = error.trim().chars().take(120).collect();
+            return Ok(Ending::Complete);
+        }
+        let expected: Vec<u8> = (0..self.order.parts()).flat_map(|number| self.order.part(number)).collect();
+        let limit = if self.order.is_endless() { expected.len() } else { usize::MAX };
+        let mut body = match response.status() {
+            StatusCode::SWITCHING_PROTOCOLS => read_messages(response, limit).await?,
+            _ => read_body(response.into_body(), self.order.kind, limit).await?,
+        };
+        body.truncate(limit);
+        if body == expected {
+            return Ok(Ending::Complete);
+        }
+        self.record.error = format!("{} bytes instead of {}", body.len(), expected.len());
+        Ok(if expected.starts_with(&body) { Ending::Shortened } else { Ending::Wrong })
+    }
+}
+
+/// Returns the status that a plain request would have got in place of this response.
+fn status(response: &Response<Incoming>) -> u16 {
+    const UNIMPLEMENTED: usize = 12;
+    const UNAVAILABLE: usize = 14;
+    match number(response.headers(), GRPC_STATUS) {
+        Some(UNIMPLEMENTED) => 404,
+        Some(UNAVAILABLE) => 503,
+        Some(1..) => 500,
+        _ if response.status() == StatusCode::SWITCHING_PROTOCOLS => 200,
+        _ => response.status().as_u16(),
+    }
+}
+
+/// Reads until the body ends regularly, or has at least `limit` bytes.
+async fn read_body(mut body: Incoming, kind: Kind, limit: usize) -> anyhow::Result<Vec<u8>> {
+    let mut content = Vec::new();
+    let mut grpc_status = None;
+    while content.len() < limit
+        && let Some(frame) = body.frame().await.transpose()?
+    {
+        content.extend(frame.data_ref().into_iter().flatten());
+        grpc_status = frame.trailers_ref().and_then(|trailers| number(trailers, GRPC_STATUS));
+    }
+    if kind.is_grpc() {
+        let status = grpc_status.context("the call ended without a status")?;
+        anyhow::ensure!(status == 0, "the call ended with status {status}");
+    }
+    Ok(content)
+}
+
+/// Reads until the WebSocket is closed, or its messages have at least `limit` bytes.
+async fn read_messages(response: Response<Incoming>, limit: usize) -> anyhow::Result<Vec<u8>> {
+    let connection = TokioIo::new(hyper::upgrade::on(response).await?);
+    let mut socket = WebSocketStream::from_raw_socket(connection, Role::Client, None).await;
+    let mut content = Vec::new();
+    while content.len() < limit {
+        match socket.next().await.context("the WebSocket ended without a Close frame")?? {
+            Message::Close(frame) => {
+                // This sends the reply.
+                drop(socket.flush().await);
+                anyhow::bail!("the WebSocket was closed with {frame:?}");
+            }
+            message => content.extend(message.into_data()),
+        }
+    }
+    drop(socket.close(None).await);
+    Ok(content)
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+fn number(headers: &HeaderMap, name: &str) -> Option<usize> {
+    text(headers, name)?.parse().ok()
+}
