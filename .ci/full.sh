@@ -81,6 +81,13 @@ drain-ignores-budget P2 deploys --time-limit-s 1
 stop-before-record P3 site --seed 21 --time-limit-s 10
 deploy-ends-early True site --seed 21 --time-limit-s 10
 version-only-in-deploy True,Settled site --seed 14 --time-limit-s 20
+expired-not-kept Served site --seed 41 --time-limit-s 20
+post-stream-ended Whole site --seed 21 --time-limit-s 10
+post-retried Once site --seed 24 --time-limit-s 10
+good-release-rejected Promoted site --seed 40 --time-limit-s 10
+key-write-dropped Kept site --seed 40 --time-limit-s 10
+allow-list-ignored Private site --seed 40 --time-limit-s 10
+ready-copies-not-counted Diagnosed site --seed 40 --time-limit-s 10
 stale-key-read V1 run --keys --script isolated-leader
 keys-not-loaded V2 run --keys --time-limit-s 30
 key-watch-skips-deletes V3 run --keys --script isolated-leader

@@ -109,7 +109,7 @@ suites_on_own_networks() {
     if selected faults; then
         step "fault runs of 20 s" short_fault_runs
         step "fault run with TLS and tokens" "$bin/jepsen" run --secure --profile processes --seed 4 --time-limit-s 20 --tries 3
-        # In these two seeds, the balancers and then the supervisors lose the registry.
+        # In these two seeds, the balancers and then one host's supervisor lose the registry, and a balancer is upgraded.
         step "two sites under random commands and faults" "$bin/jepsen" site --from 20 --seeds 2 --jobs 2 --time-limit-s 30 --tries 3
         step "keys and locks under faults" "$bin/jepsen" run --keys --script isolated-leader --tries 3
         step "20 power cuts" "$bin/jepsen" power-cuts --cycles 20 --seed 1

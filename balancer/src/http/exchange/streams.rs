@@ -2,6 +2,7 @@
 
 use std::task::Context;
 
+use failpoints::Bug;
 use http::Method;
 
 use super::Exchange;
@@ -25,7 +26,7 @@ impl<D: Downstream> Exchange<'_, D> {
             Some(StreamKind::Call)
         } else if !headers::is_event_stream(fields) {
             None
-        } else if self.downstream.request().method == Method::GET {
+        } else if self.downstream.request().method == Method::GET || failpoints::is(Bug::PostStreamEnded) {
             Some(StreamKind::Reconnecting)
         } else {
             Some(StreamKind::Answer)

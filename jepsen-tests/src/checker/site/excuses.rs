@@ -297,7 +297,10 @@ impl Failure<'_> {
                 return self.log.copy_of(self.request).is_none_or(|it| it == copy);
             }
             // A request is repeated only once, and only within its version.
-            return self.log.copies.iter().any(|it| it != copy && self.is_open_at_crash_of(it))
+            let was_repeated_here = self.log.deliveries_of(self.request).len() > 1
+                && self.log.copy_of(self.request) == Some(copy);
+            return was_repeated_here
+                || self.log.copies.iter().any(|it| it != copy && self.is_open_at_crash_of(it))
                 || !self.has_in_rotation(|it| it.version == copy.version && it != copy);
         }
         let known =

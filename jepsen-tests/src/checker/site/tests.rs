@@ -257,6 +257,8 @@ fn crash_of_a_copy_excuses_a_post_and_the_wait_for_its_replacement() {
     let crashed = Site::new().crash(WEB_1, 20);
     let with_other = crashed.clone().served(19, WEB_2).served(21, WEB_2).failed(20);
     with_other.gives("Served");
+    with_other.clone().delivered(20, WEB_1).gives("Served");
+    with_other.clone().delivered(20, WEB_2).delivered(20, WEB_1).gives("CopyCrashed");
     with_other.such_that(|request| request.kind = Kind::Post).gives("CopyCrashed");
     crashed.clone().failed(25).gives("CopyCrashed");
     crashed.clone().copy(Web, 1, "v1", 22).served(23, 3).failed(25).gives("Served");
