@@ -12,7 +12,8 @@ pub(super) fn check(log: &SiteLog, verdicts: &mut Verdicts) {
         let during = &command.during;
         let outcome = match command.exit {
             Some(0) => continue,
-            Some(8) | None if command.has("--manual") => continue,
+            // The operator has told the deploy to wait.
+            Some(8) if command.has("--manual") || command.has("--min-requests") => continue,
             Some(6) if command.has("--standby") && log.layout.placement(service).stops_first => continue,
             // The plan has killed it.
             None if during.end - during.start < COMMAND_TIMEOUT => continue,

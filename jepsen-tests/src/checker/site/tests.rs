@@ -544,6 +544,8 @@ fn good_release_is_promoted_unless_it_is_disturbed() {
     rolled_back().command(20..21, Action::Deploy(Web), "deploy --detach").gives("");
     ended(40, "deploy v2-exits", Some(7)).gives("");
     ended(40, "deploy v2 --manual", Some(8)).gives("");
+    ended(40, "deploy v2 --min-requests=5", Some(8)).gives("");
+    ended(40, "deploy v2", Some(8)).gives("Promoted");
     ended(33, "deploy v2", None).gives("");
     ended(70, "deploy v2", None).gives("Promoted");
 }
