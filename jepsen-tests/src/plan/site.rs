@@ -26,7 +26,7 @@ pub(crate) struct Plan {
     pub faults: Vec<Planned>,
     /// The steps of operators who work at the same time. Each has more steps than fit into the time limit.
     pub operators: Vec<Vec<Step>>,
-    /// The periods in which the operator begins no outage, because a long fault would keep them from ending it.
+    /// The periods in which the operator begins no outage, because a fault would prolong it.
     pub cautious: Vec<Range<Duration>>,
 }
 

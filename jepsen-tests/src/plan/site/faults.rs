@@ -34,13 +34,16 @@ pub(crate) struct Planned {
 }
 
 impl Planned {
-    /// If the fault may keep the operator from the registry for long, returns the period in which an outage would
-    /// extend into it.
+    /// Returns the period in which the fault could prolong an outage that the operator begins.
     pub(super) fn obstruction(&self) -> Option<Range<Duration>> {
         let Range { start, end } = self.during;
         let short = Duration::from_millis(SHORT_MS.end);
-        let is_long = end - start > short && !matches!(self.effect, Effect::Rewind { .. });
-        (is_long && self.effect.separates(Role::Operator)).then(|| start.saturating_sub(short)..end)
+        match self.effect {
+            _ if !self.effect.separates(Role::Operator) => None,
+            // An outage that is in the copied data comes back, and the operator does not know it.
+            Effect::Rewind { .. } => Some(start.saturating_sub(2 * short)..start),
+            _ => (end - start > short).then(|| start.saturating_sub(short)..end),
+        }
     }
 }
 
