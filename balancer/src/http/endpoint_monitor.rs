@@ -38,8 +38,8 @@ struct State {
     draining_since: Option<Instant>,
     /// Whether the table is known to have this endpoint. If not, the state lasts only while it has requests.
     is_listed: bool,
-    /// Whether its instance has left the catalog.
-    is_removed: bool,
+    /// See [`EndpointMonitor::has_given_up_drain`].
+    has_given_up: bool,
     /// The service in which its instance was last found.
     service: Arc<str>,
 }
@@ -81,7 +81,7 @@ impl EndpointMonitor {
             give_up_at: None,
             draining_since: None,
             is_listed: false,
-            is_removed: false,
+            has_given_up: false,
             service: endpoint.service.clone(),
         };
         self.states.borrow_mut().entry(endpoint.key).or_insert_with(unknown).draining_since
@@ -90,8 +90,7 @@ impl EndpointMonitor {
     /// Whether the instance of the endpoint `key` has drained, and then deregistered although it still has requests. A
     /// supervisor does that at the deadline, just before it stops the program.
     pub fn has_given_up_drain(&self, key: u64) -> bool {
-        // An instance that leaves without a drain counts as down.
-        self.states.borrow().get(&key).is_some_and(|state| state.is_removed && state.give_up_at.is_none())
+        self.states.borrow().get(&key).is_some_and(|state| state.has_given_up)
     }
 
     /// Applies `table`. Returns whether an endpoint with requests in flight has gone down or started to drain.
@@ -131,13 +130,15 @@ impl EndpointMonitor {
             has_news |= (give_up_at, draining_since) != old && endpoint.in_flight() > 0;
             let is_listed = entry.is_some_and(|entry| entry.endpoint.key == endpoint.key);
             if !is_listed || (give_up_at, draining_since) != (None, None) {
+                let has_drained =
+                    |old: &State| old.has_given_up || old.is_listed && old.draining_since.is_some();
                 let service = entry.map_or(endpoint, |entry| &entry.endpoint).service.clone();
                 let state = State {
                     endpoint: endpoint.clone(),
                     give_up_at,
                     draining_since,
                     is_listed,
-                    is_removed: entry.is_none(),
+                    has_given_up: entry.is_none() && before.get(&endpoint.key).is_some_and(has_drained),
                     service,
                 };
                 states.insert(endpoint.key, state);

@@ -1,17 +1,24 @@
 use super::*;
 use crate::pool::{Address, Pool};
 
-/// Applies tables in which the endpoint has each of `steps` in turn, ten seconds apart. `None` removes it. Returns the
-/// two times of the endpoint in seconds.
-fn times(steps: &[Option<HealthStatus>]) -> (Option<u64>, Option<u64>) {
+/// Applies tables in which the endpoint has each of `steps` in turn, ten seconds apart. `None` removes it.
+fn follow(steps: &[Option<HealthStatus>], start: Instant) -> (EndpointMonitor, Arc<Endpoint>) {
     let endpoint = Arc::new(Endpoint::new(1, "e", "s", Address::parse("http://127.0.0.1:1").unwrap()));
-    let (_request, monitor, start) = (endpoint.begin(), EndpointMonitor::default(), Instant::now());
+    let _request = endpoint.begin();
+    let monitor = EndpointMonitor::default();
     for (n, health) in (0..).zip(steps) {
         let entries = health.iter().map(|&health| Entry::new(endpoint.clone(), 1, health, String::new()));
         let mut table = Table::default();
         table.services.insert_mut("s".into(), Arc::new(Pool::new(1, entries.collect())));
         monitor.update(&Arc::new(table), start + Duration::from_secs(10 * n));
     }
+    (monitor, endpoint)
+}
+
+/// Returns the two times of the endpoint after `steps`, in seconds.
+fn times(steps: &[Option<HealthStatus>]) -> (Option<u64>, Option<u64>) {
+    let start = Instant::now();
+    let (monitor, endpoint) = follow(steps, start);
     let seconds = |at: Instant| (at - start).as_secs();
     (monitor.give_up_at(1).map(seconds), monitor.draining_since(&endpoint).map(seconds))
 }
@@ -78,4 +85,15 @@ fn stream_learns_of_an_endpoint_that_came_and_went_between_two_updates() {
         monitor.update(&Arc::default(), now);
         assert_eq!(monitor.draining_since(&endpoint), since);
     }
+}
+
+#[test]
+fn only_a_removal_during_a_drain_gives_the_drain_up() {
+    let [up, failing, draining] = [HealthStatus::Up, HealthStatus::Failing, HealthStatus::Draining].map(Some);
+    let has_given_up = |steps: &[_]| follow(steps, Instant::now()).0.has_given_up_drain(1);
+    assert!(has_given_up(&[up, draining, None, None]));
+    // A server with one thread fails its health checks while it sends a long response.
+    assert!(has_given_up(&[up, failing, draining, None]));
+    assert!(!has_given_up(&[up, draining]));
+    assert!(!has_given_up(&[up, None, None]));
 }
