@@ -136,7 +136,7 @@ impl ServiceDeploys {
             |deploy: &Deploy| put(key(&self.service, deploy.id), encode_deploy(deploy.clone(), level));
         let mut writes = vec![put(self.service.to_string(), encode(&self.versions, level))];
         // A rollback may end one deploy and start the next.
-        let running = catalog.versions(&self.service).running.map(|routing| routing.id);
+        let running = ServiceDeploys::read(catalog, &self.service, 1).running().map(|deploy| deploy.id);
         writes.extend(self.deploys.get(1).filter(|ended| Some(ended.id) == running).map(store));
         if let Some(latest) = self.deploys.first() {
             writes.push(store(latest));

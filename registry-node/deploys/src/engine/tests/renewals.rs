@@ -322,3 +322,16 @@ fn a_row_that_cannot_be_decoded_is_never_taken_for_an_empty_one() {
     world.apply(write());
     assert!(world.deploy("v2", plan()).unwrap_err().contains("cannot be decoded"));
 }
+
+#[test]
+fn a_rollback_ends_the_restart_whose_old_copies_still_drain() {
+    let mut world = World::supervised(&["a"], &profile());
+    world.deploy("v2", plan()).unwrap();
+    world.reach(Phase::Done, 100);
+    world.request(restart()).unwrap();
+    world.reach(Phase::Finishing, 100);
+    world.request(ROLL_BACK).unwrap();
+    let deploys = ServiceDeploys::read(&world.catalog, &web(), 2).deploys;
+    assert_eq!(deploys[0].to, "v1");
+    assert_eq!(deploys[1].stage().phase, Phase::Done);
+}
