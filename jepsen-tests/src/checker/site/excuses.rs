@@ -17,6 +17,8 @@ const REPLACEMENT: u64 = 20 * SECOND;
 const DETECTION: u64 = 20 * SECOND;
 /// The time that a balancer may take from its last response to its exit, in which it leaves the roster and saves its state.
 const EXIT: u64 = 4 * SECOND;
+/// The time that a balancer gives a stream to close, before it aborts the stream.
+const CLOSING: u64 = 5 * SECOND;
 /// The time by which a timer of the balancer may seem early, because it reads a coarse clock.
 const TIMER_ERROR: u64 = SECOND / 10;
 
@@ -70,7 +72,7 @@ impl Failure<'_> {
             Some(Excuse::CopyCrashed)
         } else if self.request.kind.reconnects() && self.may_have_to_reconnect(copy) {
             Some(Excuse::Reconnects)
-        } else if self.is_past_deadline() {
+        } else if !self.request.kind.reconnects() && self.is_past_deadline() {
             Some(Excuse::PastDeadline)
         } else if self.has_faulty_link(copy.host, during) {
             Some(Excuse::CopyUnreachable)
@@ -89,8 +91,19 @@ impl Failure<'_> {
     /// Returns whether the balancer may see `copy` as draining or removed at some moment of the period.
     fn may_drain(&self, copy: &Process, during: &Range<u64>) -> bool {
         let view = View { during: during.clone(), ..self.view() };
+        // A command that found the registry unavailable counts only if a copy has started or ended since.
+        let may_have_begun = |command: &Command| {
+            let since = command.during.start..during.end + self.log.layout.deadline_s * SECOND + SLACK;
+            let has_changed = |it: &Process| {
+                since.contains(&it.started) || it.ended.is_some_and(|ended| since.contains(&ended))
+            };
+            match command.exit {
+                Some(4) => self.log.copies.iter().any(|it| it.service == self.service && has_changed(it)),
+                _ => !command.was_refused(),
+            }
+        };
         let replaces = |it: &Command| {
-            it.replaces(self.service) && !it.was_refused() && overlap(&self.period_of(it), during)
+            it.replaces(self.service) && may_have_begun(it) && overlap(&self.period_of(it), during)
         };
         // The lease may expire, or the host may catch up with a deploy that it has missed.
         let services = Role::Services(copy.host);
@@ -106,15 +119,20 @@ impl Failure<'_> {
     /// Returns whether the request has had `time` since its copy may have begun to drain, or its service to pause.
     fn has_outlasted(&self, copy: &Process, time: u64) -> bool {
         let Range { start, end } = self.request.during;
-        let early = start..end.saturating_sub(time);
-        let states = View { during: early.clone(), ..self.view() }.states();
-        let may_be_paused = states.values.iter().any(|it| *it != State::Running);
-        self.request.lasted() >= time && (may_be_paused || self.may_drain(copy, &early))
+        // The drain must have lasted from then until the balancer began to close the request.
+        let may_drain_at = |time: u64| {
+            let during = start.max(time.saturating_sub(SLACK))..time;
+            let states = View { during: during.clone(), ..self.view() }.states();
+            states.values.iter().any(|it| *it != State::Running) || self.may_drain(copy, &during)
+        };
+        self.request.lasted() >= time && may_drain_at(end - time) && may_drain_at(end - time.min(CLOSING))
     }
 
     fn may_have_to_reconnect(&self, copy: &Process) -> bool {
+        let end = self.request.during.end;
+        let lately = end.saturating_sub(SLACK)..end;
         // A deploy that stops first holds new requests, so it does not wait for a quiet connection.
-        self.request.kind.is_tcp() && self.is_held_by_deploy(&self.request.during)
+        self.request.kind.is_tcp() && self.is_held_by_deploy(&lately) && self.may_drain(copy, &lately)
             || self.restarts().any(|restart| overlap(restart, &self.request.during))
             || self.has_outlasted(copy, RECONNECT_AFTER - TIMER_ERROR)
     }

@@ -501,7 +501,16 @@ fn restart_of_a_balancer_waits_only_for_clients_that_do_not_reconnect() {
 fn upgrade_of_a_balancer_excuses_nothing() {
     let upgraded = Site::new().fault(20..21, Effect::Upgrade(1));
     upgraded.clone().refused(20).gives("Served");
-    upgraded.ended(19..31, Kind::IdleConnection, Ending::Broken).gives("Whole");
+    let closed = upgraded.ended(19..31, Kind::IdleConnection, Ending::Broken);
+    closed.gives("Whole");
+    closed
+        .clone()
+        .set(17, Web, Setting::State(State::Paused { max_hold_s: 3 }))
+        .set(20, Web, Setting::State(State::Running))
+        .gives("Whole");
+    let unanswered = closed.command(22..27, Action::Rollback(Web), "rollback").amend(|it| it.exit = Some(4));
+    unanswered.gives("Whole");
+    unanswered.copy(Web, 1, "v0", 24).gives("Reconnects");
 }
 
 #[test]
