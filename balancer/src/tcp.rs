@@ -66,7 +66,7 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
     let mut relay = Relay::new(&worker, header, already_read, target.idle_timeout);
     prepare(&socket, CLIENT_PROBES);
     prepare(&upstream, ENDPOINT_PROBES);
-    let mut drain = StreamDrain::new(&context, StreamKind::Tcp { quiet_at: None });
+    let mut drain = StreamDrain::new(&context, StreamKind::Tcp { idle_since: None });
     let reason = {
         let connected = crate::clock::now();
         let mut removal = pin!(removal(&worker, &target, &endpoint));
@@ -88,7 +88,7 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
             if ended.is_pending()
                 && let Some(drain) = &mut drain
             {
-                drain.kind = StreamKind::Tcp { quiet_at: relay.quiet_at() };
+                drain.kind = StreamKind::Tcp { idle_since: relay.idle_since() };
                 // A byte stream has no boundary to wait for.
                 if drain.phase(cx, &context) != Phase::Open {
                     return Poll::Ready(Some(Reason::Drained));

@@ -19,6 +19,9 @@ use crate::{clock, grpc};
 /// How long a stream may take to finish its current message and close. After that it is aborted.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A shorter silence of a TCP connection may be a gap in a response, or between the statements of a transaction.
+const QUIET_TIME: Duration = Duration::from_secs(2);
+
 /// The timer's setting while the endpoint is in service. The timer must be set for the worker to wake the task.
 const IN_SERVICE_RECHECK: Duration = Duration::from_secs(3600);
 
@@ -46,8 +49,8 @@ pub enum StreamKind {
     Call,
     /// A TCP connection.
     Tcp {
-        /// When it becomes quiet if no more data moves. It is `None` while the client waits for the server.
-        quiet_at: Option<Instant>,
+        /// When data last moved. It is `None` while the client waits for the server.
+        idle_since: Option<Instant>,
     },
 }
 
@@ -56,7 +59,9 @@ impl StreamKind {
     fn reconnects(self) -> bool {
         match self {
             StreamKind::Reconnecting => true,
-            StreamKind::Tcp { quiet_at } => quiet_at.is_some_and(|at| at <= clock::now()),
+            StreamKind::Tcp { idle_since } => {
+                idle_since.is_some_and(|since| since + QUIET_TIME <= clock::now())
+            }
             StreamKind::Answer | StreamKind::PendingCall | StreamKind::Call => false,
         }
     }
@@ -135,15 +140,16 @@ impl StreamDrain {
         };
         let at_limit = draining.zip(self.kind.limit(timeouts, deadline)).map(|(since, limit)| since + limit);
         let Some(reconnect_after) = timeouts.reconnect_after else { return at_limit };
-        let reconnect_at = |wait| draining.map(|since| since + wait).into_iter().chain(stopping).min();
+        let reconnect_at =
+            |start: Option<Instant>| start.map(|at| at + reconnect_after).into_iter().chain(stopping).min();
         let early = match self.kind {
-            StreamKind::Reconnecting => reconnect_at(reconnect_after),
-            StreamKind::Tcp { quiet_at: Some(quiet_at) } => {
-                // The instance stops first, so new connections are held until this one has ended.
+            StreamKind::Reconnecting => reconnect_at(draining),
+            StreamKind::Tcp { idle_since: Some(idle_since) } => {
+                // If the instance stops first, new connections wait for this one, so its earlier idle time counts too.
                 let pause = latest.table.pauses.get(&endpoint.service);
                 let stops_first = pause.is_some_and(|pause| pause.owner != PauseOwner::Operator);
-                let wait = if stops_first { Duration::ZERO } else { reconnect_after };
-                reconnect_at(wait).map(|at| at.max(quiet_at))
+                let start = draining.map(|since| if stops_first { since.min(idle_since) } else { since });
+                reconnect_at(start).map(|at| at.max(idle_since + QUIET_TIME))
             }
             _ => None,
         };

@@ -29,9 +29,6 @@ const COUNT_STEP_BYTES: u64 = 64 * 1024;
 /// The interval of the keepalive probes on an idle connection.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// A shorter silence may be a gap in a streamed response, or between the statements of a transaction.
-const QUIET_TIME: Duration = Duration::from_secs(2);
-
 /// Both directions of a connection.
 pub struct Relay {
     worker: Rc<Worker>,
@@ -88,13 +85,13 @@ impl Relay {
         self.endpoint_ended_first
     }
 
-    /// Returns when the connection becomes quiet if no more data moves, or `None` while the client awaits some.
-    pub fn quiet_at(&self) -> Option<Instant> {
+    /// Returns when data last moved, or `None` while the client awaits some.
+    pub fn idle_since(&self) -> Option<Instant> {
         let awaits_response = self.client_sent_last && self.down.source == Source::Open;
         if awaits_response || self.up.unsent() + self.down.unsent() > 0 {
             return None;
         }
-        Some(self.last_activity + QUIET_TIME)
+        Some(self.last_activity)
     }
 
     /// Whether a side has reset its connection or has vanished, so that the other side must get a reset.

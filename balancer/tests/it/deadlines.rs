@@ -168,13 +168,20 @@ async fn close_of_an_instance_that_gave_up_its_drain_does_not_complete_a_body() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deploy_that_stops_first_does_not_wait_for_a_quiet_connection() {
-    let system = System::start("reconnectAfter: 1h").await;
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+async fn deploy_that_stops_first_does_not_wait_for_a_connection_that_has_long_been_quiet() {
+    let system = System::start("reconnectAfter: 10s").await;
     let quiet = system.quiet_connection().await;
-    system.await_requests(1).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let stalled = open(system.lb.listeners[1], "GET /events HTTP/1.1\r\n\r\n").await;
+    system.await_requests(2).await;
     let pause = serde_json::from_slice(flux_records::Pause::OF_DEPLOY).unwrap();
     pauses::set(&system.registry, "web", Some(pause)).await;
-    assert!(timeout(Duration::from_secs(20), rest(quiet)).await.unwrap().is_ok());
+    assert!(rest(quiet).await.is_ok());
+    // The gap in this response becomes long enough to look quiet.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    system.release.cancel();
+    assert!(rest(stalled).await.unwrap().ends_with(b"0\r\n\r\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
