@@ -14,7 +14,7 @@ use super::pick;
 use super::subrequest::Subrequest;
 use crate::attempts::Observed;
 use crate::clock;
-use crate::message::Trailers;
+use crate::message::{FieldSink, Trailers};
 use crate::pool::Endpoint;
 use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::reuse::SentRequest;
@@ -23,13 +23,14 @@ use crate::upstream::reuse::SentRequest;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Adds a safe request to the sample, if `endpoint` has the new version and the sample has room. Successes use up that
-/// room too, so that the sample has their true share.
+/// room too, so that the sample has their true share. The old version does not get the `omitted` headers.
 pub fn sample(
     context: &RequestContext,
     request: &Request,
     client: &ClientInfo<'_>,
     endpoint: &Arc<Endpoint>,
     response: &Response,
+    omitted: &[&str],
 ) {
     let (worker, latest) = (context.worker.clone(), context.worker.table.latest());
     let Some((deploy, _)) = deploy::running(&latest.table, &endpoint.service) else { return };
@@ -52,6 +53,12 @@ pub fn sample(
     match slot.endpoint().protocol.is_http2() {
         true => http2_head = context.http2_request_head(request, client, slot.endpoint()),
         false => context.write_request_head(request, client, slot.endpoint(), &mut head),
+    }
+    for name in omitted {
+        head.remove_if(|own| own.eq_ignore_ascii_case(name.as_bytes()));
+        if let Some(head) = &mut http2_head {
+            head.headers_mut().remove(*name);
+        }
     }
     let copy = Subrequest {
         method: request.method.clone(),

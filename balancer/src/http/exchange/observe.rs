@@ -18,6 +18,9 @@ use crate::pool::Endpoint;
 /// A download counts as a success from this size on, because it may outlast the deploy.
 const SUCCESS_BYTES: u64 = 64 << 10;
 
+/// The headers in which a client names its session.
+const SESSION_HEADERS: [&str; 2] = ["cookie", "authorization"];
+
 impl<D: Downstream> Exchange<'_, D> {
     /// Looks at the head that `endpoint` has sent. Returns the next step if the client must not get this response.
     #[cold]
@@ -37,14 +40,13 @@ impl<D: Downstream> Exchange<'_, D> {
         let Some(observed) = classify(self.response) else { return self.repeat_after_response(endpoint) };
         let (request, metrics) = (self.downstream.request(), &self.context.metrics);
         // The deploy moves sessions, and a program refuses one that it does not know. It rarely does so with 404.
-        if observed != Observed::Succeeded
+        let may_lack_session = observed != Observed::Succeeded
             && status != StatusCode::NOT_FOUND
             && self.context.affinity.may_have_moved_to(endpoint)
-        {
+            && SESSION_HEADERS.iter().any(|name| request.fields.get_all(name.as_bytes()).next().is_some());
+        if may_lack_session {
             metrics.ignore_response();
-            return None;
-        }
-        if status == StatusCode::SWITCHING_PROTOCOLS {
+        } else if status == StatusCode::SWITCHING_PROTOCOLS {
             metrics.observe(Observed::Succeeded);
         } else if request.upgrade().is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket")) {
             metrics.observe(Observed::Refused);
@@ -52,7 +54,10 @@ impl<D: Downstream> Exchange<'_, D> {
             metrics.observe(observed);
         }
         if is_safe && metrics.is_judged() {
-            comparison::sample(&self.context, request, &self.downstream.client(), endpoint, self.response);
+            // A lost session does not explain the refusal if the old version serves the request without one.
+            let omitted: &[&str] = if may_lack_session { &SESSION_HEADERS } else { &[] };
+            let client = self.downstream.client();
+            comparison::sample(&self.context, request, &client, endpoint, self.response, omitted);
         }
         None
     }

@@ -17,6 +17,8 @@ async fn serve(version: &'static str, mut connection: Connection) {
         let start = match path.split('/').nth(if version == "v1" { 1 } else { 2 }).unwrap() {
             "loop" => format!("301 Moved\r\nlocation: https://a{path}"),
             "login" => "302 Found\r\nlocation: /login".to_owned(),
+            "private" if head.contains("SESSIONID") => "200 OK".to_owned(),
+            "private" => "401 Unauthorized".to_owned(),
             status => format!("{status} Status"),
         };
         connection.respond(&start, version).await;
@@ -108,11 +110,12 @@ async fn refusals_of_sessions_that_the_deploy_has_moved_are_no_evidence() {
     let system = System::start_with("strategy: sticky_sessions", &json!({}), serve).await;
     system.enter("STEPS", 100, true).await;
     let session = [("cookie", "SESSIONID=earlier")];
-    system.send(Method::GET, "/200/401", &session, "").await;
-    system.send(Method::GET, "/200/login", &session, "").await;
-    system.send(Method::POST, "/200/403", &session, "").await;
-    // A missing page counts, and so does any refusal of a new visitor.
-    system.send(Method::GET, "/200/404", &session, "").await;
+    system.send(Method::GET, "/private/401", &session, "").await;
+    system.send(Method::GET, "/private/login", &session, "").await;
+    system.send(Method::POST, "/private/403", &session, "").await;
+    // These count: a page that needs no session, a missing page, and any refusal of a new visitor.
+    system.send(Method::GET, "/200/403", &session, "").await;
+    system.send(Method::GET, "/private/404", &session, "").await;
     system.get("/200/401").await;
-    system.expect_observations(&[("v2 safe refused", 2), ("v2 lost", 2)]).await;
+    system.expect_observations(&[("v2 safe refused", 2), ("v2 lost", 3), ("v2 unserved", 2)]).await;
 }
