@@ -54,7 +54,9 @@ fn new_process_removes_the_entry_of_one_that_could_not_leave_the_roster() {
         idle.write_all(b"GET /sse?n=10000&ms=100 HTTP/1.1\r\nHost: hello\r\n\r\n").await.expect("it is open");
         idle.read_u8().await.expect("the response starts");
         old.signal(Signal::SIGUSR2);
-        eventually("the pid changes", TIMEOUT, async || pid(cluster).filter(|pid| *pid != old)).await;
+        // The pid file changes just before the handover, which killing the old process would cancel.
+        let log = || std::fs::read_to_string(cluster.dir().join("lb-1.log")).expect("the log exists");
+        eventually("the new process takes over", TIMEOUT, async || log().contains("took over")).await;
         eventually("both processes are listed", TIMEOUT, async || ids().await.filter(|ids| ids.len() == 2))
             .await;
         old.signal(Signal::SIGKILL);
