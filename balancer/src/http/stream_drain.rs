@@ -1,7 +1,7 @@
 //! Times the end of a stream or a TCP connection whose endpoint is draining, or whose balancer is stopping.
 //!
 //! A stream may never end by itself, so the balancer ends it at its instance's deadline. Only a client that reconnects is
-//! ended earlier. The balancer leaves other responses alone, and whoever stops the instance applies the deadline to them.
+//! ended earlier. The supervisor applies the deadline to all other responses, by stopping the program.
 
 use std::task::Context;
 use std::time::{Duration, Instant};

@@ -128,6 +128,7 @@ impl Running {
             tokio::time::sleep(UPGRADE_LINGER).await;
             self.workers.exited().await;
         };
+        // Both sleeps are upper limits. `finished` ends them as soon as the last connection has closed.
         let expired = async {
             tokio::time::sleep(self.keep_alive.min(UPGRADE_KEEP_MAX)).await;
             // No connection can bring a new request now. This process no longer reloads its configuration, so its

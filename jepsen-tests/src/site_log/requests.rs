@@ -10,7 +10,7 @@ use super::layout::{Host, Role, Service};
 use super::time::At;
 
 impl Kind {
-    /// Who sends this kind of request, and to which page. `Get` and `Post` also go to the other pages.
+    /// Returns the client and the page for this kind of request. `Get` and `Post` also go to the other pages.
     pub fn client_and_page(self) -> (Client, Page) {
         match self {
             _ if self.is_grpc() || self.is_tcp() => (Client::Local, Page::Internal),

@@ -390,6 +390,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     pub async fn announce_cut(&mut self) {
         self.deregister().await;
         self.state = State::Unregistered;
+        // The drain barrier needs a record, so it cannot confirm that the balancers have seen the removal.
         sleep(flux_client::DRAIN_MIN).await;
     }
 
