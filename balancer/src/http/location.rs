@@ -24,7 +24,9 @@ fn translate(context: &RequestContext, request: &Request, location: &str) -> Opt
     let (route, endpoint) = (context.route(), context.metrics.endpoint()?);
     let (rewrite, base_path) = (&route.rewrite, &endpoint.address.base_path);
     let is_rewritten = rewrite.prefix.is_some() || rewrite.host.is_some() || !base_path.is_empty();
-    if !is_rewritten || rewrite.location == LocationMode::Never || route.response.drops(b"location") {
+    // An internal call may need another scheme, even if its host and path are unchanged.
+    let may_differ = is_rewritten || context.is_internal;
+    if !may_differ || rewrite.location == LocationMode::Never || route.response.drops(b"location") {
         return None;
     }
     let url = Url::parse(location)?;

@@ -98,6 +98,10 @@ async fn redirect_leads_back_to_the_service() {
             Client::new(true).send(request("GET", &format!("http://{internal}{path}"), &headers, "")).await;
         assert_eq!(reply.header("location"), expected);
     }
+    let headers = [("host", "pay:7090"), ("x-status", "302"), ("x-reply-location", "https://pay:7090/b")];
+    let reply =
+        Client::new(false).send(request("GET", &format!("http://{internal}/reply"), &headers, "")).await;
+    assert_eq!(reply.header("location"), "http://pay:7090/b");
 }
 
 #[tokio::test(flavor = "multi_thread")]
