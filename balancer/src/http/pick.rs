@@ -47,21 +47,40 @@ pub fn endpoint(context: &mut RequestContext, tried: &[u64]) -> Result<InFlight,
 }
 
 /// Like [`endpoint`], after a failed attempt at `failed`. If an endpoint may have received the request, this is its last
-/// chance, so a version on trial does not get it.
+/// chance. A version on trial then does not get it, and another machine is preferred.
 pub fn for_retry(
     context: &mut RequestContext,
     failed: &Endpoint,
     tried: &[u64],
 ) -> Result<InFlight, PickError> {
-    let before = match &mut context.deploy {
-        Some(state) if context.deliveries > 0 => state.repeats_at.replace(failed.service.clone()),
-        _ => return endpoint(context, tried),
-    };
-    let picked = endpoint(context, tried);
+    if context.deliveries == 0 {
+        return endpoint(context, tried);
+    }
+    let before = context.deploy.as_mut().and_then(|state| state.repeats_at.replace(failed.service.clone()));
+    let avoided = [tried, &neighbours(context, failed)].concat();
+    let picked = endpoint(context, &avoided).or_else(|_| endpoint(context, tried));
     if let Some(state) = &mut context.deploy {
         state.repeats_at = before;
     }
     picked
+}
+
+/// Returns the keys of the endpoints on the machine of `failed` whose version is healthy on another machine. The copies on
+/// a machine often end together, and a process still accepts connections while it is being killed.
+fn neighbours(context: &RequestContext, failed: &Endpoint) -> Vec<u64> {
+    // A request with a key goes where the later requests with that key will go.
+    if context.affinity.key().is_some() {
+        return Vec::new();
+    }
+    let latest = context.worker.table.latest();
+    let Some(pool) = latest.table.services.get(&failed.service) else { return Vec::new() };
+    let (near, far): (Vec<&Entry>, Vec<&Entry>) =
+        pool.rotation().partition(|entry| entry.endpoint.address.host == failed.address.host);
+    let has_substitute = |entry: &&Entry| {
+        let version = entry.endpoint.version();
+        far.iter().any(|other| other.health == HealthStatus::Up && other.endpoint.version() == version)
+    };
+    near.into_iter().filter(has_substitute).map(|entry| entry.endpoint.key).collect()
 }
 
 fn from_latest_table(

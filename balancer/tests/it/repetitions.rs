@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use crate::backend::Backend;
 use crate::balancer::{Balancer, eventually, system_with};
 use crate::client;
 use crate::registry::Registry;
@@ -76,6 +77,24 @@ async fn request_is_delivered_twice_at_most() {
             let system = System::start("").await;
             assert_eq!(system.get(&[first, second]).await, (status, 2), "{first:?}, then {second:?}");
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repetition_leaves_a_machine_whose_copies_all_fail() {
+    let (registry, _, lb) = system_with(0, "workers: 1").await;
+    let mut dying = Vec::new();
+    for id in IDS {
+        let server =
+            ScriptedBackend::start(|mut connection| async move { _ = connection.request().await }).await;
+        registry.register(id, &server.url);
+        dying.push(server);
+    }
+    let other = Backend::at("other", ([127, 0, 0, 2], 0).into());
+    registry.register("other", &other.url());
+    lb.wait_for_rotation(&["other", "s0", "s1", "s2", "s3"]).await;
+    for _ in 0..10 {
+        assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
     }
 }
 

@@ -61,7 +61,7 @@ impl<D: Downstream> Exchange<'_, D> {
     #[cold]
     fn repeat(&mut self, endpoint: &Endpoint, detail: &str) -> Option<Selection> {
         self.context.deploy.as_mut()?.repeats_at = Some(endpoint.service.clone());
-        let picked = pick::endpoint(&mut self.context, self.selector.tried());
+        let picked = pick::for_retry(&mut self.context, endpoint, self.selector.tried());
         if matches!(picked, Err(PickError::NoEndpoint)) {
             self.context.deploy.as_mut()?.repeats_at = None;
             return None;

@@ -59,6 +59,8 @@ struct Site<'a> {
     exe: PathBuf,
     /// The flags of each host.
     flags: Vec<String>,
+    /// Whether each host has an address of its own, instead of the cluster's.
+    are_apart: bool,
     hosts: Vec<Child>,
 }
 
@@ -66,12 +68,23 @@ impl<'a> Site<'a> {
     /// Starts `count` hosts with `flags`, and waits until they serve.
     async fn start(cluster: &'a Cluster, count: usize, flags: &str) -> Site<'a> {
         let flags = flags.split(' ').map(str::to_owned).collect();
-        let mut site = Site { cluster, registry: client(cluster), exe: EXE.into(), flags, hosts: Vec::new() };
-        site.hosts = (0..count).map(|nth| site.spawn(nth)).collect();
-        for nth in 0..count {
-            site.logged(nth, "ready: confirmed").await;
-        }
+        let mut site = Site {
+            cluster,
+            registry: client(cluster),
+            exe: EXE.into(),
+            flags,
+            are_apart: false,
+            hosts: Vec::new(),
+        };
+        site.start_hosts(count).await;
         site
+    }
+
+    async fn start_hosts(&mut self, count: usize) {
+        self.hosts = (0..count).map(|nth| self.spawn(nth)).collect();
+        for nth in 0..count {
+            self.logged(nth, "ready: confirmed").await;
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -82,6 +95,8 @@ impl<'a> Site<'a> {
     fn spawn(&self, nth: usize) -> Child {
         let rest = &rest_urls(self.cluster)["node-1"];
         let (host, _) = rest.trim_start_matches("http://").split_once(':').expect("the URL has a port");
+        let own = format!("127.0.1.{}", nth + 1);
+        let host = if self.are_apart { &own } else { host };
         let mut command =
             registryctl_of(&self.exe, self.cluster, &["run", "web", "--follow", "--host", host]);
         command.args(&self.flags).args(["--", "python3", RELEASE, "{version}"]);

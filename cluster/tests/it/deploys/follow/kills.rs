@@ -26,7 +26,10 @@ enum Victim {
 /// Runs one deploy for each of `phases`, in which it kills the `victims`. Only a rollback needs a broken release.
 fn deploy_and_kill(name: &str, victims: &[Victim], phases: &[DeployPhase]) {
     with_cluster(full_size(name), async |cluster| {
-        let (mut site, mut current) = (Site::start(cluster, 3, FLAGS).await, "good0".to_owned());
+        // A balancer tells the hosts apart by their addresses, when it repeats a request.
+        let mut site = Site { are_apart: true, ..Site::start(cluster, 0, FLAGS).await };
+        site.start_hosts(3).await;
+        let mut current = "good0".to_owned();
         for (nth, phase) in phases.iter().copied().enumerate() {
             println!("killing {victims:?} in {phase:?}");
             let (new, code) =
