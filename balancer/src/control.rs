@@ -394,7 +394,8 @@ impl Control {
             let ids =
                 self.state.expired().take(notes::NOTES_MAX).map(|(it, _)| (it.id.clone(), it.incarnation));
             self.withdrawn.abort_all();
-            self.withdrawn.spawn(Box::pin(discovery::withdrawn(self.client.clone(), ids.collect())));
+            self.withdrawn
+                .spawn(Box::pin(flux_client::internal::withdrawn(self.client.clone(), ids.collect())));
         }
         self.unacknowledged = Some(self.state.revision());
         self.announce_catalog(now);

@@ -39,7 +39,7 @@ impl EndpointSet {
 
     /// Iterates over the endpoints that match `selector`, ordered by id. If it names a service, only that service is
     /// scanned.
-    pub fn matching<'a>(&'a self, selector: &'a Selector) -> impl Iterator<Item = &'a EndpointState> {
+    pub fn matching<'a>(&'a self, selector: &Selector) -> impl Iterator<Item = &'a EndpointState> {
         let unfiltered = selector.service.is_none().then(|| self.by_id.values());
         let of_service = selector.service.iter().flat_map(move |service| {
             let ids = self.by_service.range((service.clone(), String::new())..);

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use flux_client::rotation;
 use flux_probe::FormSearch;
 
 use super::outlier::{self, Outlier};
@@ -46,11 +47,11 @@ pub struct Policy {
 impl Default for Policy {
     fn default() -> Policy {
         Policy {
-            interval: Duration::from_secs(5),
-            fast_interval: Duration::from_millis(300),
-            health_path: "/health".into(),
+            interval: rotation::CHECK_INTERVAL,
+            fast_interval: rotation::RECHECK_INTERVAL,
+            health_path: rotation::HEALTH_PATH.into(),
             rise: 2,
-            fall: 3,
+            fall: rotation::FALL,
             connect_failures_max: 3,
             hold: Duration::from_secs(30),
             outlier: outlier::Policy::default(),
@@ -170,6 +171,8 @@ pub struct EndpointState {
     pub superseded: Option<Superseded>,
     /// When this incarnation last refused a connection.
     pub refused_at: Option<Instant>,
+    /// When the verdict last ceased to be [`Verdict::Down`].
+    pub down_at: Option<Instant>,
     /// When this incarnation registered, if the balancer saw that and no probe has passed since.
     pub starting_since: Option<Instant>,
     /// Whether a probe of this incarnation has passed. `verdict` may still be that of the previous one.
@@ -221,6 +224,7 @@ impl EndpointState {
             epoch: 0,
             superseded: None,
             refused_at: None,
+            down_at: None,
             starting_since: None,
             is_verified: false,
             probe_failure: None,
@@ -601,6 +605,7 @@ impl EndpointState {
     pub fn set_verdict(&mut self, verdict: Verdict, why: String, now: Instant) {
         if self.verdict == Verdict::Down {
             self.endpoint.vitals.reset();
+            self.down_at = Some(now);
         }
         self.verdict = verdict;
         self.why = why;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Deploy, DeployPhase, Endpoint, HealthStatus, Pool};
+pub use flux_client::rotation::Shares;
+use flux_client::rotation::deciding_shares;
 
-/// Percentages by version.
-pub type Shares = BTreeMap<String, u32>;
+use super::{Deploy, DeployPhase, Endpoint, HealthStatus, Pool};
 
 /// Splits by service name.
 pub type Splits = BTreeMap<Arc<str>, Arc<Split>>;
@@ -51,22 +51,20 @@ impl Split {
         pool_of: impl Fn(&str) -> Pool,
     ) -> Split {
         let is_healthy = |pool: &Pool| pool.entries().iter().any(|entry| entry.health == HealthStatus::Up);
-        let mut pools: BTreeMap<&String, Pool> = BTreeMap::new();
-        let deciding = std::iter::once(shares).chain(previous).find(|candidate| {
-            for name in candidate.keys() {
-                pools.entry(name).or_insert_with(|| pool_of(name));
-            }
-            candidate.iter().any(|(name, percent)| *percent > 0 && is_healthy(&pools[name]))
+        let mut pools: BTreeMap<&str, Pool> = BTreeMap::new();
+        let deciding = deciding_shares(shares, previous, |name| {
+            is_healthy(pools.entry(name).or_insert_with(|| pool_of(name)))
         });
         let deciding = deciding.unwrap_or(shares);
-        pools.retain(|name, _| shares.contains_key(*name) || deciding.contains_key(*name));
-        let version = |(name, pool): (&String, Pool)| {
+        let names: BTreeSet<&String> = shares.keys().chain(deciding.keys()).collect();
+        let version = |name: &String| {
+            let pool = pools.remove(name.as_str()).unwrap_or_else(|| pool_of(name));
             let [percent, deciding_percent] = [shares, deciding].map(|of| of.get(name).copied().unwrap_or(0));
             let active_percent = if is_healthy(&pool) { deciding_percent } else { 0 };
             Version { name: name.clone(), percent, deciding_percent, active_percent, pool }
         };
         Split {
-            versions: pools.into_iter().map(version).collect(),
+            versions: names.into_iter().map(version).collect(),
             endpoints,
             deploy: None,
             health_paths: BTreeSet::new(),

@@ -15,6 +15,7 @@ pub use crate::leader_hint::is_loopback;
 pub use crate::participant::{Following, OtherClusters};
 pub use crate::positions::Feed;
 pub use crate::transport::call::Call;
+pub use crate::withdrawn::withdrawn;
 use crate::{Answer, Builder, Client, Error};
 
 /// Configures a client that makes one write at a time, and so can number its writes and repeat them. While a node is slow,

@@ -11,11 +11,13 @@ mod client;
 mod credentials;
 mod deploy;
 mod deploy_routing;
+mod discovery;
 mod env;
 mod error;
 mod failover;
 mod follower;
 mod home;
+mod injected;
 mod instance;
 #[doc(hidden)]
 pub mod internal;
@@ -31,6 +33,9 @@ mod positions;
 mod protocol;
 mod registration;
 mod response;
+// The balancer shares this. It is not part of the stable API.
+#[doc(hidden)]
+pub mod rotation;
 mod routes;
 mod serve;
 mod settings;
@@ -42,6 +47,7 @@ mod transport;
 mod update;
 mod view;
 mod watch;
+mod withdrawn;
 mod write_options;
 
 pub use barrier::{Barrier, BarrierOutcome, BarrierReport, Budget, DEADLINE_DEFAULT, Unconfirmed};
@@ -58,6 +64,7 @@ pub use deploy::{
     Deploy, DeployChange, DeployHost, DeployOptions, DeployOutcome, DeployStage, ServiceDeploys,
 };
 pub use deploy_routing::{DeployPhase, DeployRouting};
+pub use discovery::{Changes, Discovery, Picked, Target};
 pub use error::{Code, Error, ErrorKind};
 pub use flux_records::follow::{Assignment, CopyReport, CopyState};
 pub use flux_records::{Placement, check_version};

@@ -1,14 +1,18 @@
 //! Service settings: their types, and a watch that follows them.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use flux_records::calls::{CallSettings, CallsChange};
+use futures_util::{Stream, StreamExt};
 use proto::registry::v1 as wire;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
+use tokio_stream::wrappers::WatchStream;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::access_failures::AccessFailures;
@@ -180,7 +184,7 @@ where
 /// It delivers nothing while the registry is unavailable or too old to have settings. Drop it to stop it.
 #[derive(Debug)]
 pub struct SettingsWatch {
-    latest: watch::Receiver<Latest>,
+    latest: WatchStream<Latest>,
     cluster_id: String,
     /// [`Latest::losses`] at the last delivery.
     losses: u64,
@@ -200,11 +204,14 @@ struct Latest {
 impl SettingsWatch {
     /// Waits for the first or the next settings. Changes in quick succession may be merged. This method is cancel-safe.
     pub async fn next(&mut self) -> Settings {
-        if self.latest.changed().await.is_err() {
+        match self.latest.next().await {
+            Some(latest) => self.deliver(latest),
             // The task ends only when its runtime shuts down.
-            return std::future::pending().await;
+            None => std::future::pending().await,
         }
-        let Latest { cluster_id, settings, history, losses } = self.latest.borrow_and_update().clone();
+    }
+
+    fn deliver(&mut self, Latest { cluster_id, settings, history, losses }: Latest) -> Settings {
         let history_lost = std::mem::replace(&mut self.losses, losses) != losses;
         let (revision, is_reset) = (settings.revision, history_lost || self.cluster_id != cluster_id);
         self.positions.deliver(Feed::Settings, Delivery { revision, history, is_reset, history_lost });
@@ -220,12 +227,20 @@ impl SettingsWatch {
     pub(crate) fn begin(dispatcher: Arc<Dispatcher>) -> SettingsWatch {
         let (sender, latest) = watch::channel(Default::default());
         SettingsWatch {
-            latest,
+            latest: WatchStream::from_changes(latest),
             cluster_id: String::new(),
             losses: 0,
             positions: Arc::clone(&dispatcher.positions),
             _task: AbortOnDropHandle::new(tokio::spawn(follow(dispatcher, sender))),
         }
+    }
+}
+
+impl Stream for SettingsWatch {
+    type Item = Settings;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Settings>> {
+        self.latest.poll_next_unpin(context).map(|latest| Some(self.deliver(latest?)))
     }
 }
 

@@ -8,8 +8,9 @@ mod cursor;
 mod tests;
 
 use std::convert::Infallible;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt};
@@ -17,6 +18,7 @@ use prometheus::IntGauge;
 use proto::registry::v1 as wire;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, sleep_until};
+use tokio_stream::wrappers::WatchStream;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::cursor::{Action, Cursor};
@@ -81,16 +83,20 @@ pub struct WatchStatus {
 ///
 /// The same holds while the registry denies access: see [`Watch::access_error`]. When the token file changes, the watch
 /// reconnects with the new token. A watch of all services then delivers a reset, because the tokens' grants may differ.
+///
+/// A watch is also an endless [`Stream`], which yields an access error when it occurs, and can be polled again afterwards.
 #[derive(Debug)]
 pub struct Watch {
     updates: mpsc::Receiver<Update>,
     status: watch::Receiver<WatchStatus>,
     access_error: watch::Receiver<Option<Error>>,
+    /// The changes of `access_error`.
+    access_errors: WatchStream<Option<Error>>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Watch {
-    /// Waits for the next update, with no timeout.
+    /// Waits for the next update, with no timeout. To get access errors too, use the watch as a [`Stream`].
     ///
     /// This method is cancel-safe: dropping the future does not lose an update.
     pub async fn next(&mut self) -> Update {
@@ -143,7 +149,21 @@ impl Watch {
         };
         let access_error = watch_task.access_error.subscribe();
         let task = AbortOnDropHandle::new(tokio::spawn(watch_task.run()));
-        Watch { updates: incoming, status: seen, access_error, _task: task }
+        let access_errors = WatchStream::from_changes(access_error.clone());
+        Watch { updates: incoming, status: seen, access_error, access_errors, _task: task }
+    }
+}
+
+impl Stream for Watch {
+    type Item = Result<Update, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        while let Poll::Ready(Some(state)) = self.access_errors.poll_next_unpin(context) {
+            if let Some(error) = state {
+                return Poll::Ready(Some(Err(error)));
+            }
+        }
+        self.updates.poll_recv(context).map(|update| update.map(Ok))
     }
 }
 

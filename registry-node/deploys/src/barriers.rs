@@ -42,7 +42,7 @@ pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// A balancer is removed from the roster after this much silence. Until then, supervisors keep the copies that it knows.
 pub const REMOVE_AFTER: Duration = Duration::from_hours(24);
 /// The same for a client that balances for one service. No copy is kept for it.
-const REMOVE_CLIENT_AFTER: Duration = Duration::from_hours(1);
+const REMOVE_CLIENT_AFTER: Duration = Duration::from_mins(1);
 /// Above this roster size, lost participants are removed early, so that a crash loop cannot fill the roster.
 const CROWDED: usize = PARTICIPANTS_MAX / 8 * 7;
 /// How long a participant that has just connected may take to catch up and to finish its first health checks.
@@ -321,9 +321,10 @@ impl Tracker {
         self.entries.iter().map(status).collect()
     }
 
-    /// Returns the number of participants in `state`.
+    /// Returns the number of participants in `state`. A lost caller does not count, because it has probably just exited.
     pub fn count(&self, state: State) -> usize {
-        self.entries.values().filter(|entry| entry.state == state).count()
+        let counts = |entry: &&Entry| entry.is_balancer() || state != State::Lost;
+        self.entries.values().filter(|entry| entry.state == state).filter(counts).count()
     }
 
     /// Returns the ids of the lost participants that are due for removal from the roster, most overdue first.

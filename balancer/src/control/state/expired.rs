@@ -1,24 +1,21 @@
 //! Keeps serving instances whose leases have expired, under `keepExpired`.
 //!
-//! An expiry only shows that an instance cannot reach the registry. If more than half of a service's instances expire
-//! together, the likely cause is a network fault or a credential, and the balancer trusts its own health checks instead.
+//! An expiry only shows that an instance cannot reach the registry. [`rotation`] has the rules, which the SDK shares.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use failpoints::Bug;
+use flux_client::rotation::{self, Member, Shares, TOGETHER};
 use tracing::warn;
 
 use super::State;
-use crate::control::endpoint_state::{EndpointState, Verdict};
+use crate::control::endpoint_state::EndpointState;
 use crate::control::record::Record;
 use crate::route::Selector;
 
-/// Leases that expire within this time count as having expired together. Their last heartbeats were up to a TTL apart.
-const TOGETHER: Duration = Duration::from_secs(60);
-
-/// The maximum number of dropped instances that are remembered for that time.
+/// The maximum number of dropped instances that are remembered for [`TOGETHER`].
 const DROPPED_MAX: usize = 10_000;
 
 /// Why an instance is taken to have expired.
@@ -29,23 +26,11 @@ pub(super) enum Evidence {
     Absence,
 }
 
-/// An instance that has recently expired, and has left the pools.
+/// An instance that has recently expired and left the pools. It returns should most of the others expire too.
 struct Dropped {
     at: Instant,
-    service: Arc<str>,
     authority: Arc<str>,
-    /// Set if it returns should most of the others expire too.
-    record: Option<Record>,
-}
-
-/// The endpoints of one service that can take requests.
-#[derive(Default)]
-struct Census {
-    /// The ids of those that have expired.
-    kept: Vec<String>,
-    /// The numbers of registered ones that have passed their last check, and that have not had one.
-    up: usize,
-    unproven: usize,
+    record: Record,
 }
 
 /// The expired instances.
@@ -56,12 +41,8 @@ pub(super) struct Expired {
     /// The services with an expiry in the change that is being applied, each with the endpoints that it may keep.
     pending: BTreeMap<Arc<str>, Vec<(String, Evidence)>>,
     dropped: BTreeMap<String, Dropped>,
-    /// The services whose endpoints are kept only until enough registered ones have passed their first check. After a
-    /// rollback of the registry, those may be the records of stopped copies.
-    provisional: BTreeSet<Arc<str>>,
-    /// By service, the versions that have or recently had a share, and when that was last seen. A deploy's candidate does
-    /// not count.
-    favoured: BTreeMap<String, (Vec<String>, Instant)>,
+    /// By service, the current or recent shares, and when they were last seen. A deploy's candidate does not count.
+    favoured: BTreeMap<String, (Shares, Instant)>,
     has_changed: bool,
 }
 
@@ -71,11 +52,11 @@ impl Expired {
         self.dropped.clear();
     }
 
-    fn remember(&mut self, member: &EndpointState, may_return: bool, at: Instant) {
+    fn remember(&mut self, member: &EndpointState, at: Instant) {
         if self.dropped.len() < DROPPED_MAX {
-            let (service, authority) = (member.endpoint.service.clone(), member.endpoint.authority.clone());
-            let record = may_return.then(|| member.record.clone());
-            self.dropped.insert(member.record.id.clone(), Dropped { at, service, authority, record });
+            let dropped =
+                Dropped { at, authority: member.endpoint.authority.clone(), record: member.record.clone() };
+            self.dropped.insert(member.record.id.clone(), dropped);
         }
     }
 }
@@ -122,10 +103,12 @@ impl State {
         if self.pools.routes().keep_expired().is_zero() || !member.is_probed() {
             return false;
         }
-        let may_stay = member.passes_checks() && self.obstacle_to_keeping(member).is_none();
+        let may_stay = member.passes_checks()
+            && !rotation::may_have_crashed(member.down_at, member.record.ttl(), now)
+            && self.obstacle_to_keeping(member).is_none();
+        // Even an endpoint that leaves changes the count for those that were dropped.
         let pending = self.expired.pending.entry(member.endpoint.service.clone()).or_default();
         if !may_stay {
-            self.expired.remember(member, false, now);
             return false;
         }
         pending.push((id.to_owned(), evidence));
@@ -139,22 +122,25 @@ impl State {
             // The same change may have registered one again.
             pending
                 .retain(|(id, _)| self.endpoints.by_id().get(id).is_some_and(|it| it.expired_at.is_some()));
-            let is_recent = |it: &Dropped| it.service == service && now < it.at + TOGETHER;
-            let Census { kept, up, unproven } = self.census(&service);
-            let expired = kept.len() + self.expired.dropped.values().filter(|it| is_recent(it)).count();
-            if expired <= up {
+            let is_recent = |it: &Dropped| *it.record.service == *service && now < it.at + TOGETHER;
+            let mut members = self.members(&service);
+            let dropped = self.expired.dropped.values().filter(|it| is_recent(it));
+            members.extend(dropped.map(|it| Member {
+                version: &it.record.version,
+                is_expired: true,
+                is_healthy: true,
+            }));
+            if !rotation::keeps_expired(&members, self.shares(&service)) {
                 for (id, evidence) in pending {
-                    let Some(member) = self.endpoints.by_id().get(&id) else { continue };
-                    self.expired.remember(member, evidence == Evidence::Event, now);
+                    if let (Some(member), Evidence::Event) = (self.endpoints.by_id().get(&id), evidence) {
+                        self.expired.remember(member, now);
+                    }
                     self.remove(&id, now);
                 }
                 continue;
             }
-            if expired <= up + unproven {
-                self.expired.provisional.insert(service.clone());
-            }
-            let returning = self.expired.dropped.extract_if(.., |_, it| is_recent(it) && it.record.is_some());
-            let returning: Vec<Record> = returning.filter_map(|(_, it)| it.record).collect();
+            let returning = self.expired.dropped.extract_if(.., |_, it| is_recent(it));
+            let returning: Vec<Record> = returning.map(|(_, it)| it.record).collect();
             let ids = pending.into_iter().map(|(id, _)| id).chain(returning.iter().map(|it| it.id.clone()));
             let ids: Vec<String> = ids.collect();
             // These are not new at their addresses, where their processes may have other services.
@@ -185,20 +171,25 @@ impl State {
     /// Removes the kept endpoints that may no longer stay, apart from those that fail a check.
     pub(super) fn review_expired(&mut self, now: Instant) {
         self.note_shares(now);
-        self.review_provisional(now);
         let Expired { kept, dropped, has_changed, .. } = &mut self.expired;
         dropped.retain(|_, it| now < it.at + TOGETHER);
         let (members, count) = (self.endpoints.by_id(), kept.len());
         kept.retain(|id| members.get(id).is_some_and(|member| member.expired_at.is_some()));
         *has_changed |= kept.len() < count;
-        let (limit, mut replaced) = (self.pools.routes().keep_expired(), BTreeMap::new());
+        let limit = self.pools.routes().keep_expired();
+        let mut replaced = BTreeMap::new();
+        let mut needed = BTreeMap::new();
         let mut ended = Vec::new();
         for member in self.expired.kept.iter().map(|id| &members[id]) {
             let version = (&member.record.service, &member.record.version);
+            let service = &member.endpoint.service;
+            let is_needed = || rotation::keeps_expired(&self.members(service), self.shares(service));
             let why = if member.expired_at.is_some_and(|at| now.saturating_duration_since(at) >= limit) {
                 Some("keepExpired has passed")
             } else if *replaced.entry(version).or_insert_with(|| self.is_replaced(member)) {
                 Some("another version has replaced it")
+            } else if !*needed.entry(service).or_insert_with(is_needed) {
+                Some("the registered instances can take its requests")
             } else if self.has_successor(member, now) {
                 Some("another instance has registered at its address")
             } else {
@@ -213,30 +204,22 @@ impl State {
         }
     }
 
-    fn census(&self, service: &Arc<str>) -> Census {
-        let (whole, mut census) = (Selector::of(service.clone()), Census::default());
-        for member in self.endpoints.matching(&whole) {
-            if member.expired_at.is_some() {
-                census.kept.push(member.record.id.clone());
-            } else if member.is_probed() && member.passes_checks() && member.expires_at.is_none() {
-                census.up += usize::from(member.verdict == Verdict::Up);
-                census.unproven += usize::from(member.verdict != Verdict::Up);
-            }
-        }
-        census
+    /// A record counts as healthy only after its first check, because a rollback of the registry brings back the records of
+    /// stopped copies.
+    fn members(&self, service: &Arc<str>) -> Vec<Member<'_>> {
+        let whole = Selector::of(service.clone());
+        let members = self.endpoints.matching(&whole).map(|it| Member {
+            version: &it.record.version,
+            is_expired: it.expired_at.is_some(),
+            is_healthy: it.is_up() && it.passes_checks() && it.expires_at.is_none(),
+        });
+        members.collect()
     }
 
-    fn review_provisional(&mut self, now: Instant) {
-        for service in std::mem::take(&mut self.expired.provisional) {
-            let Census { kept, up, unproven } = self.census(&service);
-            if kept.len() <= up {
-                for id in kept {
-                    self.drop_expired(&id, "the registered instances can take its requests", now);
-                }
-            } else if kept.len() <= up + unproven {
-                self.expired.provisional.insert(service);
-            }
-        }
+    /// Returns the current or recent shares of `service`. Until a deploy ends, its old version must be able to take all requests back.
+    fn shares(&self, service: &str) -> &Shares {
+        static NONE: Shares = Shares::new();
+        self.expired.favoured.get(service).map_or(&NONE, |(shares, _)| shares)
     }
 
     fn note_shares(&mut self, now: Instant) {
@@ -246,11 +229,11 @@ impl State {
             return;
         }
         for (service, shares) in self.pools.traffic() {
-            let versions: Vec<String> = match self.pools.deploys().get(service) {
-                Some(deploy) => vec![deploy.old.clone()],
-                None => shares.iter().filter(|(_, share)| **share > 0).map(|(it, _)| it.clone()).collect(),
+            let shares = match self.pools.deploys().get(service) {
+                Some(deploy) => [(deploy.old.clone(), 100)].into(),
+                None => shares.clone(),
             };
-            favoured.insert(service.clone(), (versions, now));
+            favoured.insert(service.clone(), (shares, now));
         }
     }
 
@@ -285,25 +268,16 @@ impl State {
         (is_tagged && !failpoints::is(Bug::TaggedExpiredKept)).then_some("a route selects it by a tag")
     }
 
-    /// Returns whether other versions have taken over from that of `member`. The shares of a deploy end with its losing
-    /// version's last record, so such an endpoint would otherwise get requests again.
+    /// Returns whether other versions have taken over from that of `member`.
     fn is_replaced(&self, member: &EndpointState) -> bool {
         let Record { service, version, .. } = &member.record;
         let has_share =
-            self.pools.traffic().get(service).and_then(|all| all.get(version)).is_some_and(|it| *it > 0);
+            self.pools.traffic().get(service).is_some_and(|all| rotation::has_share(all, version));
         let is_deploying = self.pools.deploys().get(service).is_some_and(|deploy| !deploy.is_standby);
         if has_share || is_deploying || self.selectors_for(member).any(|selector| selector.version.is_some())
         {
             return false;
         }
-        let whole = Selector::of(member.endpoint.service.clone());
-        if let Some((favoured, _)) = self.expired.favoured.get(service)
-            && !favoured.contains(version)
-            && self.endpoints.matching(&whole).any(|it| favoured.contains(&it.record.version) && it.is_up())
-        {
-            return true;
-        }
-        let registered = || self.endpoints.matching(&whole).filter(|it| it.expired_at.is_none());
-        registered().any(EndpointState::is_up) && registered().all(|it| it.record.version != *version)
+        rotation::is_replaced(version, &self.members(&member.endpoint.service), self.shares(service))
     }
 }

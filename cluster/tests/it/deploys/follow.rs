@@ -1,5 +1,6 @@
 //! Deploys to hosts that run `registryctl run --follow`, and the site that these tests share.
 
+mod callers;
 mod checks;
 mod deadlines;
 mod expired;

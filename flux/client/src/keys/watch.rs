@@ -1,9 +1,12 @@
 //! Follows a key or a prefix: one read, and then long polls from its revision.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::Stream;
 use proto::registry::v1 as wire;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -113,6 +116,14 @@ impl KeyWatch {
     /// Returns a receiver that holds the last error while the registry is unavailable, and otherwise `None`.
     pub fn outage(&self) -> watch::Receiver<Option<Error>> {
         self.outage.clone()
+    }
+}
+
+impl Stream for KeyWatch {
+    type Item = Result<KeyUpdate, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.updates.poll_recv(context)
     }
 }
 

@@ -10,24 +10,9 @@ use proto::registry::v1 as wire;
 use wire::watch_response::Kind;
 
 use crate::failover::LastSeen;
+use crate::injected::injected_bug;
 use crate::transport::watch_message::WatchMessage;
 use crate::{Event, Instance, Update};
-
-/// Whether a test has enabled the named `failpoints::Bug`.
-#[cfg(feature = "failpoints")]
-macro_rules! injected_bug {
-    ($bug:ident) => {
-        failpoints::is(failpoints::Bug::$bug)
-    };
-}
-
-/// Always `false`, so that applications contain no injected bugs.
-#[cfg(not(feature = "failpoints"))]
-macro_rules! injected_bug {
-    ($bug:ident) => {
-        false
-    };
-}
 
 /// A position in the history of one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,21 +5,18 @@
 
 mod forms;
 
-use std::io;
 use std::time::Duration;
 
 use flux_client::{Client, Instance};
 use flux_probe::{
-    Defaults, Definition, Dial, Endpoint, Failure, Form, FormSearch, Handshake, Kind, Passed, Port, Probe,
-    Unverified, key,
+    Defaults, Definition, Direct, Endpoint, Failure, Form, FormSearch, Kind, Passed, Port, Probe, Unverified,
+    key,
 };
 use flux_routes::StoredRoute;
 use flux_session::CliError;
 use http::response::Parts;
 use http::{HeaderMap, Uri};
-use tokio::net::{TcpStream, lookup_host};
 use tokio::time::Instant;
-use tokio_rustls::client::TlsStream;
 
 use self::forms::Forms;
 pub(super) use self::forms::Route;
@@ -32,7 +29,8 @@ const LAST_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Check {
     probe: Probe,
-    dialer: Dialer,
+    /// Verifying the certificate is left to the balancers, which have the CA.
+    dialer: Direct,
     forms: Forms,
     search: FormSearch,
     /// What is checked, for messages.
@@ -93,7 +91,7 @@ impl Check {
             Kind::Grpc => format!("the gRPC check of {place}"),
         };
         Ok(Check {
-            dialer: Dialer { host: host.to_owned(), tls: Unverified::default() },
+            dialer: Direct { host: host.to_owned(), tls: Unverified::default() },
             forms: Forms::follow(client, instance, routes),
             search: FormSearch::default(),
             subject,
@@ -200,30 +198,5 @@ impl Healthy {
             }
             Healthy::Passed(_) => None,
         }
-    }
-}
-
-/// Connects to the program. Verifying its certificate is left to the balancers, which have the CA.
-struct Dialer {
-    host: String,
-    tls: Unverified,
-}
-
-impl Dial for Dialer {
-    type Tls = TlsStream<TcpStream>;
-
-    async fn connect(&self, port: u16, handshake: Handshake) -> Result<TcpStream, Failure> {
-        let mut failure = io::Error::other("the host has no address");
-        for address in lookup_host((self.host.as_str(), port)).await.map_err(Failure::Connect)? {
-            match handshake.connect(address).await {
-                Ok(stream) => return Ok(stream),
-                Err(error) => failure = error,
-            }
-        }
-        Err(Failure::Connect(failure))
-    }
-
-    async fn secure(&self, tcp: TcpStream, is_http2: bool) -> Result<Self::Tls, String> {
-        self.tls.connect(&self.host, tcp, is_http2).await.map_err(|error| error.to_string())
     }
 }

@@ -116,6 +116,8 @@ bugs! {
     KeyWriteDropped = "key-write-dropped",
     /// The balancer drops every expired instance, in spite of `keepExpired`.
     ExpiredNotKept = "expired-not-kept",
+    /// A drain does not wait for the requests of a caller that uses the SDK's `discover`.
+    UncountedPicks = "uncounted-picks",
     /// An access policy admits the addresses that its `allow` list lacks.
     AllowListIgnored = "allow-list-ignored",
     /// A drain ends the event stream of a POST like that of a GET, although its client cannot reconnect.

@@ -1,4 +1,4 @@
-//! The health check of `registryctl run`, the balancer and the registry.
+//! The health check of `registryctl run`, the balancer, the SDK and the registry.
 //!
 //! A [`Definition`] is what an instance's record says about its check. A [`Probe`] is one check with nothing left open.
 //! It opens a new connection each time, so it also tests that the instance accepts connections. The caller's [`Dial`]
@@ -6,6 +6,7 @@
 //! the traffic of a route, and a [`FormSearch`] finds the form that an instance accepts.
 
 mod definition;
+mod direct;
 mod exchange;
 mod failure;
 mod form;
@@ -22,6 +23,7 @@ mod tests;
 mod unverified;
 
 pub use self::definition::{Defaults, Definition, Endpoint, Kind, TIMEOUT_MAX, key};
+pub use self::direct::Direct;
 pub use self::exchange::HEAD_BYTES_MAX;
 pub use self::failure::Failure;
 pub use self::form::Form;

@@ -47,7 +47,8 @@ impl Tracker {
             match report.obstacle(&spec.id, ObstacleKind::NotReady) {
                 Some(why) if why.contains("ejected") => reason = reason.or(Some(why)),
                 Some(why) => (reason, fails_check) = (Some(why), true),
-                None => in_rotation |= selection != Some(Selection::None),
+                // A caller does not report its health checks.
+                None => in_rotation |= entry.is_balancer() && selection != Some(Selection::None),
             }
         }
         match reason.map(str::to_owned) {
@@ -102,8 +103,8 @@ impl Tracker {
         self.connected(service).any(|entry| entry.forwards_tcp(service.as_str()))
     }
 
-    /// Returns the names of the SDK's channels to `service`.
-    pub fn channels(&self, service: &ServiceName) -> Vec<&str> {
+    /// Returns the names of the callers that reach `service` through the SDK.
+    pub fn callers(&self, service: &ServiceName) -> Vec<&str> {
         let own = self.connected(service).filter(|entry| entry.participant.service.is_some());
         own.map(|entry| entry.participant.name.as_str()).collect()
     }

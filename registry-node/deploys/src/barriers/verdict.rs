@@ -184,7 +184,11 @@ impl Goal {
     }
 
     pub(super) fn concerns(&self, entry: &Entry) -> bool {
-        self.instance.as_ref().is_none_or(|(_, service)| entry.sends_to(service))
+        match &self.instance {
+            Some((_, service)) => entry.sends_to(service),
+            // A caller enforces no setting, so a lost one leaves nothing exposed.
+            None => entry.is_balancer() || entry.state != State::Lost,
+        }
     }
 
     pub(super) fn waits_for(&self, entry: &Entry) -> bool {

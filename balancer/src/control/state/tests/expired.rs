@@ -54,6 +54,12 @@ fn instances_are_kept_if_most_of_them_expire_together() {
         ("a b c", "10 expire a, 20 put d http://a:80, 30 expire b c", "b* c* d"),
         ("a", "10 drain a, 20 expire a", ""),
         ("a", "10 gone a", ""),
+        // Another program may have taken the address of a crashed instance.
+        ("a", "10 fail a refused, 400 ok a, 900 ok a, 2000 expire a", ""),
+        ("a", "10 fail a refused, 400 ok a, 900 ok a, 200000 expire a", "a*"),
+        // The count is repeated at every change.
+        ("a b", "10 expire a b, 20 put c, 30 ok c", "a* b* c"),
+        ("a b", "10 expire a b, 20 put c, 30 ok c, 40 put d, 50 ok d", "c d"),
     ] {
         assert_eq!(serving(ids).pool_after(lines), expected, "{ids}: {lines}");
     }
@@ -128,7 +134,7 @@ fn old_version_is_kept_only_while_it_has_a_share_or_no_successor() {
     script.put_record(Record { version: "v1".into(), ..record("a", None) });
     let shares =
         |old: u32| Traffic::from([("web".into(), [("v1".into(), old), ("v2".into(), 100 - old)].into())]);
-    script.state.set_traffic(shares(90), 1);
+    script.state.set_traffic(shares(100), 1);
     script.line("10 expire a");
     script.put_record(Record { version: "v2".into(), ..record("b", None) });
     assert_eq!(script.pool_after("20 tick, 30 ok b"), "a* b");

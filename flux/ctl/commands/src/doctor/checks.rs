@@ -461,7 +461,9 @@ fn balancers(cluster: &Observations, report: &mut Report) -> String {
             return String::new();
         }
     };
-    for ParticipantInfo { id, name, state, lag, silent, .. } in roster {
+    // A caller that uses the SDK may exit without leaving the roster, which harms no one.
+    let roster: Vec<_> = roster.iter().filter(|participant| participant.service.is_empty()).collect();
+    for ParticipantInfo { id, name, state, lag, silent, .. } in &roster {
         let message = format!("{id} is {}, and has been silent for {} s", state.as_str(), silent.as_secs());
         let remedy = format!(
             "it may be serving a stale catalog, so check its log; if it is gone, run `registryctl balancers remove {id}`"

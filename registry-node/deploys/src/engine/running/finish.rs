@@ -203,8 +203,8 @@ fn summarise_other_tools(deploy: &mut Deploy, view: &DeployView<'_>) {
         ids.truncate(LIST_MAX);
     }
     deploy.to_stop = ids;
-    let channels = fleet.tracker.channels(fleet.service);
-    if !channels.is_empty() && deploy.undoes == 0 {
-        deploy.note(format!("the requests of SDK channels were not judged: {}", channels.join(", ")));
+    let callers = fleet.tracker.callers(fleet.service);
+    if !callers.is_empty() && deploy.undoes == 0 {
+        deploy.note(format!("the requests of SDK callers were not judged: {}", callers.join(", ")));
     }
 }

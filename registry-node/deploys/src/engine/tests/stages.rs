@@ -298,7 +298,7 @@ fn the_result_names_the_channels_of_the_sdk() {
         world.tick();
         assert!(world.seq < 1_000, "{:?}", world.engine.progress(&web()));
     }
-    assert_eq!(world.latest().notes, ["the requests of SDK channels were not judged: checkout"]);
+    assert_eq!(world.latest().notes, ["the requests of SDK callers were not judged: checkout"]);
 }
 
 #[test]

@@ -1,0 +1,193 @@
+//! Finds the instances of a service that may be called now.
+//!
+//! `pool` holds the state, and `task` feeds it from the registry and from health checks.
+
+mod changes;
+mod check;
+mod choice;
+mod health;
+mod pool;
+mod task;
+
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+pub use self::changes::{Changes, Target};
+use self::pool::Pool;
+use crate::{Client, Error, Instance, Participant};
+
+/// The instances of one service that may be called now. Created by [`Client::discover`]. Create one for each service, and
+/// clone it.
+///
+/// It follows the instances' statuses, weights and traffic shares, and makes health checks. A deploy's new version gets
+/// calls once it is recorded, and a version on standby gets none. While the registry is down, the last known instances
+/// stay in use. So do healthy instances whose leases have expired, for up to an hour, while they outnumber the healthy
+/// registered ones. They lose their tags, because a former primary still passes its health check.
+///
+/// It does not repeat failed calls.
+#[derive(Clone, Debug)]
+pub struct Discovery {
+    shared: Arc<Shared>,
+    _task: Arc<AbortOnDropHandle<()>>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    service: String,
+    /// Picks and acknowledgements take this lock, so no pick can use an instance after its drain was acknowledged.
+    pool: Mutex<Pool>,
+    /// Signals that other instances may be callable.
+    changed: watch::Sender<()>,
+    participant: Participant,
+    access_error: watch::Receiver<Option<Error>>,
+}
+
+/// The instance for one request. A drain of the instance waits until this is dropped, so keep it until you have read the
+/// whole response.
+#[derive(Debug)]
+#[must_use = "the instance may stop as soon as this is dropped"]
+pub struct Picked {
+    discovery: Discovery,
+    instance: Arc<Instance>,
+}
+
+impl Client {
+    /// Starts following the instances of `service`. The token needs the grant `read:SERVICE`. The caller appears on the
+    /// roster of deploy barriers under the client's [name](crate::Builder::name).
+    ///
+    /// ```no_run
+    /// # use flux_client as flux;
+    /// # async fn example(client: flux::Client) -> Result<(), flux::Error> {
+    /// let pay = client.discover("pay");
+    /// let instance = pay.pick().await?;
+    /// let url = format!("{}/charges", instance.url);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// If called outside a Tokio runtime.
+    pub fn discover(&self, service: &str) -> Discovery {
+        let participant = self.participate(&self.dispatcher.name, Some(service));
+        let watch = participant.watch();
+        let shared = Arc::new(Shared {
+            service: service.to_owned(),
+            pool: Mutex::default(),
+            changed: watch::Sender::new(()),
+            participant,
+            access_error: watch.access_error(),
+        });
+        let task = tokio::spawn(task::run(Arc::clone(&shared), self.clone(), watch));
+        Discovery { shared, _task: Arc::new(AbortOnDropHandle::new(task)) }
+    }
+}
+
+impl Discovery {
+    /// Picks the instance for one request: first a version by its share, then the less busy of two instances drawn by
+    /// weight. If there is none, it waits for the client's [call timeout](crate::Builder::call_timeout).
+    ///
+    /// # Errors
+    ///
+    /// [`Code::NotFound`](crate::Code::NotFound) if the service has no registered instance, an
+    /// [access error](crate::ErrorKind) if the registry denies reading it, and otherwise
+    /// [`Code::Unavailable`](crate::Code::Unavailable) with the reason.
+    pub async fn pick(&self) -> Result<Picked, Error> {
+        if let Some(picked) = self.try_pick() {
+            return Ok(picked);
+        }
+        self.within_timeout(self.next_pick()).await.ok_or_else(|| self.unavailable())
+    }
+
+    /// Returns the instances from which [`Discovery::pick`] chooses now. It is empty until the first have been checked.
+    /// A drain waits only for the requests that have a [`Picked`].
+    pub fn instances(&self) -> Vec<Arc<Instance>> {
+        self.shared.pool().callable().cloned().collect()
+    }
+
+    /// Leaves the roster of deploy barriers, within 2 s. If the process exits without this, drains of the service wait up
+    /// to 15 s for it.
+    pub async fn close(&self) {
+        self.shared.participant.leave().await;
+    }
+
+    fn try_pick(&self) -> Option<Picked> {
+        let instance = self.shared.pool().pick(Instant::now())?;
+        Some(Picked { discovery: self.clone(), instance })
+    }
+
+    /// Waits for an instance, with no timeout.
+    pub(crate) async fn next_pick(&self) -> Picked {
+        let mut changed = self.shared.changed.subscribe();
+        loop {
+            if let Some(picked) = self.try_pick() {
+                return picked;
+            }
+            // `self` owns the sender, so this cannot fail.
+            let _ = changed.changed().await;
+        }
+    }
+
+    /// Awaits `work` for the client's call timeout.
+    pub(crate) async fn within_timeout<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let dispatcher = &self.shared.participant.dispatcher;
+        dispatcher.within(dispatcher.limit, work).await
+    }
+
+    /// Explains why there is no instance to pick.
+    pub(crate) fn unavailable(&self) -> Error {
+        let service = &self.shared.service;
+        let denial = self.shared.access_error.borrow().clone();
+        match denial {
+            Some(error) => error.annotate(&format!("while looking for the service {service:?}")),
+            None => self.shared.pool().unavailable(service),
+        }
+    }
+}
+
+impl Shared {
+    fn pool(&self) -> MutexGuard<'_, Pool> {
+        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Applies the changes of the pool to the next picks, and acknowledges them.
+    fn publish(&self, pool: &mut Pool, now: Instant) {
+        if pool.review(now) {
+            self.changed.send_replace(());
+        }
+        self.participant.report(|report| pool.report(report));
+    }
+}
+
+impl Picked {
+    /// Reports that the connection failed or timed out. The other instances are preferred until this one passes a health
+    /// check. Without this call, the next routine check finds the fault, within about 5 s.
+    pub fn failed(&self) {
+        let shared = &self.discovery.shared;
+        let mut pool = shared.pool();
+        pool.doubt(&self.instance.id);
+        shared.publish(&mut pool, Instant::now());
+    }
+}
+
+impl Deref for Picked {
+    type Target = Instance;
+
+    fn deref(&self) -> &Instance {
+        &self.instance
+    }
+}
+
+impl Drop for Picked {
+    fn drop(&mut self) {
+        let shared = &self.discovery.shared;
+        let mut pool = shared.pool();
+        if pool.finish(&self.instance.id, Instant::now()) {
+            shared.participant.report(|report| pool.report(report));
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! The instances of one service, with their health and their open requests. Does no I/O.
+
+mod expired;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::choice::{Choice, Versions, Weighted};
+use super::health::{Health, Verdict};
+use crate::injected::injected_bug;
+use crate::rotation::{CHECK_INTERVAL, Shares};
+use crate::{Code, Error, EventKind, Instance, Report, ServiceSettings, Status, Update};
+
+/// The interval of routine checks grows to this much for each instance, which limits them to 50 a second.
+const INTERVAL_PER_INSTANCE: Duration = Duration::from_millis(20);
+
+/// An instance is checked early if none of its open requests has ended for this long.
+const STALLED_AFTER: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Default)]
+pub(super) struct Pool {
+    entries: BTreeMap<String, Entry>,
+    /// By instance id. They outlast the record that they were sent to.
+    requests: HashMap<String, Requests>,
+    versions: Versions,
+    /// The last shares, and when they were replaced.
+    recent_shares: Option<(Shares, Instant)>,
+    choice: Choice,
+    /// Whether `choice` may be out of date.
+    has_changed: bool,
+    /// `None` before the first catalog.
+    revision: Option<u64>,
+    settings_revision: u64,
+    /// The ids that the report lists as in use.
+    reported: BTreeSet<String>,
+    rng: fastrand::Rng,
+}
+
+#[derive(Debug)]
+struct Entry {
+    instance: Arc<Instance>,
+    health: Health,
+    expired_at: Option<Instant>,
+}
+
+/// The open requests of one instance.
+#[derive(Debug)]
+struct Requests {
+    count: usize,
+    /// When the last request ended, or else when the first began.
+    progress_at: Instant,
+}
+
+/// A health check to run, and to pass to [`Pool::checked`].
+#[derive(Debug)]
+pub(super) struct Check {
+    pub(super) instance: Arc<Instance>,
+    began: Instant,
+}
+
+impl Entry {
+    fn is_in_service(&self) -> bool {
+        self.instance.status == Status::Up && !self.instance.url.is_empty()
+    }
+}
+
+impl Pool {
+    pub(super) fn apply(&mut self, update: &Update, now: Instant) {
+        let revision = match update {
+            Update::Reset { revision, instances } => {
+                // A reset does not say why an instance is missing.
+                let listed: BTreeSet<_> = instances.iter().map(|instance| &instance.id).collect();
+                let missing: Vec<_> =
+                    self.entries.keys().filter(|id| !listed.contains(id)).cloned().collect();
+                missing.iter().for_each(|id| self.expire(id, now));
+                instances.iter().for_each(|instance| self.put(instance, now));
+                revision
+            }
+            Update::Events { revision, events } => {
+                for event in events {
+                    match event.kind {
+                        EventKind::Put => self.put(&event.instance, now),
+                        EventKind::Delete => self.remove(&event.instance.id),
+                        EventKind::Expire => self.expire(&event.instance.id, now),
+                    }
+                }
+                revision
+            }
+            Update::Progress { revision } => revision,
+        };
+        self.revision = Some(*revision);
+    }
+
+    pub(super) fn configure(&mut self, revision: u64, settings: ServiceSettings, now: Instant) {
+        let before = std::mem::replace(&mut self.versions, Versions::new(settings));
+        if !before.shares.is_empty() {
+            self.recent_shares = Some((before.shares, now));
+        }
+        self.settings_revision = revision;
+        self.has_changed = true;
+    }
+
+    fn put(&mut self, instance: &Arc<Instance>, now: Instant) {
+        let is_same = |old: &Entry| {
+            old.is_in_service()
+                && old.instance.reg_rev == instance.reg_rev
+                && old.instance.url == instance.url
+        };
+        let old = self.entries.remove(&instance.id).filter(is_same);
+        let health = old.map_or_else(|| Health::new(now), |old| old.health);
+        self.entries
+            .insert(instance.id.clone(), Entry { instance: Arc::clone(instance), health, expired_at: None });
+        self.has_changed = true;
+    }
+
+    fn remove(&mut self, id: &str) {
+        self.has_changed |= self.entries.remove(id).is_some();
+    }
+
+    /// Applies all changes to the next picks. Returns whether there were any.
+    pub(super) fn review(&mut self, now: Instant) -> bool {
+        if !std::mem::take(&mut self.has_changed) {
+            return false;
+        }
+        let keeps_expired = self.review_expired(now);
+        let is_candidate =
+            |entry: &&Entry| entry.is_in_service() && (keeps_expired || entry.expired_at.is_none());
+        let candidates = self.entries.values().filter(is_candidate);
+        self.choice =
+            self.versions.choose(candidates.map(|entry| (&entry.instance, entry.health.verdict)).collect());
+        true
+    }
+
+    /// Acknowledges the reviewed changes, and lists the open requests of the instances that are no longer up.
+    pub(super) fn report(&mut self, report: &mut Report) {
+        let mut ended = std::mem::take(&mut self.reported);
+        for (id, Requests { count, .. }) in &self.requests {
+            if !self.is_up(id) && !injected_bug!(UncountedPicks) {
+                report.in_use(id, format!("{count} request{} in flight", if *count == 1 { "" } else { "s" }));
+                ended.remove(id);
+                self.reported.insert(id.clone());
+            }
+        }
+        ended.iter().for_each(|id| report.clear(id));
+        report.set_revision(self.revision.unwrap_or(0));
+        report.set_settings_revision(self.settings_revision);
+    }
+
+    /// Whether the registry has the instance as up.
+    pub(super) fn is_up(&self, id: &str) -> bool {
+        self.entries.get(id).is_some_and(|entry| entry.is_in_service() && entry.expired_at.is_none())
+    }
+
+    pub(super) fn callable(&self) -> impl Iterator<Item = &Arc<Instance>> {
+        self.choice.iter().flat_map(Weighted::iter)
+    }
+
+    /// Picks an instance, and counts a request to it.
+    pub(super) fn pick(&mut self, now: Instant) -> Option<Arc<Instance>> {
+        let group = self.choice.draw(&mut self.rng)?;
+        let first = group.draw(&mut self.rng)?;
+        let second = group.draw(&mut self.rng)?;
+        let load = |instance: &Instance| self.requests.get(&instance.id).map_or(0, |open| open.count);
+        let picked = Arc::clone(if load(second) < load(first) { second } else { first });
+        self.begin(&picked.id, now);
+        Some(picked)
+    }
+
+    pub(super) fn begin(&mut self, id: &str, now: Instant) {
+        self.requests.entry(id.to_owned()).or_insert(Requests { count: 0, progress_at: now }).count += 1;
+    }
+
+    /// Ends a request. Returns whether the report lists it.
+    pub(super) fn finish(&mut self, id: &str, now: Instant) -> bool {
+        match self.requests.get_mut(id) {
+            Some(open) if open.count > 1 => *open = Requests { count: open.count - 1, progress_at: now },
+            _ => _ = self.requests.remove(id),
+        }
+        self.reported.contains(id)
+    }
+
+    /// Prefers the other instances until the next check of this one.
+    pub(super) fn doubt(&mut self, id: &str) {
+        self.has_changed |= self.entries.get_mut(id).is_some_and(|entry| entry.health.doubt());
+    }
+
+    /// Advances time, and returns up to `max` checks that are due, most overdue first.
+    pub(super) fn tick(&mut self, now: Instant, max: usize) -> Vec<Check> {
+        let routine = CHECK_INTERVAL.max(INTERVAL_PER_INSTANCE * self.entries.len() as u32);
+        let mut due = Vec::new();
+        for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_in_service()) {
+            self.has_changed |= entry.health.is_late(now) && entry.health.doubt();
+            let is_stalled =
+                self.requests.get(id).is_some_and(|open| now >= open.progress_at + STALLED_AFTER);
+            if let Some(at) = entry.health.due(routine, is_stalled).filter(|at| *at <= now) {
+                due.push((at, entry));
+            }
+        }
+        due.sort_by_key(|(at, _)| *at);
+        let begin = |(_, entry): (Instant, &mut Entry)| {
+            entry.health.checking_since = Some(now);
+            Check { instance: Arc::clone(&entry.instance), began: now }
+        };
+        due.into_iter().take(max).map(begin).collect()
+    }
+
+    pub(super) fn checked(&mut self, check: &Check, result: Verdict, now: Instant) {
+        let Some(entry) = self.entries.get_mut(&check.instance.id) else { return };
+        // The result of an earlier registration does not count.
+        if entry.health.checking_since == Some(check.began) {
+            let before = entry.health.verdict;
+            entry.health.checked(result, now);
+            // The time limits of an expired instance are reviewed after each of its checks.
+            self.has_changed |= entry.health.verdict != before || entry.expired_at.is_some();
+        }
+    }
+
+    /// Explains why there is no instance to pick.
+    pub(super) fn unavailable(&self, service: &str) -> Error {
+        let error = |code, why: &str| {
+            let error = Error::new(code, format!("service {service:?} is unavailable: {why}"));
+            error.retryable(Some(true)).no_effect(Some(true))
+        };
+        if self.revision.is_none() {
+            return error(
+                Code::Unavailable,
+                "the registry has not responded yet; check its addresses and that it runs",
+            );
+        }
+        let nearest =
+            self.entries.values().max_by_key(|it| (it.is_in_service(), !self.versions.bars(&it.instance)));
+        let Some(entry) = nearest else {
+            return error(
+                Code::NotFound,
+                "no instance is registered; check the name with `registryctl services`",
+            );
+        };
+        let why = match entry.health.verdict {
+            _ if !entry.is_in_service() => "no instance is up".to_owned(),
+            _ if self.versions.bars(&entry.instance) => {
+                "only a version on trial or on standby is up".to_owned()
+            }
+            Verdict::Refusing => format!("{} refuses connections", entry.instance.url),
+            _ => "its instances have not answered a health check yet".to_owned(),
+        };
+        error(Code::Unavailable, &format!("{why}; see `registryctl instances {service}`"))
+    }
+}

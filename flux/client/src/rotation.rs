@@ -1,0 +1,79 @@
+//! The rules by which both the balancer and [`Discovery`](crate::Discovery) decide which instances get requests. Does no I/O.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+#[cfg(test)]
+mod tests;
+
+/// The default time between the health checks of a healthy instance.
+pub const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The default time until a check is repeated whose result contradicts the earlier ones.
+pub const RECHECK_INTERVAL: Duration = Duration::from_millis(300);
+
+/// The default number of consecutive failed checks that make an instance unhealthy.
+pub const FALL: u32 = 3;
+
+/// The default path of a health check.
+pub const HEALTH_PATH: &str = "/health";
+
+/// Leases that expire within this time count as having expired together. Their last heartbeats were up to a TTL apart.
+pub const TOGETHER: Duration = Duration::from_secs(60);
+
+/// Percentages by version.
+pub type Shares = BTreeMap<String, u32>;
+
+/// An instance of one service, as far as the rules need it.
+#[derive(Clone, Copy, Debug)]
+pub struct Member<'a> {
+    /// Its version.
+    pub version: &'a str,
+    /// Whether its lease has expired.
+    pub is_expired: bool,
+    /// Whether it is in service and has passed its health check.
+    pub is_healthy: bool,
+}
+
+/// Returns the shares that apply: the first of `current` and `previous` that gives a share to a healthy version. With
+/// `None`, any version is better than an error.
+pub fn deciding_shares<'a>(
+    current: &'a Shares,
+    previous: &'a [Shares],
+    mut is_healthy: impl FnMut(&'a str) -> bool,
+) -> Option<&'a Shares> {
+    let mut candidates = std::iter::once(current).chain(previous);
+    candidates.find(|shares| shares.iter().any(|(version, percent)| *percent > 0 && is_healthy(version)))
+}
+
+/// Whether `version` has a share above 0.
+pub fn has_share(shares: &Shares, version: &str) -> bool {
+    shares.get(version).is_some_and(|percent| *percent > 0)
+}
+
+/// Whether an instance that expires `now` may have crashed, because it was last down at `down_at`. Another program may
+/// then answer at its address, so it is never kept.
+pub fn may_have_crashed(down_at: Option<Instant>, ttl: Duration, now: Instant) -> bool {
+    down_at.is_some_and(|at| now < at + ttl)
+}
+
+/// Whether the expired instances of a service get requests, which they do while they outnumber the healthy registered
+/// ones. The likely cause is then a network fault or a credential.
+pub fn keeps_expired(members: &[Member<'_>], shares: &Shares) -> bool {
+    let usable = || members.iter().filter(|member| member.is_expired || member.is_healthy);
+    // A version on trial or on standby has no share, and cannot take the requests of the others.
+    let shares_apply = usable().any(|member| has_share(shares, member.version));
+    let counted = || usable().filter(|member| !shares_apply || has_share(shares, member.version));
+    2 * counted().filter(|member| member.is_expired).count() > counted().count()
+}
+
+/// Whether other versions have taken over from the expired `version`, which has no share. The shares of a deploy end with
+/// the last record of its losing version, so `recent` has those that ended within [`TOGETHER`].
+pub fn is_replaced(version: &str, members: &[Member<'_>], recent: &Shares) -> bool {
+    let is_favoured = |member: &Member<'_>| member.is_healthy && has_share(recent, member.version);
+    if !has_share(recent, version) && members.iter().any(is_favoured) {
+        return true;
+    }
+    let registered = || members.iter().filter(|member| !member.is_expired);
+    registered().any(|member| member.is_healthy) && registered().all(|member| member.version != version)
+}
