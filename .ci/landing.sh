@@ -92,7 +92,7 @@ script_suite() {
 suites_on_loopback() {
     script_suite cluster/tests/external/lifecycle "Python gRPC client and curl against the registry"
     script_suite cluster/tests/external/describe "Schemathesis and grpcurl"
-    script_suite flux/examples/languages "examples in Go, Python, Node.js and Java"
+    script_suite cluster/tests/external/languages "examples in Go, Python, Node.js and Java"
     script_suite cluster/tests/external/interop "curl, h2load, gRPC and Chromium through a balancer"
     script_suite cluster/tests/external/edge "oauth2-proxy, PostgreSQL, Redis and Chromium through two balancers"
     script_suite cluster/tests/external/clients "Prometheus, DNS, Consul and Eureka clients"

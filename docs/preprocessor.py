@@ -1,7 +1,8 @@
 """An mdBook preprocessor that fits pages written for the repository into a book.
 
 The README becomes the first chapter. A link to any other file outside `docs` points below the URL in the variable
-SOURCE_URL. Without that variable, it becomes text that names the file.
+SOURCE_URL. Without that variable, it becomes text that names the file. A link to an example that is a paragraph of
+its own is followed by the source of that example.
 """
 
 import json
@@ -15,6 +16,15 @@ from typing import Any
 INDEX = "index.md"
 # The first two alternatives consume code, which cannot contain links.
 LINK = re.compile(r"```.*?```|`[^`]*`|\[((?:`[^`]*`|[^\[\]`])*)\]\(([^)\s]+)\)", re.DOTALL)
+EXAMPLE = re.compile(r"(?<=\n\n)\[[^\]\n]*\]\(([./]*flux/examples/[\w/]+\.(\w+))\)(?=\n\n|\n?\Z)")
+
+
+def include_examples(text: str, chapter: str) -> str:
+    def replace(found: re.Match[str]) -> str:
+        source = (Path(__file__).parent / chapter).parent / found[1]
+        return f"{found[0]}\n\n```{found[2]}\n{source.read_text(encoding='utf-8')}```"
+
+    return EXAMPLE.sub(replace, text)
 
 
 def rewrite(text: str, source: str, chapter: str) -> str:
@@ -42,7 +52,8 @@ def visit(items: list[Any]) -> None:
     for item in items:
         if "Chapter" in item:
             chapter = item["Chapter"]
-            chapter["content"] = rewrite(chapter["content"], f"docs/{chapter['path']}", chapter["path"])
+            content = include_examples(chapter["content"], chapter["path"])
+            chapter["content"] = rewrite(content, f"docs/{chapter['path']}", chapter["path"])
             visit(chapter["sub_items"])
 
 

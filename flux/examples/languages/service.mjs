@@ -1,17 +1,47 @@
 // A service that registers, watches its peers, calls `pay`, and drains on SIGTERM.
 
+import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import { createServer } from "node:http";
-import process from "node:process";
+import { readFile } from "node:fs/promises";
+import http from "node:http";
+import https from "node:https";
+import process, { env } from "node:process";
+import { text as readText } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
-let endpoints = (process.env.REGISTRY_ENDPOINTS ?? "http://127.0.0.1:8081").split(",");
-const token = process.env.REGISTRY_TOKEN;
-const address = process.env.ADDRESS ?? "127.0.0.1";
-const payUrl = process.env.PAY_URL;
-const service = "example";
+const nodes = env.REGISTRY_ENDPOINTS || env.REGISTRY_URL || "http://127.0.0.1:8081";
+let endpoints = nodes.split(/[, ]/).filter(Boolean);
+const service = env.SERVICE_NAME || "example";
+// How long open requests may take once the instance drains.
+const deadlineMs = 30_000;
+// How long a drain waits for a registry that does not answer. An election takes less.
+const outageMs = 10_000;
 // No call asks a node to wait for more than 1 s, so one that takes this long is frozen.
 const timeoutMs = 3000;
+
+async function token() {
+  if (env.REGISTRY_TOKEN || !env.REGISTRY_TOKEN_FILE) return env.REGISTRY_TOKEN;
+  const text = await readFile(env.REGISTRY_TOKEN_FILE, "utf8");
+  return text.replace(/#.*/g, "").match(/\S+/)?.[0];
+}
+
+/**
+ * Reads the token and the CA for each call, because both can be rotated. `fetch` has no option for a CA.
+ * @param {string} method
+ * @param {URL} url
+ * @param {object} [body]
+ * @returns {Promise<http.IncomingMessage>}
+ */
+async function send(method, url, body) {
+  const secret = await token();
+  const ca = env.REGISTRY_CA_FILE ? await readFile(env.REGISTRY_CA_FILE) : undefined;
+  const options = { method, ca, signal: AbortSignal.timeout(timeoutMs) };
+  return new Promise((resolve, reject) => {
+    const request = (url.protocol === "https:" ? https : http).request(url, options, resolve).on("error", reject);
+    if (secret) request.setHeader("Authorization", `Bearer ${secret}`);
+    request.setHeader("Content-Type", "application/json").end(JSON.stringify(body));
+  });
+}
 
 /**
  * Sends a call to the node that answered last, or else to the others.
@@ -21,24 +51,38 @@ const timeoutMs = 3000;
  * @returns {Promise<any>}
  */
 async function call(method, path, body) {
-  const headers = new Headers({ "Content-Type": "application/json" });
-  if (token) headers.set("Authorization", `Bearer ${token}`);
-  let failure = "";
+  const failures = [];
   for (const endpoint of endpoints) {
     try {
-      const signal = AbortSignal.timeout(timeoutMs);
-      const response = await fetch(endpoint + path, { method, headers, body: JSON.stringify(body), signal });
-      if (response.ok) {
+      const response = await send(method, new URL(path, endpoint), body);
+      const status = Number(response.statusCode);
+      const text = await readText(response);
+      if (status < 300) {
         endpoints = [endpoint, ...endpoints.filter((other) => other !== endpoint)];
-        return await response.json();
+        return JSON.parse(text);
       }
-      failure = await response.text();
-      if (response.status < 500) break;
+      failures.push(`${endpoint}: ${text}`);
+      if (status < 500 && status !== 429) break;
     } catch (error) {
-      failure = `${endpoint}: ${String(error)}`;
+      failures.push(`${endpoint}: ${String(error)}`);
     }
   }
-  throw new Error(failure);
+  throw new Error(failures.join("; "));
+}
+
+/** Returns the address at which the balancers reach this host. */
+async function ownAddress() {
+  if (env.ADDRESS && !["0.0.0.0", "::"].includes(env.ADDRESS)) return env.ADDRESS;
+  if (env.FLUX_HOST_ADDRESS) return env.FLUX_HOST_ADDRESS;
+  for (const endpoint of endpoints) {
+    // Connecting a UDP socket selects a route and sends nothing.
+    const probe = createSocket("udp4");
+    probe.connect(1, new URL(endpoint).hostname);
+    const address = await once(probe, "connect").then(() => probe.address().address, () => "");
+    probe.close();
+    if (address) return address;
+  }
+  throw new Error("no IPv4 route to the registry; set FLUX_HOST_ADDRESS");
 }
 
 /**
@@ -56,11 +100,12 @@ function isCallable({ status, version = "" }, { deploy, traffic }) {
 async function watch() {
   /** @type {Map<string, {url: string, status: string, version?: string}>} */
   const instances = new Map();
-  let position = "";
+  let position = "&history=none";
   let printed = "";
   for (;;) {
     try {
-      const { updates } = await call("GET", `/v1/watch?service=${service}&wait=1s${position}`);
+      // The history position lets a registry that was rolled back send a reset.
+      const { updates, history } = await call("GET", `/v1/watch?service=${service}&wait=1s${position}`);
       const { settings } = await call("GET", `/v1/services/${service}/settings`);
       for (const { header, reset, events } of updates) {
         if (reset?.first) instances.clear();
@@ -69,7 +114,8 @@ async function watch() {
           if (kind === "PUT") instances.set(instance.id, instance);
           else instances.delete(instance.id);
         }
-        position = `&clusterId=${header.clusterId}&since=${header.revision ?? 0}`;
+        const since = header.revision ?? "0"; // a string, omitted while it is 0
+        position = `&clusterId=${header.clusterId}&since=${since}&history=${encodeURIComponent(history || "none")}`;
       }
       const up = [...instances.values()].filter((instance) => isCallable(instance, settings));
       const line = ["up:", ...up.map(({ url }) => url).sort()].join(" ");
@@ -84,63 +130,89 @@ async function watch() {
 
 /** Calls `pay` through this host's balancer, which picks an instance and retries. */
 async function callPay() {
-  if (!payUrl) throw new Error("PAY_URL is not set");
-  const response = await fetch(`${payUrl}/`, { signal: AbortSignal.timeout(10_000) });
+  if (!env.PAY_URL) throw new Error("PAY_URL is not set");
+  const response = await fetch(`${env.PAY_URL}/`, { signal: AbortSignal.timeout(deadlineMs) });
   const text = await response.text();
   if (!response.ok) throw new Error(`status ${response.status}`);
   return text;
 }
 
+const stop = new AbortController();
+process.on("SIGTERM", () => stop.abort()).on("SIGINT", () => stop.abort());
+
 // The server responds to every path, including the balancers' check of /health.
-const server = createServer((request, response) => {
+const server = http.createServer((request, response) => {
+  /** @type {(status: number, text: string) => void} */
+  const respond = (status, text) => {
+    // A balancer that misses the drain must not reuse a connection that is about to close.
+    if (stop.signal.aborted) response.setHeader("Connection", "close");
+    response.writeHead(status).end(text);
+  };
   const body = request.url === "/pay" ? callPay() : Promise.resolve("hello from Node.js\n");
   body.then(
-    (text) => response.end(text),
-    (error) => response.writeHead(502).end(`cannot call pay: ${String(error)}\n`),
+    (text) => respond(200, text),
+    (error) => respond(502, `cannot call pay: ${String(error)}\n`),
   );
 });
-await once(server.listen(0, address), "listening");
+const host = await ownAddress();
+await once(server.listen(Number(env.PORT || 0), env.ADDRESS || host), "listening");
 const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
-const path = `/v1/instances/node-${address}-${port}`;
+const path = `/v1/instances/${service}-${host.replaceAll(":", "-")}-${port}`;
+// Limits each call to this registration.
 let regRev = "";
-let draining = false;
 
-async function register() {
-  const body = { service, url: `http://${address}:${port}`, ttlMs: 10_000 };
-  const { instance } = await call("PUT", path, body);
+/** Sends a heartbeat, or registers if there is no lease. */
+async function renew() {
+  if (regRev) {
+    try {
+      await call("POST", `${path}/heartbeat?regRev=${regRev}`);
+      return;
+    } catch (error) {
+      if (!String(error).includes("LEASE_LOST")) throw error;
+    }
+  }
+  const url = host.includes(":") ? `http://[${host}]:${port}` : `http://${host}:${port}`;
+  const metadata = { "flux-deadline": `${deadlineMs / 1000}s` };
+  const { instance } = await call("PUT", path, { service, url, ttlMs: 10_000, metadata });
   regRev = instance.regRev;
-  console.log("registered", body.url);
+  console.log("registered", url);
 }
 
-/** @param {AbortSignal} signal Ends the loop. */
-async function sendHeartbeats(signal) {
-  while (await sleep(3000, true, { signal }).catch(() => false)) {
-    await call("POST", `${path}/heartbeat?regRev=${regRev}`)
-      .catch((error) => (String(error).includes("LEASE_LOST") && !draining ? register() : Promise.reject(error)))
-      .catch((error) => console.error("heartbeat failed:", String(error)));
-  }
-}
-
-/** Waits until no balancer has a request. Ignores minReady after 30 s. */
+/** Returns whether every balancer has confirmed that it has no request. */
 async function drain() {
-  draining = true;
-  let outcome = "";
-  for (let second = 0; second < 60 && outcome !== "CONFIRMED"; second++) {
-    ({ outcome } = await call("POST", `${path}/drain`, { regRev, deadlineMs: 1000, force: second >= 30 }));
+  let answered = performance.now();
+  let end = answered + deadlineMs;
+  const forceAt = end;
+  while (performance.now() < Math.min(end, answered + outageMs)) {
+    try {
+      await renew();
+      // With a longer deadlineMs, the call would block for the service's minDrain.
+      const body = { regRev, deadlineMs: 500, force: answered > forceAt };
+      const { outcome, unconfirmed, lost } = await call("POST", `${path}/drain`, body);
+      answered = performance.now();
+      // A lost balancer may still send requests.
+      if (outcome === "CONFIRMED" && !lost) return true;
+      // The waits for minReady and minDrain do not count against the deadline.
+      if (outcome === "BUDGET_NOT_MET" || unconfirmed?.[0].name === "minDrain") end = answered + deadlineMs;
+    } catch (error) {
+      console.error("drain failed:", String(error));
+    }
+    await sleep(500);
   }
-  console.log("drain:", outcome);
+  return false;
 }
 
-const stop = new Promise((resolve) => process.on("SIGTERM", resolve).on("SIGINT", resolve));
-await register();
-const renewing = new AbortController();
-const heartbeats = sendHeartbeats(renewing.signal);
 void watch();
+while (!stop.signal.aborted) {
+  await renew().catch((error) => console.error("registration failed:", String(error)));
+  await sleep(3000, null, { signal: stop.signal }).catch(() => {});
+}
 
-await stop;
-await drain();
+if (regRev) console.log("drain:", (await drain()) ? "CONFIRMED" : "not confirmed");
 server.close();
-renewing.abort();
-await heartbeats; // none may follow the deregistration
-await call("DELETE", `${path}?regRev=${regRev}`);
+const finished = await Promise.race([once(server, "close"), sleep(deadlineMs, false)]);
+if (!finished) console.error("requests are still open at the deadline");
+if (regRev) {
+  await call("DELETE", `${path}?regRev=${regRev}`).catch((error) => console.error("deregistration failed:", String(error)));
+}
 process.exit();

@@ -98,13 +98,13 @@ fn check(role: Option<&str>, example: &str, dir: &Path) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }
 
-/// Uses the service of docs/guides/register.md, and the first configuration and request of docs/guides/route.md.
+/// Uses the Python example, and the first configuration and request of docs/guides/route.md.
 #[test]
 fn python_service_is_served_through_the_tls_route() {
     if !is_installed("python3") || !is_installed("curl") {
         return;
     }
-    let (registering, routing) = (Page::read("docs/guides/register.md"), Page::read("docs/guides/route.md"));
+    let routing = Page::read("docs/guides/route.md");
     let options = Options { nodes: 1, ..only_nodes("docs_python_registry") };
     let host = options.host;
     with_cluster(options, async |cluster| {
@@ -119,8 +119,7 @@ fn python_service_is_served_through_the_tls_route() {
             .replace("127.0.0.1:8065", &admin.to_string());
         assert!(!config.contains("127.0.0.1:"), "the example has an address that is not mapped:\n{config}");
         fs::write(dir.join("config.yaml"), config).expect("the directory is writable");
-        fs::write(dir.join("service.py"), &first(&registering, "python").text)
-            .expect("the directory is writable");
+        let output = fs::File::create(dir.join("service.log")).expect("the directory is writable");
 
         let command = |program: &str| {
             let mut command = Command::new(program);
@@ -128,11 +127,12 @@ fn python_service_is_served_through_the_tls_route() {
             command
         };
         let mut service = command("python3")
-            .arg("service.py")
-            .env("REGISTRY_URL", registry)
-            .env("HOST", host.to_string())
+            .arg(root().join("flux/examples/languages/service.py"))
+            .env("REGISTRY_ENDPOINTS", registry)
+            .env("ADDRESS", host.to_string())
             .env("PORT", service_address.port().to_string())
-            .env_remove("SERVICE_NAME")
+            .env("SERVICE_NAME", "pay")
+            .stdout(output)
             .spawn()
             .expect("python3 runs");
         let log = fs::File::create(dir.join("balancer.log")).expect("the directory is writable");
@@ -149,8 +149,9 @@ fn python_service_is_served_through_the_tls_route() {
             output.status.success().then_some(output.stdout)
         })
         .await;
-        let expected = shown.replace("127.0.0.1-9000", &format!("{host}-{}", service_address.port()));
-        assert_eq!(String::from_utf8_lossy(&response), expected);
+        assert_eq!(String::from_utf8_lossy(&response), shown);
+        let logged = fs::read_to_string(dir.join("service.log")).expect("the log is readable");
+        assert!(logged.contains("GET /invoices "), "the route did not remove the prefix:\n{logged}");
 
         let pid = service.id().expect("the service is running").cast_signed();
         kill(Pid::from_raw(pid), Signal::SIGTERM).expect("the service is our child");
