@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::registry::v1 as wire;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use self::budget_wait::BudgetWait;
 pub use self::report::{BarrierOutcome, BarrierReport, Budget, Unconfirmed};
@@ -158,28 +157,6 @@ impl Barrier {
                 }
             }
             sleep(RETRY_PAUSE.saturating_sub(sent_at.elapsed())).await;
-        }
-    }
-
-    /// Waits like [`Barrier::wait`], but abandons a call in progress at `end`, or shortly after `min_drain` if that is
-    /// later. Returns whether the wait ended before.
-    pub(crate) async fn ends_by(self, end: Instant) -> bool {
-        let end = watch::Sender::new(end);
-        let current = || *end.borrow();
-        let extend = |report: &BarrierReport| {
-            if let Some(left) = report.min_drain_left() {
-                end.send_replace(current().max(Instant::now() + left + CALL_TIMEOUT_MIN));
-            }
-        };
-        let late = async {
-            while Instant::now() < current() {
-                sleep_until(current()).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            _ = self.wait_with_progress(extend) => true,
-            () = late => false,
         }
     }
 

@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 
+pub use self::address::{ADDRESS_VARIABLE, source_address};
 use crate::credentials::{Secret, Sources, TokenSource};
 use crate::{Client, Error, Instance, Transport};
 
+mod address;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +15,8 @@ impl Client {
     ///
     /// | Variable | Meaning | Default |
     /// |---|---|---|
-    /// | `REGISTRY_URL` | One or more endpoints, separated by commas | required |
+    /// | `REGISTRY_ENDPOINTS` | One or more endpoints, separated by commas | required |
+    /// | `REGISTRY_URL` | The older name of `REGISTRY_ENDPOINTS`, which takes precedence | none |
     /// | `REGISTRY_TYPE` | `grpc` for [`Transport::Auto`], or `http` for [`Transport::Rest`] | `grpc` |
     /// | `SERVICE_NAME` | The client's name | `flux` |
     /// | `REGISTRY_TOKEN` or `REGISTRY_TOKEN_FILE` | The [token](crate::Builder::token), or its [file](crate::Builder::token_file) | none |
@@ -35,10 +38,13 @@ impl Instance {
     /// |---|---|---|
     /// | `SERVICE_NAME` | The service name | required |
     /// | `PORT` | The port | required |
-    /// | `HOSTNAME` | The host, which other machines must be able to resolve | the kernel's host name |
+    /// | `HOSTNAME`, or else `FLUX_HOST_ADDRESS` | The host at which other machines reach the instance | the machine's name |
     /// | `METRICS_PORT` | Stored in the metadata as `metrics_port` | none |
     ///
-    /// The id is `SERVICE_NAME-HOSTNAME-PORT` and the URL is `http://HOSTNAME:PORT`.
+    /// If the machine's name does not resolve, or resolves to a loopback address although the registry is reached over a
+    /// network, the default host is the local address that reaches the registry. These lookups block the thread.
+    ///
+    /// The URL is `http://HOST:PORT`. The id is `SERVICE_NAME-HOSTNAME-PORT`, with the machine's name if `HOSTNAME` is unset.
     ///
     /// # Errors
     ///
@@ -74,13 +80,20 @@ impl<F: Fn(&str) -> Option<String>> Env<F> {
     }
 
     fn required(&self, name: &str, example: &str) -> Result<String, Error> {
-        let missing = || Error::invalid(format!("{name} is not set; for example, set {name}={example}"));
-        self.get(name).ok_or_else(missing)
+        self.get(name).ok_or_else(|| missing(name, example))
+    }
+
+    fn endpoints(&self) -> Option<String> {
+        self.get("REGISTRY_URL").or_else(|| self.get("REGISTRY_ENDPOINTS"))
     }
 }
 
+fn missing(name: &str, example: &str) -> Error {
+    Error::invalid(format!("{name} is not set; for example, set {name}={example}"))
+}
+
 fn client<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Client, Error> {
-    let urls = env.required("REGISTRY_URL", "http://127.0.0.1:8081")?;
+    let urls = env.endpoints().ok_or_else(|| missing("REGISTRY_ENDPOINTS", "http://127.0.0.1:8081"))?;
     let transport = match env.get("REGISTRY_TYPE").map(|kind| kind.to_ascii_lowercase()).as_deref() {
         None | Some("grpc") => Transport::Auto,
         Some("http") => Transport::Rest,
@@ -122,11 +135,18 @@ fn instance<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Instance, Err
     let port = env.required("PORT", "8082")?;
     let port: u16 =
         port.parse().map_err(|_| Error::invalid(format!("invalid PORT {port:?}: expected 1 to 65535")))?;
-    let host = match env.get("HOSTNAME").or_else(machine) {
-        Some(host) => host,
-        None => env.required("HOSTNAME", "10.0.0.1")?,
-    };
-    let instance = Instance::new(service, host, port);
+    let host = env
+        .get("HOSTNAME")
+        .or_else(|| env.get(ADDRESS_VARIABLE))
+        .or_else(|| address::default_host(machine(), &env.endpoints().unwrap_or_default()))
+        .ok_or_else(|| missing("HOSTNAME", "10.0.0.1"))?;
+    let mut instance = Instance::new(&service, host, port);
+    // The id stays the same when the address changes. With port 0, `serve` makes a new id at every start.
+    if port != 0
+        && let Some(name) = env.get("HOSTNAME").or_else(machine)
+    {
+        instance.id = Instance::new(service, name, port).id;
+    }
     Ok(match env.get("METRICS_PORT") {
         Some(metrics_port) => instance.meta("metrics_port", metrics_port),
         None => instance,

@@ -8,7 +8,7 @@ pub use crate::backoff::retry_pause;
 pub use crate::client::SLOW_CALL_TIMEOUT;
 use crate::credentials::Bearer;
 pub use crate::credentials::{Secret, Sources, TokenFile, TokenSource};
-pub use crate::env::is_unset;
+pub use crate::env::{ADDRESS_VARIABLE, is_unset, source_address};
 pub use crate::failover::final_error;
 use crate::leader_hint::Node;
 pub use crate::leader_hint::is_loopback;

@@ -1,6 +1,7 @@
 //! The handle to a self-renewing registration.
 
 mod barriers;
+pub(crate) mod deadline;
 mod lease;
 mod task;
 
@@ -58,7 +59,7 @@ impl Default for ShutdownOptions {
 /// the same id with a different URL in the meantime, its record is left alone and the state stays
 /// [`RegistrationState::Lost`].
 ///
-/// Call [`Registration::ready`] to wait until the balancers send requests, and [`Registration::shutdown_within`] to stop
+/// Call [`Registration::ready`] to wait until the balancers send requests, and [`Registration::shutdown`] to stop
 /// gracefully. Dropping the handle is the same as [`Registration::abandon`].
 #[derive(Debug)]
 #[must_use = "dropping a registration lets it expire"]
@@ -122,15 +123,15 @@ impl Registration {
         let _ = self.request(|answer| Command::Adopt(status, weight, answer)).await; // fails after a shutdown
     }
 
-    /// Sets the status to draining, waits for the drain time, and deregisters the instance.
+    /// Sets the status to draining, waits until no balancer has a request for the instance, and deregisters it.
     ///
-    /// If the balancers have not confirmed the drain by then, it waits up to 2 s more for them. It ignores the service's
-    /// `min_ready`. [`Registration::shutdown_within`] has neither limit.
+    /// The wait ends at the service's deadline. That is the instance's metadata `flux-deadline`, such as `5m`. Without
+    /// that key, it is 30 s, or the service's response timeout if that is longer, up to ten minutes. The wait lasts at
+    /// least for [`ShutdownOptions::drain`] and for the service's `min_drain`, and heartbeats continue meanwhile. It
+    /// ignores the service's `min_ready`, which [`Registration::shutdown_within`] respects.
     ///
-    /// If the service's `min_drain` is longer, that is the drain time.
-    ///
-    /// Heartbeats continue during the drain. The call takes at most the drain time plus a few seconds, even if the
-    /// registry is unreachable. Afterwards, let the server finish its requests in flight and then exit.
+    /// The wait also ends once the registry has been unavailable for 10 s. Requests may then still be open, so stop
+    /// the server gracefully afterwards, even if this method fails.
     ///
     /// Once started, the shutdown continues even if this future is dropped. Further calls wait for the same shutdown
     /// and return the same result.

@@ -10,12 +10,15 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{self, Next};
 use axum::response::IntoResponse;
-use http::StatusCode;
+use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
+use http::{StatusCode, header::USER_AGENT};
 use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 use crate::log::{info, warn};
-use crate::{Client, DEADLINE_DEFAULT, Error, Instance, Registration, asked_to_end};
+use crate::registration::deadline;
+use crate::{BarrierReport, Client, Error, Instance, Registration, asked_to_end};
 
 /// The default of [`Serve::grace`].
 const GRACE_DEFAULT: Duration = Duration::from_secs(10);
@@ -23,10 +26,25 @@ const GRACE_DEFAULT: Duration = Duration::from_secs(10);
 /// The balancer's default health check path.
 const HEALTH_PATH_DEFAULT: &str = "/health";
 
+/// How the `User-Agent` starts in the health checks of balancers and of [`Client::discover`]. The path does not identify a
+/// check, because it may also be a page, such as `/`.
+const CHECK_AGENTS: [&str; 2] = ["balancer-probe/", "flux-health-check"];
+
+/// During a drain, health checks fail once the registry has been silent for this long, because callers then have no
+/// other way to learn of the drain. A check every 5 s notices that before the barrier gives up and the listener closes.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// When the drain began or last had a response from the registry. It is `None` before the drain.
+type DrainProgress = watch::Sender<Option<Instant>>;
+
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// A server that registers itself and shuts down without failing a request. Created by [`Client::serve`]. Await it to
 /// run it.
+///
+/// Handlers can extract the peer's address as [`ConnectInfo<SocketAddr>`](axum::extract::ConnectInfo). The server keeps up
+/// to 4,096 connections open, and further clients wait in the listen queue. The headers of a request may have 64 KiB, and
+/// must arrive within 10 s.
 ///
 /// If a handler does not read an HTTP/1 request body, the server discards up to 64 MiB of it within 10 s, so that the
 /// connection stays usable.
@@ -38,7 +56,7 @@ pub struct Serve {
     listener: Option<TcpListener>,
     signal: BoxFuture<()>,
     on_stop: Box<dyn FnOnce() + Send>,
-    deadline: Duration,
+    deadline: DrainDeadline,
     grace: Duration,
 }
 
@@ -51,14 +69,11 @@ impl Client {
     ///
     /// ```no_run
     /// # use flux_client as flux;
-    /// use axum::{Router, routing::get};
-    ///
-    /// #[tokio::main]
-    /// async fn main() -> Result<(), flux::Error> {
-    ///     let app = Router::new().route("/", get(|| async { "hello\n" }));
-    ///     let client = flux::Client::connect(["http://127.0.0.1:8081"])?;
-    ///     client.serve(flux::Instance::new("hello", "127.0.0.1", 9000), app).await
-    /// }
+    /// # use axum::{Router, routing::get};
+    /// # async fn example(client: flux::Client) -> Result<(), flux::Error> {
+    /// let app = Router::new().route("/", get(|| async { "hello\n" }));
+    /// client.serve(flux::Instance::from_env()?, app).await
+    /// # }
     /// ```
     ///
     /// It fails with [`Code::InvalidArgument`](crate::Code::InvalidArgument) if it cannot listen or the registry rejects
@@ -66,12 +81,12 @@ impl Client {
     pub fn serve(&self, instance: Instance, router: Router) -> Serve {
         Serve {
             client: self.clone(),
+            deadline: deadline::of(&instance),
             instance,
             router,
             listener: None,
             signal: Box::pin(asked_to_end()),
             on_stop: Box::new(|| {}),
-            deadline: DEADLINE_DEFAULT,
             grace: GRACE_DEFAULT,
         }
     }
@@ -96,13 +111,16 @@ impl Serve {
         self
     }
 
-    /// Sets the deadline of the drain. The default is 30 s. See [`Registration::drain`].
+    /// Sets how long open requests may take once the drain has begun. The default is the service's deadline, as for
+    /// [`Registration::shutdown`]. A longer one is registered as the metadata `flux-deadline`, so that the balancers do
+    /// not cut streams earlier.
     pub fn deadline(mut self, deadline: Duration) -> Serve {
-        self.deadline = deadline;
+        self.deadline = DrainDeadline(Some(deadline));
         self
     }
 
     /// Sets how long requests may still take after the drain, before their connections are closed. The default is 10 s.
+    /// If a balancer has not confirmed the drain, they have at least the rest of the [deadline](Serve::deadline).
     pub fn grace(mut self, grace: Duration) -> Serve {
         self.grace = grace;
         self
@@ -110,30 +128,32 @@ impl Serve {
 
     async fn run(self) -> Result<(), Error> {
         let Serve { client, instance, router, listener, mut signal, on_stop, deadline, grace } = self;
-        let (listener, instance) = listen(listener, instance).await?;
-        let router = with_health_check(router, &instance.health_path);
-        let stopping = CancellationToken::new();
-        let serving = tokio::spawn(accept::serve(listener, router, stopping.clone(), grace));
-        let stop = stopping.drop_guard();
+        let (listener, mut instance) = listen(listener, instance).await?;
+        if deadline.duration() > deadline::of(&instance).duration() {
+            instance.metadata.extend(deadline.label().map(|label| (DEADLINE_KEY.to_owned(), label)));
+        }
+        let progress = DrainProgress::new(None);
+        let router = with_health_check(router, &instance.health_path, progress.clone());
+        let (stop, stopped) = oneshot::channel();
+        let stopped = async move { stopped.await.unwrap_or(grace) };
+        let serving = tokio::spawn(accept::serve_until(listener, router, stopped));
         let registration = tokio::select! {
             biased;
             () = &mut signal => None,
             registration = client.register(instance) => Some(registration?),
         };
+        // Even without a registration, the balancers may send requests that are meant for a predecessor at this address.
+        let mut time_left = deadline.duration();
         if let Some(registration) = &registration {
             tokio::select! {
                 biased;
                 () = &mut signal => {}
                 () = log_readiness(registration) => signal.await,
             }
-            match registration.drain(deadline, |_| {}).await {
-                Ok(report) if report.unconfirmed.is_empty() => info!("drained: {report}"),
-                Ok(report) => warn!("the drain timed out: {report}"),
-                Err(error) => warn!(%error, "failed to drain"),
-            }
+            time_left = drain(&client, registration, deadline, &progress).await;
         }
         info!("stopping");
-        drop(stop);
+        let _ = stop.send(grace.max(time_left));
         on_stop();
         // Keep the lease until the requests in flight have finished.
         let _ = serving.await;
@@ -161,6 +181,32 @@ impl fmt::Debug for Serve {
     }
 }
 
+/// Drains the instance. Returns the rest of the deadline if a balancer may still have requests open, and otherwise zero.
+async fn drain(
+    client: &Client,
+    registration: &Registration,
+    deadline: DrainDeadline,
+    progress: &DrainProgress,
+) -> Duration {
+    let began = Instant::now();
+    progress.send_replace(Some(began));
+    let on_report = |_: &BarrierReport| {
+        progress.send_replace(Some(Instant::now()));
+    };
+    let wait = |time| registration.drain(time, on_report);
+    let result =
+        deadline::drain_within(&client.dispatcher, &registration.instance().service, deadline, wait).await;
+    match &result {
+        Ok(report) if report.unconfirmed.is_empty() => info!("drained: {report}"),
+        Ok(report) => warn!("the drain timed out: {report}"),
+        Err(error) => warn!(%error, "failed to drain"),
+    }
+    if result.is_ok_and(|report| report.is_confirmed() && report.lost.is_empty()) {
+        return Duration::ZERO;
+    }
+    deadline.duration().saturating_sub(began.elapsed())
+}
+
 /// Binds the instance's address unless there is a listener, and fills in the port if the instance has none.
 async fn listen(
     listener: Option<TcpListener>,
@@ -186,13 +232,20 @@ async fn listen(
     Ok((listener, instance))
 }
 
-/// Responds with 200 to health checks for which the router has no route.
-fn with_health_check(router: Router, path: &str) -> Router {
+/// Responds with 200 to health checks for which the router has no route, and with 503 to flux's own after [`SILENCE_MAX`].
+fn with_health_check(router: Router, path: &str, progress: DrainProgress) -> Router {
     let path = if path.is_empty() { HEALTH_PATH_DEFAULT } else { path };
     let path: std::sync::Arc<str> = path.split('?').next().unwrap_or(path).into();
     router.layer(middleware::from_fn(move |request: Request, next: Next| {
         let is_check = request.uri().path() == &*path;
+        let agent =
+            request.headers().get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+        let fails = CHECK_AGENTS.iter().any(|known| agent.starts_with(known))
+            && progress.borrow().is_some_and(|at| at.elapsed() > SILENCE_MAX);
         async move {
+            if fails {
+                return (StatusCode::SERVICE_UNAVAILABLE, "shutting down\n").into_response();
+            }
             let response = next.run(request).await;
             if is_check && response.status() == StatusCode::NOT_FOUND {
                 "ok\n".into_response()

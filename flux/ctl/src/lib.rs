@@ -235,6 +235,13 @@ impl Args {
                 if target.endpoints.is_empty() {
                     target.endpoints = local_nodes();
                 }
+                // The SDK's older variable comes last, because other tools use that name for a registry of images.
+                if target.endpoints.is_empty()
+                    && let Ok(urls) = std::env::var("REGISTRY_URL")
+                    && !internal::is_unset(&urls)
+                {
+                    target.endpoints = urls.split(',').map(str::to_owned).collect();
+                }
                 target
             }
         };

@@ -11,7 +11,12 @@ use crate::within_deadline;
 
 pub fn registryctl(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_registryctl"));
-    command.args(args).env_remove("REGISTRY_ENDPOINTS").stdin(Stdio::null()).kill_on_drop(true);
+    command
+        .args(args)
+        .env_remove("REGISTRY_ENDPOINTS")
+        .env_remove("REGISTRY_URL")
+        .stdin(Stdio::null())
+        .kill_on_drop(true);
     command
 }
 
@@ -263,4 +268,16 @@ async fn watch_prints_the_snapshot_then_changes() {
     assert!(next().await.starts_with("1           HELD     pay-1"));
     catalog.expire("pay-1");
     assert!(next().await.starts_with("2           EXPIRE   pay-1"));
+}
+
+#[tokio::test]
+async fn registry_url_applies_only_without_registry_endpoints() {
+    let node = Node::start(&Catalog::new("c1")).await;
+    let url = &*node.url();
+    for (endpoints, older) in [("", url), (url, "http://127.0.0.1:1")] {
+        let mut command = registryctl(&["services"]);
+        command.env("REGISTRY_ENDPOINTS", endpoints).env("REGISTRY_URL", older);
+        let output = command.output().await.expect("the binary runs");
+        assert!(output.status.success(), "{output:?}");
+    }
 }

@@ -235,7 +235,7 @@ async fn shutdown_is_bounded_when_the_registry_is_unreachable() {
     let node = Node::start(&catalog).await;
     let front = Middlebox::before(node.address, Mode::Pass).await;
     let client = Client::connect([front.url.clone()]).expect("a client");
-    let registration = client.register(instance()).await.expect("registered");
+    let registration = client.register(instance().meta("flux-deadline", "1s")).await.expect("registered");
     front.set(Mode::Blackhole);
     let error = within_deadline("the shutdown", registration.shutdown(drain()))
         .await

@@ -1,10 +1,20 @@
 //! Tests of the SDK's HTTP server.
 
-use axum::{Router, routing::post};
+use std::{net::SocketAddr, time::Duration};
+
+use axum::{
+    Router,
+    extract::ConnectInfo,
+    routing::{get, post},
+};
+use flux::{Client, Instance};
+use testkit::http;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
-use crate::DEADLINE;
+use crate::fake::{Catalog, Node};
+use crate::middlebox::{Middlebox, Mode};
+use crate::{DEADLINE, eventually, within_deadline};
 
 #[tokio::test]
 async fn an_unread_body_does_not_close_the_connection() {
@@ -12,5 +22,55 @@ async fn an_unread_body_does_not_close_the_connection() {
     let stream = TcpStream::connect(listener.local_addr().expect("an address")).await.expect("a connection");
     let router = Router::new().route("/", post(async || "ok"));
     tokio::spawn(flux::serve_router(listener, router, CancellationToken::new(), DEADLINE));
-    testkit::http::assert_survives_unread_body(stream, "POST /", 200).await;
+    http::assert_survives_unread_body(stream, "POST /", 200).await;
+}
+
+/// The fake registry has no barriers, so it confirms no drain.
+#[tokio::test]
+async fn request_has_the_whole_deadline_without_a_confirmed_drain() {
+    let node = Node::start(&Catalog::new("c1")).await;
+    let client = Client::connect([node.url()]).expect("a client");
+    let arrived = CancellationToken::new();
+    let signal = arrived.clone().cancelled_owned();
+    let slow = async move |ConnectInfo(peer): ConnectInfo<SocketAddr>| {
+        arrived.cancel();
+        tokio::time::sleep(flux::DRAIN_MIN * 4).await;
+        peer.ip().to_string()
+    };
+    let server = client.serve(Instance::new("pay", "127.0.0.1", 0), Router::new().route("/", post(slow)));
+    let server = server.shutdown_on(signal).grace(Duration::ZERO).deadline(Duration::from_mins(5));
+    let server = tokio::spawn(server.into_future());
+    let instance =
+        eventually("it registers", DEADLINE, async || client.list(None).await.ok()?.value.pop()).await;
+    assert_eq!(instance.metadata["flux-deadline"], "5m");
+
+    let request = http::request("POST", &instance.url, &[], String::new());
+    let reply = http::Client::new(false).try_send(request, DEADLINE).await.expect("a response");
+    assert_eq!(reply.body, "127.0.0.1");
+    within_deadline("the server to stop", server).await.expect("no panic").expect("no error");
+}
+
+#[tokio::test]
+async fn only_health_checks_fail_during_a_drain_without_the_registry() {
+    let node = Node::start(&Catalog::new("c1")).await;
+    let front = Middlebox::before(node.address, Mode::Pass).await;
+    let metrics = prometheus::Registry::new();
+    let client = Client::builder([&front.url]).metrics(&metrics).build().expect("a client");
+    let stop = CancellationToken::new();
+    let instance = Instance::new("pay", "127.0.0.1", 0).health_path("/");
+    let server = client.serve(instance, Router::new().route("/", get(async || "page")));
+    tokio::spawn(server.shutdown_on(stop.clone().cancelled_owned()).into_future());
+    let is_registered =
+        async || metrics.gather().iter().any(|family| family.name() == "flux_registrar_state");
+    eventually("the registration is acknowledged", DEADLINE, is_registered).await;
+    let url = client.list(None).await.expect("a list").value.remove(0).url;
+    let status = async |agent| {
+        http::Client::new(false).send(http::request("GET", &url, &[("user-agent", agent)], "")).await.status
+    };
+    assert_eq!(status("balancer-probe/0.1.4").await, 200);
+
+    front.set(Mode::Refuse);
+    stop.cancel();
+    eventually("the check fails", DEADLINE, async || status("balancer-probe/0.1.4").await == 503).await;
+    assert_eq!(status("curl").await, 200);
 }

@@ -41,8 +41,8 @@ fn registration_waits_for_participants_over_both_protocols() {
                 }
             });
             participant.joined().await;
-            let registration =
-                client.register(Instance::new("pay", "127.0.0.1", 9).id("pay-1")).await.expect("valid");
+            let instance = Instance::new("pay", "127.0.0.1", 9).id("pay-1").meta("flux-deadline", "4s");
+            let registration = client.register(instance).await.expect("valid");
             let blocked = async || {
                 let report =
                     client.ready_barrier("pay-1").deadline(Duration::ZERO).wait().await.expect("a report");
@@ -52,14 +52,14 @@ fn registration_waits_for_participants_over_both_protocols() {
             participant.report(|report| report.clear("pay-1"));
             assert_eq!(registration.ready().await.expect("it is ready").confirmed, 1);
 
-            // The released method waits for the barrier, but only within its bound.
+            // The shutdown waits for the barrier until the instance's deadline.
             participant.report(|report| report.in_use("pay-1", "1 request in flight"));
             let begun = Instant::now();
             timeout(TIMEOUT / 2, registration.shutdown(ShutdownOptions::default()))
                 .await
                 .expect("bounded")
                 .expect("ok");
-            assert!(begun.elapsed() >= Duration::from_secs(2));
+            assert!(begun.elapsed() >= Duration::from_secs(4));
             following.abort();
             participant.leave().await;
             assert_eq!(client.participants().await.expect("the registry responds").value, []);

@@ -2,12 +2,15 @@ use expect_test::{Expect, expect};
 
 use super::*;
 
-fn check(vars: &str, want: Expect) {
-    let lookup = |name: &str| -> Option<String> {
+fn env_of(vars: &str) -> Env<impl Fn(&str) -> Option<String>> {
+    Env(move |name: &str| {
         let var = vars.split_whitespace().find_map(|var| var.strip_prefix(name)?.strip_prefix('='));
         var.map(str::to_owned)
-    };
-    let env = Env(lookup);
+    })
+}
+
+fn check(vars: &str, want: Expect) {
+    let env = env_of(vars);
     let client = match client(&env) {
         Ok(_) => "a client".to_owned(),
         Err(error) => error.to_string(),
@@ -54,7 +57,7 @@ fn errors_name_the_missing_or_invalid_variable() {
     check(
         "PORT=8082 SERVICE_NAME= HOSTNAME=h1",
         expect![[r#"
-            REGISTRY_URL is not set; for example, set REGISTRY_URL=http://127.0.0.1:8081
+            REGISTRY_ENDPOINTS is not set; for example, set REGISTRY_ENDPOINTS=http://127.0.0.1:8081
             SERVICE_NAME is not set; for example, set SERVICE_NAME=hello
         "#]],
     );
@@ -68,14 +71,42 @@ fn errors_name_the_missing_or_invalid_variable() {
 }
 
 #[test]
-fn hostname_defaults_to_the_kernel_host_name() {
-    let env = Env(|name: &str| match name {
-        "SERVICE_NAME" => Some("pay".to_owned()),
-        "PORT" => Some("80".to_owned()),
-        _ => None,
-    });
-    let host = instance(&env).expect("the machine has a name").host;
-    assert_eq!(Some(host), machine());
+fn registry_url_takes_precedence_over_registry_endpoints() {
+    for (url, expected) in [("", "b:1"), ("a:1", "a:1")] {
+        let vars = format!("REGISTRY_URL={url} REGISTRY_ENDPOINTS=b:1");
+        assert_eq!(env_of(&vars).endpoints().as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn recorded_address_replaces_the_machine_name_except_in_the_id() {
+    let name = &*machine().expect("the machine has a name");
+    let cases = [
+        ("", name, name),
+        ("FLUX_HOST_ADDRESS=10.0.0.7", "10.0.0.7", name),
+        ("FLUX_HOST_ADDRESS=10.0.0.7 HOSTNAME=h1", "h1", "h1"),
+    ];
+    for (vars, host, in_id) in cases {
+        let found = instance(&env_of(&format!("SERVICE_NAME=pay PORT=80 {vars}"))).expect("valid");
+        assert_eq!(found, Instance::new("pay", host, 80).id(format!("pay-{in_id}-80")));
+    }
+}
+
+#[test]
+fn unusable_machine_name_is_replaced_by_the_address_that_reaches_the_registry() {
+    let cases = [
+        ("10.0.0.8", "10.0.0.7", true),
+        ("127.0.1.1", "127.0.0.1", true),
+        ("127.0.1.1", "10.0.0.7", false),
+        ("unresolved", "127.0.0.1", false),
+    ];
+    for (named, source, expected) in cases {
+        let source = source.parse().expect("an address");
+        assert_eq!(address::is_usable(named.parse().ok(), source), expected, "{named} and {source}");
+    }
+    for endpoints in ["127.0.0.1:1", ", https://127.0.0.1:1/api"] {
+        assert_eq!(address::default_host(None, endpoints).as_deref(), Some("127.0.0.1"));
+    }
 }
 
 #[test]
@@ -101,9 +132,7 @@ fn credential_variables_are_checked() {
     ];
     for (vars, message) in cases {
         let vars = format!("REGISTRY_URL=a:1 {vars}");
-        let env = Env(|name: &str| {
-            vars.split(' ').find_map(|var| var.strip_prefix(name)?.strip_prefix('=')).map(str::to_owned)
-        });
+        let env = env_of(&vars);
         let error = client(&env).expect_err("invalid variables").to_string();
         assert!(error.contains(message), "{vars}: {error}");
     }

@@ -114,7 +114,7 @@ impl Registration {
     }
 
     /// Calls [`Registration::drain`] and then [`Registration::deregister`]. Unlike [`Registration::shutdown`], it respects
-    /// `min_ready`, and waits up to `deadline` for the balancers.
+    /// `min_ready`, takes the deadline as an argument, and returns the result of the drain.
     ///
     /// # Errors
     ///

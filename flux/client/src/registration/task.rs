@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::lease::{Lease, REGISTER_RETRY, Step};
-use super::{Command, DRAIN_MIN, Registration, RegistrationState, ShutdownOptions, stopped};
+use super::{Command, DRAIN_MIN, Registration, RegistrationState, ShutdownOptions, deadline, stopped};
 use crate::access_failures::AccessFailures;
 use crate::backoff::{retry_timeout, should_log};
 use crate::barrier::Subject;
@@ -22,11 +22,8 @@ use crate::log::{debug, info, warn};
 use crate::transport::call::Call;
 use crate::{Answer, Barrier, Code, Error, Instance, Status, WriteOptions};
 
-/// The timeout for setting the status to draining during shutdown. What is left of it extends the wait for balancers.
+/// The timeout for setting the status to draining during shutdown.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Caps the wait for the balancers, because adding `Duration::MAX` to an `Instant` would overflow.
-const CONFIRMATION_WAIT_MAX: Duration = Duration::from_secs(3_600);
 
 /// The timeout for deregistering during shutdown. If it elapses, the lease is left to expire.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -329,18 +326,23 @@ impl RegistrationTask {
         if !self.find_registration().await? {
             return Ok(());
         }
-        let (started, drain) = (Instant::now(), options.drain.max(DRAIN_MIN));
-        let announced = self.set_status(Status::Draining, ANNOUNCE_TIMEOUT).await;
-        let Instance { id, reg_rev, .. } = self.record.clone();
+        let drain = options.drain.max(DRAIN_MIN);
+        let Instance { id, service, reg_rev, .. } = self.record.clone();
+        // The barrier also sets the status, but an old registry has no barriers.
+        if let Err(error) = self.set_status(Status::Draining, ANNOUNCE_TIMEOUT).await {
+            warn!(id, %error, "failed to set the status to draining");
+        }
+        let dispatcher = Arc::clone(&self.dispatcher);
+        let deadline = deadline::of(&self.record);
         let subject = Subject::Drained { id: id.clone(), why: String::new() };
-        let limit = self.dispatcher.lengthen(ANNOUNCE_TIMEOUT) + drain.min(CONFIRMATION_WAIT_MAX);
-        let barrier = Barrier::new(Arc::clone(&self.dispatcher), subject).reg_rev(reg_rev).force();
+        let barrier = Barrier::new(Arc::clone(&dispatcher), subject).reg_rev(reg_rev).force();
         let confirmation = Box::pin(async {
-            if let Err(error) = announced {
-                return warn!(id, %error, "failed to set the status to draining");
-            }
-            if !barrier.deadline(limit).ends_by(started + limit).await {
-                warn!(id, "deregistering although the balancers have not confirmed the drain");
+            let wait = |time| barrier.clone().deadline(time).wait();
+            match deadline::drain_within(&dispatcher, &service, deadline, wait).await {
+                Ok(report) if report.is_confirmed() => {}
+                Ok(report) => warn!(id, "deregistering although the drain timed out: {report}"),
+                Err(error) if error.code() == Code::Unimplemented => {}
+                Err(error) => warn!(id, %error, "deregistering without a confirmed drain"),
             }
         });
         self.with_heartbeats(async { tokio::join!(sleep(drain), confirmation) }).await;

@@ -5,6 +5,8 @@
 
 use std::{
     future,
+    net::SocketAddr,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -12,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use axum::{Router, response::IntoResponse as _};
+use axum::{Router, extract::ConnectInfo, response::IntoResponse as _};
 use hyper::{
     Request, StatusCode,
     body::Incoming,
@@ -45,19 +47,30 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Serves `router` until `stop` is cancelled, then waits up to `grace` for in-flight requests.
 pub async fn serve(listener: TcpListener, router: Router, stop: CancellationToken, grace: Duration) {
+    let stop = async {
+        stop.cancelled().await;
+        grace
+    };
+    serve_until(listener, router, stop).await;
+}
+
+/// Serves `router` until `stop` completes, then gives in-flight requests the time that it returns.
+pub(super) async fn serve_until(listener: TcpListener, router: Router, stop: impl Future<Output = Duration>) {
+    let mut stop = pin!(stop);
     let (graceful, connections) = (GracefulShutdown::new(), TaskTracker::new());
     let abort = CancellationToken::new();
-    loop {
+    let grace = loop {
         let accepted = tokio::select! {
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
             // At the connection limit: check again shortly.
             () = tokio::time::sleep(ACCEPT_PAUSE), if connections.len() >= CONNECTIONS_MAX => continue,
-            () = stop.cancelled() => break,
+            grace = &mut stop => break grace,
         };
         match accepted {
-            Ok((stream, _)) => {
+            Ok((stream, peer)) => {
                 connections.spawn(abort.clone().run_until_cancelled_owned(connection(
                     stream,
+                    peer,
                     router.clone(),
                     &graceful,
                 )));
@@ -67,7 +80,7 @@ pub async fn serve(listener: TcpListener, router: Router, stop: CancellationToke
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
-    }
+    };
     drop(listener);
     connections.close();
     drop(timeout(grace, graceful.shutdown()).await);
@@ -77,6 +90,7 @@ pub async fn serve(listener: TcpListener, router: Router, stop: CancellationToke
 
 fn connection(
     stream: TcpStream,
+    peer: SocketAddr,
     router: Router,
     graceful: &GracefulShutdown,
 ) -> impl Future<Output = ()> + use<> {
@@ -88,7 +102,8 @@ fn connection(
     let got_request = Arc::new(AtomicBool::new(false));
     let service = {
         let (got_request, router) = (got_request.clone(), TowerToHyperService::new(router));
-        service_fn(move |request: Request<Incoming>| {
+        service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(ConnectInfo(peer));
             got_request.store(true, Ordering::Relaxed);
             // hyper's buffer limit is approximate: it accepts a larger head that arrives in few reads.
             let bytes: usize =

@@ -33,7 +33,7 @@ pub struct Register {
     /// Keep the instance registered until the command is interrupted, and then drain and deregister it.
     #[arg(long)]
     keep: bool,
-    /// With --keep, the time to drain before deregistering. At least 500ms.
+    /// With --keep, the least time to drain before deregistering. At least 500ms.
     #[arg(long, default_value = "500ms", value_parser = flux_input::duration::parse, requires = "keep")]
     drain: Duration,
 }

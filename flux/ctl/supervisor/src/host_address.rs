@@ -3,9 +3,11 @@
 //! A private address can arrive after the supervisor has started, as with a VPN or a second DHCP lease. No other address
 //! takes its place then, because that one may be public.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+pub use flux_client::internal::ADDRESS_VARIABLE;
+use flux_client::internal::source_address;
 use flux_session::flags::instance::InstanceFlags;
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
@@ -14,9 +16,6 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{sleep, timeout};
 
 use super::flags::Run;
-
-/// Has the address that `init`, `join` or `hosts address` has recorded for this host.
-pub const ADDRESS_VARIABLE: &str = "FLUX_HOST_ADDRESS";
 
 /// The timeout for resolving one name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -167,13 +166,8 @@ fn recorded() -> Option<IpAddr> {
 async fn route(endpoints: &[String]) -> Option<(IpAddr, SocketAddr)> {
     for endpoint in endpoints {
         let Some(target) = resolve(endpoint).await else { continue };
-        let any: IpAddr =
-            if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        // Connecting a UDP socket selects a route and sends nothing.
-        if let Ok(local) =
-            UdpSocket::bind((any, 0)).and_then(|socket| socket.connect(target).and(socket.local_addr()))
-        {
-            return Some((local.ip(), target));
+        if let Some(source) = source_address(target) {
+            return Some((source, target));
         }
     }
     None
