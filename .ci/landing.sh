@@ -4,7 +4,7 @@
 # A run compiles the code in one profile. If a suite needs `checked`, the others share that build.
 if selected "${checked[@]}"; then
     profile=checked
-    tests=(cargo test --workspace --profile checked --features system-tests)
+    tests=(cargo test --workspace --profile checked --features system-tests,cluster/examples)
 else
     profile=debug
     tests=(cargo test --workspace)
@@ -78,7 +78,8 @@ cpu_bound_steps() {
             cargo doc --workspace --all-features --lib --examples --bin jepsen --bin registryctl --no-deps --quiet
     fi
     if selected tests && [[ $profile == checked ]]; then
-        step "the quick tier compiles without the system tier" cargo check --workspace --test it
+        # With the examples, the dependencies have the features that clippy has just checked.
+        step "the quick tier compiles without the system tier" cargo check --workspace --test it --features cluster/examples
     fi
     # The release suite runs the other half of `cargo sim`.
     if selected simulation; then step "simulation, 1,000 seeds" cargo sim --seeds 1000; fi

@@ -37,6 +37,7 @@ suites_of_path() {
         flux/ctl/*) echo system faults "${scripts[@]}" systemd docker ;;
         balancer/src/floating_address*) echo system faults "${scripts[@]}" systemd ;;
         flux/examples/languages/*) echo languages ui ;;
+        flux/examples/* | cluster/examples/*) echo system ;;
         registry-node/key-checker/*) echo system simulation faults ;;
         jepsen-tests/*) echo system faults ;;
         registry-node/sim/*) echo simulation ;;

@@ -1,25 +1,28 @@
-//! Lists the instances of a service, then watches them for changes.
-//!
-//! With `cargo cluster up` running, start it with `cargo run -p flux --example discover -- hello`.
+//! A web service that calls the service `pay` with reqwest.
 
-use flux::{Client, View};
+use std::time::Duration;
+
+use axum::{Router, extract::State, http::StatusCode, response::Result, routing::post};
+use flux::{Client, Discovery, Instance};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let service = std::env::args().nth(1).unwrap_or_else(|| "hello".to_owned());
-    let client = Client::connect(["http://127.0.0.1:8081", "http://127.0.0.1:8181"])?;
+    let client = Client::from_env()?;
+    let pay = client.discover("pay");
+    let http = reqwest::Client::builder().timeout(Duration::from_secs(30)).build()?;
+    let app = Router::new().route("/", post(order)).with_state((pay.clone(), http));
+    client.serve(Instance::from_env()?, app).await?;
+    pay.close().await;
+    Ok(())
+}
 
-    // A single linearizable read.
-    let now = client.list(Some(&service)).await?;
-    println!("revision {}: {} instances of {service}", now.revision, now.value.len());
-
-    // A watch. While the registry is unreachable, the view keeps its last state.
-    let mut watch = client.watch(Some(&service));
-    let mut view = View::default();
-    loop {
-        if view.apply(&watch.next().await) {
-            let urls: Vec<&str> = view.instances().values().map(|i| i.url.as_str()).collect();
-            println!("revision {}: {}", view.revision(), urls.join(" "));
-        }
+async fn order(State((pay, http)): State<(Discovery, reqwest::Client)>, body: String) -> Result<String> {
+    // A drain of the instance waits until `picked` is dropped, so keep it until the response is complete.
+    let picked = pay.pick().await.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+    let reply =
+        async { http.post(&picked.url).body(body).send().await?.error_for_status()?.text().await }.await;
+    if reply.as_ref().is_err_and(reqwest::Error::is_connect) {
+        picked.failed();
     }
+    Ok(reply.map_err(|error| (StatusCode::BAD_GATEWAY, error.to_string()))?)
 }

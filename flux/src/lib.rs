@@ -4,65 +4,58 @@
 //! The crate needs a [Tokio](https://docs.rs/tokio) runtime on Unix. It is not the `flux` crate on crates.io, so add it from its
 //! repository with `cargo add flux --git URL`.
 //!
-//! # Example
+//! # Serve
+//!
+//! This program registers itself, serves an axum router, and finishes its open requests on SIGTERM or Ctrl-C:
 //!
 //! ```no_run
-//! use flux::{Client, Instance, ShutdownOptions, Status, View};
+//! use axum::{Router, routing::any};
+//! use flux::{Client, Instance};
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), flux::Error> {
-//!     let client = Client::connect(["http://127.0.0.1:8081", "http://127.0.0.1:8181"])?;
-//!
-//!     // Register. A background task sends heartbeats until shutdown.
-//!     let instance = Instance::new("hello", "10.0.0.1", 8082).health_path("/health");
-//!     let registration = client.register(instance).await?;
-//!
-//!     // Look up another service once.
-//!     let pay = client.list(Some("pay")).await?;
-//!     println!("{} instances at revision {}", pay.value.len(), pay.revision);
-//!
-//!     // Or keep a local copy up to date.
-//!     let mut watch = client.watch(Some("pay"));
-//!     tokio::spawn(async move {
-//!         let mut view = View::default();
-//!         loop {
-//!             if view.apply(&watch.next().await) {
-//!                 let up = view.instances().values().filter(|i| i.status == Status::Up);
-//!                 println!("{} instances are up", up.count());
-//!             }
-//!         }
-//!     });
-//!
-//!     // On SIGTERM or Ctrl-C, drain and deregister.
-//!     flux::asked_to_end().await;
-//!     registration.shutdown(ShutdownOptions::default()).await
+//!     let app = Router::new().route("/", any(async |name: String| format!("hello {name}\n")));
+//!     Client::from_env()?.serve(Instance::from_env()?, app).await
 //! }
 //! ```
 //!
-//! The `examples` directory has three complete programs: `axum_service`, `discover` and `from_env`.
+//! ```sh
+//! REGISTRY_ENDPOINTS=http://127.0.0.1:8081,http://127.0.0.1:8181 SERVICE_NAME=pay PORT=9000 cargo run
+//! ```
 //!
-//! # Overview
+//! With another server, use [`Client::register`] and [`Registration::shutdown`]. A program that `registryctl run` or
+//! `install` starts is registered by its supervisor, and must not register itself.
+//!
+//! # Call another service
+//!
+//! [`Client::discover`] follows the instances that may be called now. Create it once, and pick an instance for each request:
+//!
+//! ```no_run
+//! # async fn example(client: flux::Client) -> Result<(), flux::DiscoveryError> {
+//! let pay = client.discover("pay");
+//!
+//! let picked = pay.pick().await?;
+//! let url = format!("{}/charges/17", picked.url);
+//! // Send the request with any HTTP client. A drain of the instance waits until `picked` is dropped.
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The `examples` directory has complete programs for axum, reqwest, tonic and actix-web.
+//!
+//! # Tasks of an application
 //!
 //! | Task | API |
 //! |---|---|
-//! | Create a client | [`Client::connect`], [`Client::builder`], [`Client::from_env`] |
-//! | Describe an instance | [`Instance::new`], [`Instance::from_env`] |
-//! | Stay registered | [`Client::register`], [`Registration`] |
-//! | Serve an axum router, from registration to drain | [`Client::serve`] |
+//! | Create a client | [`Client::from_env`], [`Client::connect`], [`Client::builder`] |
+//! | Describe an instance | [`Instance::from_env`], [`Instance::new`] |
+//! | Serve with axum or tonic | [`Client::serve`] |
+//! | Serve with another server | [`Client::register`], [`asked_to_end`], [`Registration::shutdown`] |
 //! | Wait until balancers send requests | [`Registration::ready`] |
-//! | Shut down gracefully | [`asked_to_end`], [`Registration::shutdown_within`], [`Registration::shutdown`] |
-//! | Call a gRPC service | [`Client::channel`] |
-//! | Deploy other instances | [`Client::ready_barrier`], [`Client::drain`], [`Client::set_service_settings`] |
-//! | Take part in barriers | [`Client::participate`], [`Participant`] |
-//! | Look up instances | [`Client::list`], [`Client::list_stale`], [`Client::get`], [`Client::services`] |
-//! | Follow changes | [`Client::watch`], [`Watch`], [`View`] |
-//! | Read past state | [`Client::history`], [`Client::audited_history`], [`Client::list_at`] |
-//! | Make single writes | [`Client::put`], [`Client::heartbeat`], [`Client::set_status`], [`Client::deregister`] |
-//! | Manage many instances | [`Client::pipeline`], [`Pipeline`] |
+//! | Call an HTTP service | [`Client::discover`], [`Discovery::pick`] |
+//! | Call a gRPC service | [`Client::channel`], [`Discovery::channel`] |
 //! | Read, write and watch keys | [`Client::keys`], [`Keys`], [`KeyWatch`] |
 //! | Hold a lock | [`Client::lock`], [`LockGuard`] |
-//! | Manage tokens | [`Client::create_token`], [`Client::tokens`], [`Client::revoke_token`], [`Client::whoami`] |
-//! | Administer the cluster | [`Client::members`], [`Client::status`], [`Client::add_learner`], [`Client::backup`] |
 //!
 //! Calls return an [`Answer`], which holds the value and the catalog *revision* that it reflects. The revision
 //! increases with every change to the catalog. An instance stays registered for as long as heartbeats renew its
@@ -125,6 +118,20 @@
 //! `deploys`, `settings`, `routes`, `tables`, `keys`, `locks`, `traffic` and `tokens`.
 //!
 //! Logs are emitted through [`tracing`](https://docs.rs/tracing), with targets that start with `flux::`.
+//!
+//! # Tools and administration
+//!
+//! | Task | API |
+//! |---|---|
+//! | List instances in any status | [`Client::list`], [`Client::list_stale`], [`Client::get`], [`Client::services`] |
+//! | Follow changes | [`Client::watch`], [`Watch`], [`View`] |
+//! | Read past state | [`Client::history`], [`Client::audited_history`], [`Client::list_at`] |
+//! | Make single writes | [`Client::put`], [`Client::heartbeat`], [`Client::set_status`], [`Client::deregister`] |
+//! | Manage many instances | [`Client::pipeline`], [`Pipeline`] |
+//! | Deploy other instances | [`Client::ready_barrier`], [`Client::drain`], [`Client::set_service_settings`] |
+//! | Take part in barriers | [`Client::participate`], [`Participant`] |
+//! | Manage tokens | [`Client::create_token`], [`Client::tokens`], [`Client::revoke_token`], [`Client::whoami`] |
+//! | Administer the cluster | [`Client::members`], [`Client::status`], [`Client::add_learner`], [`Client::backup`] |
 //!
 //! # Cargo features
 //!

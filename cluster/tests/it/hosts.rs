@@ -6,6 +6,7 @@ mod backups;
 mod calls;
 mod certificates;
 mod drains;
+mod examples;
 mod invitations;
 mod login;
 mod machine;

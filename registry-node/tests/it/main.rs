@@ -19,6 +19,7 @@ mod mistakes;
 mod node;
 mod offline;
 mod pauses;
+mod recipe;
 mod registryctl_security;
 mod released;
 mod released_063d211;

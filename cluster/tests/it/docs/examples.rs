@@ -18,18 +18,38 @@ use super::{
 };
 use crate::support::{EXE, TIMEOUT, eventually, fresh_dir, get_json, only_nodes, rest_urls, with_cluster};
 
-/// `cargo test` compiles the examples.
+/// `hosts::examples` runs the examples, and the recipe is a test itself.
 #[test]
-fn readme_rust_is_part_of_an_example() {
-    const EXAMPLE: &str = "flux/examples/axum_service.rs";
-    let example = fs::read_to_string(root().join(EXAMPLE)).expect("the example is readable");
-    let example: Vec<_> = example.lines().map(str::trim).collect();
-    let readme = Page::read("README.md");
-    assert!(readme.blocks("rust").next().is_some(), "the README does not show the SDK");
-    for block in readme.blocks("rust") {
-        let shown: Vec<_> = block.text.lines().map(str::trim).collect();
-        let is_part = example.windows(shown.len()).any(|lines| lines == shown.as_slice());
-        assert!(is_part, "README.md:{}: these lines are not in {EXAMPLE}", block.line);
+fn rust_programs_are_copies_of_tested_files() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).expect("the file is readable");
+    let trim = |text: &str| {
+        Vec::from_iter(text.lines().map(|line| line.trim_start_matches("//!").trim())).join("\n")
+    };
+    let tested = [
+        "flux/examples/actix_service.rs",
+        "flux/examples/axum_service.rs",
+        "flux/examples/discover.rs",
+        "cluster/examples/library.rs",
+        "registry-node/tests/it/recipe.rs",
+    ];
+    let tested = trim(&tested.map(read).concat())
+        .replace(r#"env!("CARGO_BIN_EXE_registry-node")"#, r#""registry-node""#);
+    let is_program = |text: &str| text.contains("fn main(") || text.contains("#[tokio::test]");
+
+    let front_page = trim(&read("flux/src/lib.rs"));
+    let blocks = front_page.split("```").filter(|text| is_program(text));
+    let mut shown =
+        Vec::from_iter(blocks.map(|text| ("flux/src/lib.rs".into(), text.replace("no_run\n", ""))));
+    for page in pages() {
+        let is_readme = page.path == Path::new("README.md");
+        let blocks = page.blocks("rust").filter(|block| is_readme || is_program(&block.text));
+        shown.extend(
+            blocks.map(|block| (format!("{}:{}", page.path.display(), block.line), trim(&block.text))),
+        );
+    }
+    assert!(shown.len() > 5, "found too few programs: {shown:?}");
+    for (place, text) in shown {
+        assert!(tested.contains(&text), "{place}: this program is not part of a file that a test runs");
     }
 }
 

@@ -79,7 +79,7 @@ impl Machine {
         self.ctl(&format!("join {invitation} {}", self.flags())).await
     }
 
-    fn program(&self, program: &str) -> Command {
+    pub fn program(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default()).env("HOME", &self.home);
         command.stdin(Stdio::null()).kill_on_drop(true);
@@ -185,6 +185,11 @@ impl Machine {
         for mut process in self.processes.drain(..) {
             process.kill().await.expect("the process is our child");
         }
+    }
+
+    /// Kills the process that was started last.
+    pub async fn kill_last(&mut self) {
+        self.processes.pop().expect("a process runs").kill().await.expect("the process is our child");
     }
 
     /// Returns the state of each host's node.

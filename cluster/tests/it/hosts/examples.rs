@@ -1,0 +1,171 @@
+//! Runs the Rust programs of the manual. The services use the files of a host from `init`.
+
+use std::{
+    convert::Infallible,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use axum::body::Body;
+use futures_util::{future::join_all, stream};
+use http_body_util::BodyExt as _;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use testkit::http::GRPC_HEADERS;
+use tokio::{
+    net::TcpStream,
+    process::{Child, Command},
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::machine::{HTTP_PORT, Machine, Outcome};
+use crate::support::{EXE, TIMEOUT, eventually, run};
+
+/// How long a request stays open after SIGTERM while the registry is up.
+const OPEN_TIME: Duration = Duration::from_secs(4);
+
+/// The services that the examples call.
+const CALLED: [Example; 2] = [
+    Example { program: "axum_service", service: "pay", port: 19_001 },
+    Example { program: "tonic_service", service: "stock", port: 19_002 },
+];
+
+const STOPPED: [Example; 4] = [
+    Example { program: "axum_service", service: "axum", port: 19_003 },
+    Example { program: "actix_service", service: "actix", port: 19_004 },
+    Example { program: "discover", service: "reqwest", port: 19_005 },
+    Example { program: "tonic_service", service: "tonic", port: 19_006 },
+];
+
+struct Example {
+    program: &'static str,
+    service: &'static str,
+    port: u16,
+}
+
+impl Example {
+    async fn add_token_and_route(&self, host: &Machine) {
+        let service = self.service;
+        let grants = format!("--grant register:{service} --grant balance:pay --grant balance:stock");
+        let mut create = host.command(&format!("token create {service} {grants} --out"));
+        Outcome::of(create.arg(host.home.join(service))).await.ok();
+        host.ctl(&format!("service set {service} --route {service}.test")).await.ok();
+    }
+
+    async fn start(&self, host: &Machine) -> Child {
+        let mut command = host.program("sh");
+        command.args(["-c", r#"set -a; . "$0"; exec "$1""#]);
+        command.arg(host.path("etc/flux/client.env")).arg(binary(self.program));
+        command.env("SERVICE_NAME", self.service).env("PORT", self.port.to_string());
+        let child =
+            command.env("REGISTRY_TOKEN_FILE", host.home.join(self.service)).spawn().expect("sh runs");
+        eventually(&format!("{} listens", self.service), TIMEOUT, async || self.listens(host).await).await;
+        child
+    }
+
+    async fn listens(&self, host: &Machine) -> bool {
+        TcpStream::connect((host.address, self.port)).await.is_ok()
+    }
+
+    /// Sends a POST through the balancer, and checks the response. The body is sent when `release` completes.
+    async fn call(
+        &self,
+        host: &Machine,
+        release: impl Future<Output = ()> + Send + 'static,
+    ) -> anyhow::Result<()> {
+        let is_grpc = self.program == "tonic_service";
+        let (path, headers, sent, expected) = if is_grpc {
+            // The messages ask for the status of `stock`, and report SERVING.
+            (
+                "grpc.health.v1.Health/Check",
+                &GRPC_HEADERS[..],
+                "\0\0\0\0\x07\n\x05stock",
+                "\0\0\0\0\x02\x08\x01",
+            )
+        } else {
+            ("", &[][..], "you", "hello you\n")
+        };
+        let body = Body::from_stream(stream::once(async move {
+            release.await;
+            Ok::<_, Infallible>(sent)
+        }));
+        let url = format!("http://{}.test/{path}", self.service);
+        let request = testkit::http::request("POST", &url, headers, "").map(|_| body);
+        let stream = TcpStream::connect(format!("{}:{HTTP_PORT}", host.address)).await?;
+        let response = testkit::http::http2_over(stream).await?.send_request(request).await?;
+        let body = response.into_body().collect().await?.to_bytes();
+        anyhow::ensure!(body == expected, "{} responded with {body:?}", self.service);
+        Ok(())
+    }
+
+    async fn await_response(&self, host: &Machine) {
+        let call = async || self.call(host, async {}).await.map_err(|error| error.to_string());
+        eventually(&format!("{} responds", self.service), 2 * TIMEOUT, call).await;
+    }
+
+    /// Sends SIGTERM during a request, which stays open until `wait` completes.
+    async fn stop(&self, host: &Machine, mut child: Child, wait: impl Future<Output = ()>) {
+        let release = CancellationToken::new();
+        let pid = Pid::from_raw(child.id().expect("the program is running").cast_signed());
+        let terminate = async {
+            // Once a later request has been answered, the balancer has forwarded the open one.
+            self.await_response(host).await;
+            kill(pid, Signal::SIGTERM).expect("the program is our child");
+            wait.await;
+            release.cancel();
+        };
+        let (response, ()) = tokio::join!(self.call(host, release.clone().cancelled_owned()), terminate);
+        response.unwrap_or_else(|error| panic!("the open request to {} failed: {error:#}", self.service));
+        let exit =
+            timeout(2 * TIMEOUT, child.wait()).await.expect("the program exits").expect("it is our child");
+        assert!(exit.success(), "{}: {exit}", self.service);
+    }
+}
+
+fn binary(name: &str) -> PathBuf {
+    Path::new(EXE).with_file_name(name)
+}
+
+#[test]
+#[cfg_attr(not(feature = "examples"), ignore = "needs the feature examples")]
+fn services_finish_their_requests_with_and_without_the_registry() {
+    run(async {
+        let (mut host, _) = Machine::first("examples", "").await;
+        for example in CALLED.iter().chain(&STOPPED) {
+            example.add_token_and_route(&host).await;
+        }
+
+        // The programs start while the registry is down, and stop while it is up.
+        host.kill().await;
+        let _called = join_all(CALLED.iter().map(|example| example.start(&host))).await;
+        let children = join_all(STOPPED.iter().map(|example| example.start(&host))).await;
+        host.start_balancer();
+        host.start_node();
+        join_all(STOPPED.iter().zip(children).map(async |(example, child)| {
+            example.await_response(&host).await;
+            example.stop(&host, child, async { sleep(OPEN_TIME).await }).await;
+        }))
+        .await;
+        super::await_instances(&host, CALLED.len()).await;
+
+        // They start while it is up, and stop while it is down.
+        let children = join_all(STOPPED.iter().map(|example| example.start(&host))).await;
+        join_all(STOPPED.iter().map(|example| example.await_response(&host))).await;
+        host.kill_last().await;
+        join_all(STOPPED.iter().zip(children).map(|(example, child)| {
+            let closed =
+                eventually("the listener closes", 2 * TIMEOUT, async || !example.listens(&host).await);
+            example.stop(&host, child, closed)
+        }))
+        .await;
+    });
+}
+
+#[test]
+#[cfg_attr(not(feature = "examples"), ignore = "needs the feature examples")]
+fn program_starts_a_cluster_of_its_own() {
+    run(async { Outcome::of(Command::new(binary("library")).kill_on_drop(true)).await.ok() });
+}
