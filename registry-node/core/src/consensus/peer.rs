@@ -11,4 +11,5 @@ pub mod links;
 pub mod message;
 pub mod metadata;
 pub mod network;
+mod resolver;
 mod reverts;

@@ -17,6 +17,7 @@ use crate::consensus::{
         metadata,
     },
 };
+use crate::protocol_detect::is_new_warning;
 
 /// The interval between the starts of two probes.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -51,6 +52,9 @@ pub async fn run(node: Arc<Node>, id: u64, limit: Duration, settle: Duration) {
         if result == LinkState::SmallPackets || (result, after) == (LinkState::Lost, LinkState::Lost) {
             node.peers().reconnect(id, Purpose::Probe);
         }
+        if node.peers().is_misdirected(id) {
+            leave_wrong_node(&node, id);
+        }
         match after {
             _ if after == before => {}
             LinkState::Good => info!(peer = id, "the link to the peer works again"),
@@ -63,6 +67,17 @@ pub async fn run(node: Arc<Node>, id: u64, limit: Duration, settle: Duration) {
             }
         }
         sleep_until(began + INTERVAL).await;
+    }
+}
+
+/// Drops all connections for node `id`, which would otherwise stay with the wrong node after its name is corrected.
+fn leave_wrong_node(node: &Node, id: u64) {
+    node.peers().reconnect_all(id);
+    if is_new_warning(format!("another node responds for {id}")) {
+        warn!(
+            peer = id,
+            "another node responds at the peer's address: check that address and its DNS record"
+        );
     }
 }
 
@@ -82,6 +97,10 @@ async fn call(
     metadata::set_padding(request.metadata_mut(), padding);
     let Ok(Ok(response)) = timeout(limit, client.identify(request)).await else { return Err(NoResponse) };
     let pb::IdentifyResponse { node_id, cluster_id, .. } = response.get_ref();
-    let is_peer = *node_id == id && *cluster_id == *node.settings().cluster_id;
-    is_peer.then(|| metadata::report(response.metadata())).ok_or(NoResponse)
+    // Nodes of earlier releases name themselves only here.
+    if *node_id != id || *cluster_id != *node.settings().cluster_id {
+        leave_wrong_node(node, id);
+        return Err(NoResponse);
+    }
+    Ok(metadata::report(response.metadata()))
 }

@@ -6,14 +6,18 @@ use std::{
     collections::BTreeMap,
     error::Error as _,
     io,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use bytes::Bytes;
 use proto::raft::v1::{self as pb, raft_client::RaftClient};
 use registry_catalog::{Effect, HASH_VERSION, InstanceId, decode_outcome, lineage::Position};
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tonic::{Code, Status, body::Body};
+use tower::ServiceExt as _;
 
 use super::{
     dialer::{Dial, Dialer, Tuning, Wire},
@@ -93,6 +97,8 @@ struct Channel {
     url: String,
     tuning: Tuning,
     wire: Wire,
+    /// Set once another node than the intended one has responded.
+    is_misdirected: Arc<AtomicBool>,
 }
 
 impl Peers {
@@ -164,10 +170,36 @@ impl Peers {
         let mut channels = self.0.channels.lock().expect("the lock is not poisoned");
         let known = channels.get(&(id, purpose)).filter(|known| known.url == url && known.tuning == tuning);
         known.map(|known| known.wire.clone()).unwrap_or_else(|| {
-            let wire = self.0.dialer.open(Some(id), &url, tuning);
-            channels.insert((id, purpose), Channel { url, tuning, wire: wire.clone() });
+            let channel = self.open(id, url, tuning);
+            let wire = channel.wire.clone();
+            channels.insert((id, purpose), channel);
             wire
         })
+    }
+
+    fn open(&self, id: u64, url: String, tuning: Tuning) -> Channel {
+        let expected = metadata::responder(id, &self.0.cluster_id);
+        let is_misdirected = Arc::<AtomicBool>::default();
+        let flag = is_misdirected.clone();
+        let check = move |response: http::Response<Body>| {
+            if response.headers().get(metadata::RESPONDER).is_some_and(|found| *found != expected) {
+                flag.store(true, Ordering::Relaxed);
+            }
+            response
+        };
+        let wire = Wire::new(self.0.dialer.open(Some(id), &url, tuning).map_response(check));
+        Channel { url, tuning, wire, is_misdirected }
+    }
+
+    /// Returns whether any connection for node `id` leads to another node.
+    pub fn is_misdirected(&self, id: u64) -> bool {
+        let channels = self.0.channels.lock().expect("the lock is not poisoned");
+        channels.iter().any(|((to, _), channel)| *to == id && channel.is_misdirected.load(Ordering::Relaxed))
+    }
+
+    /// Makes all later calls to node `id` use new connections.
+    pub fn reconnect_all(&self, id: u64) {
+        self.0.channels.lock().expect("the lock is not poisoned").retain(|(to, _), _| *to != id);
     }
 
     /// Makes the next call to node `id` for `purpose` use a new connection.

@@ -9,7 +9,7 @@ use flux_tls::{explained, node_id, server_name};
 use hyper_util::rt::TokioIo;
 use socket2::SockRef;
 use tokio::{
-    net::{TcpSocket, TcpStream, lookup_host},
+    net::{TcpSocket, TcpStream},
     time::timeout,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
@@ -20,6 +20,7 @@ use tonic::{
 use tower::{BoxError, ServiceExt, service_fn, util::BoxCloneSyncService};
 use tracing::warn;
 
+use super::resolver::resolve;
 use crate::{
     config::{Config, Tls, TlsMode},
     protocol_detect::is_new_warning,
@@ -27,8 +28,6 @@ use crate::{
 
 /// Timeout for connecting to a peer. It is short because peers are expected to be on a nearby network.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Timeout for resolving the name of a peer. It allows for one repetition of a lost query.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the TLS handshake, which also needs the peer's process to respond.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// HTTP/2 pings notice a connection that has silently died.
@@ -139,7 +138,7 @@ fn address_of(uri: &http::Uri) -> String {
 
 /// Connects to the first IP address of `address` that accepts. The addresses share the timeout equally.
 async fn connect_tcp(address: &str, tuning: Tuning) -> io::Result<TcpStream> {
-    let resolved: Vec<_> = timeout(RESOLVE_TIMEOUT, lookup_host(address)).await??.collect();
+    let resolved = resolve(address).await?;
     let mut failure = io::Error::new(io::ErrorKind::NotFound, format!("{address} has no IP address"));
     for &to in &resolved {
         let attempt = async {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use http::HeaderValue;
 use registry_catalog::lineage::Position;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
@@ -23,6 +24,12 @@ const LEADER_LEASE: &str = "leader-lease-ms";
 const PADDING: &str = "padding";
 /// The sender's [`Report`] as JSON, in the response to a probe.
 const REPORT: &str = "report";
+/// The node that has sent a response, as [`responder`] writes it.
+pub const RESPONDER: &str = "responder";
+
+pub fn responder(id: u64, cluster_id: &str) -> HeaderValue {
+    HeaderValue::try_from(format!("{id}@{cluster_id}")).unwrap_or_else(|_| id.into())
+}
 
 pub fn set_feature_level(metadata: &mut MetadataMap, level: u32) {
     metadata.insert(FEATURE_LEVEL, level.into());

@@ -13,10 +13,10 @@ use proto::raft::v1::{leader_server::LeaderServer, raft_server::RaftServer};
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::body::Body;
-use tower::Service;
+use tower::{Service, util::MapResponseLayer};
 
 use super::{PeerServer, port};
-use crate::consensus::peer::clients::MESSAGE_BYTES_MAX;
+use crate::consensus::peer::{clients::MESSAGE_BYTES_MAX, metadata};
 
 /// HTTP/2 keepalive settings, the same as on the client ports.
 const PING_EVERY: Duration = Duration::from_secs(4);
@@ -67,6 +67,14 @@ impl PeerServer {
     ) -> io::Result<SocketAddr> {
         let address = listener.local_addr()?;
         let service = self.service();
+        let this = self.clone();
+        let name_responder = move |mut response: http::Response<Body>| {
+            let cluster_id = this.identity().map(|identity| identity.cluster_id).unwrap_or_default();
+            response
+                .headers_mut()
+                .insert(metadata::RESPONDER, metadata::responder(this.0.config.id, &cluster_id));
+            response
+        };
         let server = tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(PING_EVERY))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
@@ -74,6 +82,7 @@ impl PeerServer {
             .initial_connection_window_size(16 << 20)
             // The sender writes each frame separately, so a full entry must fit into one.
             .max_frame_size(128 << 10)
+            .layer(MapResponseLayer::new(name_responder))
             .add_service(service.raft)
             .add_service(service.leader);
         let incoming = port::accept(listener, &self.0.config, tracker, stop.clone());
