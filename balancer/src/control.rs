@@ -119,6 +119,8 @@ pub struct Control {
     /// The running save. It returns its duration, or `None` if it failed.
     saving: JoinSet<Option<Duration>>,
     unsaved: bool,
+    /// The learned members of the registry at the last save.
+    saved_members: Vec<Arc<str>>,
     /// Whether an unsaved change closes a service, so that the next save does not wait for `next_save`.
     is_save_urgent: bool,
     /// Until when acknowledgements wait for such a change to reach the disk.
@@ -244,6 +246,7 @@ impl Control {
             store: parts.store,
             saving: JoinSet::new(),
             unsaved: false,
+            saved_members: Vec::new(),
             is_save_urgent: false,
             awaits_save_until: None,
             save_requests: (SaveRequests(save_sender), save_receiver),

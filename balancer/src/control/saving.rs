@@ -50,7 +50,7 @@ impl Control {
 
     pub(super) fn save(&mut self) {
         let may = self.can_save()
-            && self.unsaved
+            && (self.unsaved || self.participant.learned_members() != self.saved_members)
             && self.saving.is_empty()
             && (self.is_save_urgent || self.next_save <= Instant::now());
         let Some(store) = self.store.as_ref().filter(|_| may) else { return };
@@ -66,6 +66,7 @@ impl Control {
         saved.pauses = self.pauses.rows().clone();
         saved.addresses = self.state.hosts().known();
         saved.following = self.participant.following();
+        self.saved_members.clone_from(&saved.following.members);
         saved.withheld_routes = self.sources.withheld.clone();
         let wall_time = |at: Instant| SystemTime::now() - at.elapsed();
         saved.expired = self.state.expired().map(|(record, at)| (record.id.clone(), wall_time(at))).collect();

@@ -184,3 +184,32 @@ fn learner_takes_over_from_a_removed_first_host() {
         second.invite("").await;
     });
 }
+
+#[test]
+fn host_finds_a_moved_registry_through_the_members_that_its_balancer_has_saved() {
+    run(async {
+        let (mut old, invitation) = Machine::first("learned", "").await;
+        let [mut new, mut edge] = ["new", "edge"].map(|name| Machine::new("learned", name));
+        edge.join(&old.invite("--roles balancer").await).await.ok();
+        edge.start_balancer();
+        let is_listed = async |host: &Machine| host.ctl("balancers").await.out.contains("edge");
+        eventually("the balancer connects", TIMEOUT, async || is_listed(&old).await).await;
+        new.join(&invitation).await.ok();
+        new.start_node();
+        old.await_nodes(&["voter", "learner"]).await;
+        new.ctl("hosts refresh").await.ok();
+        new.ctl("hosts remove first").await.ok();
+        let url = format!("https://{}:8081", new.address);
+        let cache = edge.path("var/lib/flux-balancer/endpoints-edge.json");
+        let is_saved = |text: &str| std::fs::read_to_string(&cache).is_ok_and(|saved| saved.contains(text));
+        eventually("the new node is saved", TIMEOUT, async || is_saved(&url)).await;
+        old.kill().await;
+
+        edge.kill().await;
+        edge.start_balancer();
+        new.ctl("register later --id later-1 --url http://127.0.0.1:1").await.ok();
+        eventually("the balancer follows the new node", TIMEOUT, async || is_saved("later-1")).await;
+        edge.ctl("hosts refresh").await.ok();
+        assert!(edge.read("etc/flux/client.env").contains(&format!("={url}\n")));
+    });
+}

@@ -28,11 +28,12 @@ use self::attempt_log::AttemptLog;
 use crate::backoff::Backoff;
 use crate::credentials::{Bearer, Credentials};
 use crate::error::Code;
-use crate::home::Home;
+use crate::home::{Home, Membership};
 use crate::latency::{rounded, until};
 use crate::leader_hint::{Node, Nodes, Trust};
 use crate::metrics::Metrics;
 use crate::positions::Positions;
+use crate::survey::FirstSurvey;
 use crate::transport::call::{Call, Reply, Request};
 use crate::transport::grpc::PING_INTERVAL;
 use crate::transport::{Connections, Failure};
@@ -75,6 +76,7 @@ pub(crate) struct Dispatcher {
     /// Whether the client's own changes to instances carry an idempotency key, and so are repeated.
     pub(crate) numbers_writes: bool,
     pub(crate) home: Arc<Home>,
+    first_survey: Arc<FirstSurvey>,
     pub(crate) positions: Arc<Positions>,
     nodes: Mutex<Nodes>,
     seen: Mutex<LastSeen>,
@@ -117,6 +119,7 @@ impl Dispatcher {
         let trust = Trust::new(&nodes, credentials.tls.is_some(), credentials.has_token());
         Dispatcher {
             home: Home::new(nodes.clone(), credentials.has_ca, connections.metrics.strangers.clone()),
+            first_survey: Arc::default(),
             positions: Arc::default(),
             metrics: connections.metrics.clone(),
             connections,
@@ -148,6 +151,7 @@ impl Dispatcher {
             nodes: Mutex::new(nodes),
             limit_max: self.limit_max,
             home: Arc::clone(&self.home),
+            first_survey: Arc::clone(&self.first_survey),
             ..dispatcher
         }
     }
@@ -358,8 +362,12 @@ impl Dispatcher {
     /// after [`PROBE_WAIT`], but the probe goes on.
     pub(crate) async fn transport_for(&self, node: &Node) -> Result<Transport, Failure> {
         let detection = timeout(PROBE_WAIT, self.connections.transport_for(node)).await;
-        let detection = detection.map_err(|_| Failure::no_response(connect_timed_out()))??;
-        let probed = detection.members.as_ref().and_then(|members| members.header.as_ref());
+        let detection = detection.unwrap_or_else(|_| Err(self.not_connected(node)));
+        let detection = detection.inspect_err(|_| self.home.note_failure(Instant::now()))?;
+        let probed = detection.members.as_ref().and_then(|members| Membership::new(node, members));
+        if !self.first_survey.has_ended() {
+            Box::pin(self.first_survey.wait(self.survey(), node, probed.clone())).await;
+        }
         if self.home.is_stranger(node) || probed.is_some_and(|it| self.home.differs_from(&it.cluster_id)) {
             Box::pin(self.check_cluster(node, detection.transport)).await?;
         }
@@ -367,6 +375,15 @@ impl Dispatcher {
             self.learn(&members);
         }
         Ok(detection.transport)
+    }
+
+    /// Returns the failure of an attempt whose timeout elapsed before it connected to `node`.
+    fn not_connected(&self, node: &Node) -> Failure {
+        if self.connections.latencies.of(node).is_resolving() {
+            let why = "timed out while resolving the host name; check this machine's DNS servers";
+            return Failure::no_response(Error::new(Code::Unavailable, why));
+        }
+        Failure::no_response(connect_timed_out())
     }
 
     fn learn(&self, members: &wire::MembersResponse) {
@@ -388,11 +405,11 @@ impl Dispatcher {
             (failure, open)
         };
         // The call is not sent until the transport is known, so any call can still fail over at this point.
-        let transport = match self.connections.cached(node).filter(|_| !self.home.is_stranger(node)) {
-            Some(transport) => transport,
-            None => timeout_at(deadline().min(Instant::now() + timeouts.attempt), self.transport_for(node))
+        let transport = match self.connections.cached(node) {
+            Some(transport) if self.first_survey.has_ended() && !self.home.is_stranger(node) => transport,
+            _ => timeout_at(deadline().min(Instant::now() + timeouts.attempt), self.transport_for(node))
                 .await
-                .unwrap_or_else(|_| Err(Failure::no_response(connect_timed_out())))
+                .unwrap_or_else(|_| Err(self.not_connected(node)))
                 .map_err(|failure| failed(failure, None))?,
         };
         let (policy, latency, sent) = (call.policy(), self.connections.latencies.of(node), Instant::now());
@@ -460,19 +477,11 @@ async fn late_reply(overdue: &mut FuturesUnordered<Attempt<'_>>) -> Reply {
 
 /// Refreshes the member list periodically until the client is dropped.
 async fn refresh_members(dispatcher: Weak<Dispatcher>) {
-    let mut is_first = true;
     loop {
         // Jitter spreads out clients that started together.
         sleep(MEMBER_REFRESH_INTERVAL.mul_f64(0.75 + fastrand::f64() / 2.0)).await;
         let Some(dispatcher) = dispatcher.upgrade() else { return };
-        // On failure, keep the previous list.
-        if let Ok(answer) = dispatcher.call(wire::MembersRequest {}).await {
-            dispatcher.learn(&answer.value);
-            if std::mem::take(&mut is_first) {
-                dispatcher.survey(&answer.value).await;
-            }
-        }
-        dispatcher.review_strangers().await;
+        let _ = dispatcher.review_members().await; // the client's other tasks report an outage
     }
 }
 

@@ -15,6 +15,7 @@ pub use crate::leader_hint::is_loopback;
 pub use crate::participant::{Following, OtherClusters};
 pub use crate::positions::Feed;
 pub use crate::transport::call::Call;
+pub use crate::transport::connector::resolve;
 pub use crate::withdrawn::withdrawn;
 use crate::{Answer, Builder, Client, Error};
 
@@ -35,6 +36,11 @@ pub fn is_endpoint(url: &str) -> bool {
 /// Sends any call with failover, within the client's timeout.
 pub async fn call<C: Call>(client: &Client, request: C) -> Result<Answer<C::Reply>, Error> {
     client.dispatcher.call(request).await
+}
+
+/// Asks the addresses that are not members of the client's cluster, so that the client moves if it is with a minority.
+pub async fn survey(client: &Client) -> Result<(), Error> {
+    Box::pin(client.dispatcher.review_members()).await
 }
 
 /// Returns the timeout `usual` for a wait that depends on the registry, lengthened if a node is slow.

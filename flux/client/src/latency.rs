@@ -1,6 +1,7 @@
 //! Measures how long each node takes to respond, so that timeouts grow for a slow node and stay short for a silent one.
 //!
 //! Only something that arrives is evidence: a handshake, a response or a message. A timeout alone lengthens nothing here.
+//! A pending DNS lookup counts too, because a resolver waits 5 s for a silent name server before it asks the next.
 
 #[cfg(test)]
 mod tests;
@@ -10,7 +11,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::leader_hint::Node;
 
@@ -36,6 +37,9 @@ pub(crate) const STREAM_INTERVAL: Duration = Duration::from_secs(1);
 /// A node that is not slow counts as dead after this long without such data.
 pub(crate) const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How often a pending DNS lookup raises the estimate.
+const LOOKUP_STEP: Duration = Duration::from_millis(500);
+
 /// The response times of all nodes that a client has contacted.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies(Mutex<HashMap<Node, Arc<Latency>>>);
@@ -50,6 +54,8 @@ struct State {
     slow: Option<Slow>,
     /// When data last arrived on an HTTP/2 connection.
     heard_at: Option<Instant>,
+    /// When a DNS lookup was last found to be pending.
+    resolving_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -94,6 +100,24 @@ impl Latency {
                 self.set(least.max(estimate), least);
             }
         }
+    }
+
+    /// Awaits a lookup of the node's host name, and raises the estimate while it is pending.
+    pub(crate) async fn during_lookup<T>(&self, lookup: impl Future<Output = T>) -> T {
+        let began = Instant::now();
+        let mut lookup = pin!(lookup);
+        loop {
+            if let Ok(result) = timeout(LOOKUP_STEP, &mut lookup).await {
+                return result;
+            }
+            self.lock().resolving_at = Some(Instant::now());
+            self.raise(began.elapsed());
+        }
+    }
+
+    /// Returns whether a connection is waiting for a slow DNS lookup.
+    pub(crate) fn is_resolving(&self) -> bool {
+        self.lock().resolving_at.is_some_and(|at| at.elapsed() < 2 * LOOKUP_STEP)
     }
 
     /// Records the arrival of data on an HTTP/2 connection.

@@ -87,7 +87,7 @@ impl Node {
 
     /// Returns whether the two share an address and are therefore the same node. The scheme may differ, because a port
     /// accepts both during a migration.
-    fn is(&self, other: &Node) -> bool {
+    pub(crate) fn is(&self, other: &Node) -> bool {
         authority(&self.grpc) == authority(&other.grpc) || authority(&self.rest) == authority(&other.rest)
     }
 }
@@ -156,6 +156,15 @@ impl Nodes {
         self.cooldowns.retain(|node, _| {
             configured.contains(node) || learned.contains(node) || leader.as_ref() == Some(node)
         });
+    }
+
+    /// Returns the discovered members that are not configured.
+    pub(crate) fn learned(&self) -> &[Node] {
+        &self.learned
+    }
+
+    pub(crate) fn last_responder(&self) -> Option<&Node> {
+        self.last.as_ref()
     }
 
     /// Returns the number of configured and discovered nodes.

@@ -40,6 +40,7 @@ mod routes;
 mod serve;
 mod settings;
 mod signal;
+mod survey;
 // Balancers and `registryctl` use this. It is not part of the stable API.
 #[doc(hidden)]
 pub mod tables;

@@ -63,6 +63,8 @@ mod logs;
 #[cfg(feature = "system-tests")]
 mod membership;
 #[cfg(feature = "system-tests")]
+mod names;
+#[cfg(feature = "system-tests")]
 mod original;
 #[cfg(feature = "system-tests")]
 mod peer_tls;

@@ -1,5 +1,6 @@
 //! Keeps a dispatcher's requests away from the nodes of other clusters. [`Home`](crate::home::Home) decides which those are.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::registry::v1 as wire;
@@ -7,7 +8,9 @@ use tokio::time::Instant;
 
 use super::Dispatcher;
 use crate::credentials::Bearer;
+use crate::home::Membership;
 use crate::leader_hint::Node;
+use crate::survey::Survey;
 use crate::transport::Failure;
 use crate::transport::call::{Reply, Request};
 use crate::{Code, Error, Transport};
@@ -53,28 +56,24 @@ impl Dispatcher {
         }
     }
 
-    /// Asks the configured addresses that are not among the `members` for their cluster. The first node to respond may have
-    /// been the stranger, and the client would otherwise never meet the majority.
-    pub(super) async fn survey(&self, members: &wire::MembersResponse) {
-        let mut others = self.nodes().order_configured(Instant::now());
-        for member in members.members.iter().filter_map(Node::from_member) {
-            let address = self.nodes().direct_address_of(&member);
-            others.retain(|node| address.as_ref() != Ok(node));
-        }
-        for node in others {
-            if let Ok(transport) = self.transport_for(&node).await {
-                let _ = self.check_cluster(&node, transport).await; // the home has taken note
-            }
+    pub(super) fn survey(&self) -> Survey {
+        Survey {
+            connections: Arc::clone(&self.connections),
+            home: Arc::clone(&self.home),
+            call_timeout: self.limit.max(self.limit_max),
         }
     }
 
-    /// Forgets the strangers that have stopped or that are no longer among the known nodes.
-    pub(super) async fn review_strangers(&self) {
-        for (node, _) in self.home.strangers() {
-            let is_known = self.nodes().order(Instant::now()).contains(&node);
-            if !is_known || self.transport_for(&node).await.is_err_and(|failure| !failure.reached) {
-                self.home.forget(&node);
-            }
+    /// Refreshes the member list, and asks the other addresses for their cluster. On failure, the previous list stays.
+    pub(crate) async fn review_members(&self) -> Result<(), Error> {
+        let answer = self.call(wire::MembersRequest {}).await;
+        let mut own = None;
+        if let Ok(answer) = &answer {
+            self.learn(&answer.value);
+            own = self.nodes().last_responder().and_then(|node| Membership::new(node, &answer.value));
         }
+        let known = self.nodes().order(Instant::now());
+        self.survey().review(own, &known).await;
+        answer.map(drop)
     }
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Participant;
 use crate::home::{Cluster, Home};
+use crate::leader_hint::Node;
 use crate::positions::{Delivery, Feed};
 
 /// The cluster and the history positions of the state that a balancer saves.
@@ -15,6 +16,9 @@ use crate::positions::{Delivery, Feed};
 #[serde(default)]
 pub struct Following {
     cluster: Option<Cluster>,
+    /// The URLs of the members that were not among the configured addresses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<Arc<str>>,
     catalog: String,
     settings: String,
     routes: String,
@@ -26,18 +30,27 @@ impl Participant {
     /// Returns what [`Participant::resume`] needs in the next process.
     pub fn following(&self) -> Following {
         let history = |feed| self.dispatcher.positions.get(feed).last.history;
+        let members = self.learned_members();
         Following {
             cluster: self.dispatcher.home.cluster(),
+            members,
             catalog: self.shared.report().received.last.history.clone(),
             settings: history(Feed::Settings),
             routes: history(Feed::Table(Table::Routes)),
         }
     }
 
+    /// Returns the current value of [`Following::members`].
+    pub fn learned_members(&self) -> Vec<Arc<str>> {
+        self.dispatcher.nodes().learned().iter().map(|node| Arc::clone(&node.rest)).collect()
+    }
+
     /// Stays with the cluster of an earlier process, and checks its positions. Call it before the client's tasks first run.
-    pub fn resume(&self, Following { cluster, catalog, settings, routes }: Following) {
+    pub fn resume(&self, Following { cluster, members, catalog, settings, routes }: Following) {
         let (home, positions) = (&self.dispatcher.home, &self.dispatcher.positions);
-        cluster.iter().for_each(|cluster| home.resume(cluster));
+        if cluster.is_some_and(|cluster| home.resume(&cluster)) {
+            self.dispatcher.nodes().learn(members.iter().filter_map(|url| Node::from_urls(url, url)));
+        }
         positions.add_earlier(&catalog);
         for (feed, history) in [(Feed::Settings, settings), (Feed::Table(Table::Routes), routes)] {
             positions.deliver(feed, Delivery { history, ..Delivery::default() });

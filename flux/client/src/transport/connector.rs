@@ -1,16 +1,18 @@
 //! Opens the connections of both protocols: TCP, with TLS for an `https` URL.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::Uri;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -24,6 +26,9 @@ use crate::latency::Latency;
 
 /// The timeout of the TCP handshake, and again of the TLS handshake. Calls move on to another node much earlier.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The timeout of a DNS lookup. It allows for two silent name servers.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How often a TCP handshake is started anew while the first has no response.
 const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -83,6 +88,18 @@ pub(super) async fn diagnose(tls: &Tls, url: &str) -> Option<Error> {
     })
 }
 
+/// Returns the addresses of `host`, or an error that names DNS as the cause.
+pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let why = match timeout(LOOKUP_TIMEOUT, lookup_host((host, port))).await {
+        Ok(Ok(addresses)) => return Ok(addresses.collect()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no response within {LOOKUP_TIMEOUT:?}"),
+    };
+    Err(io::Error::other(format!(
+        "cannot resolve {host}: {why}; check the name and this machine's DNS servers"
+    )))
+}
+
 impl Connector {
     pub(super) fn new(tls: Option<Tls>, alpn: Alpn, latency: Arc<Latency>) -> Connector {
         Connector { tls, alpn, latency }
@@ -101,8 +118,8 @@ impl Connector {
         let redial = async {
             sleep(REDIAL_INTERVAL).await;
             loop {
-                let (next, attempt) = (sleep(REDIAL_INTERVAL), self.dial_once(uri, REDIAL_INTERVAL));
-                if let Ok(Ok(tcp)) = timeout(REDIAL_INTERVAL, attempt).await {
+                let next = sleep(REDIAL_INTERVAL);
+                if let Ok(tcp) = self.dial_once(uri, REDIAL_INTERVAL).await {
                     return tcp;
                 }
                 next.await;
@@ -115,8 +132,10 @@ impl Connector {
         }
     }
 
+    /// Resolves the host name, and then connects within `limit`.
     async fn dial_once(&self, uri: &Uri, limit: Duration) -> Result<TcpStream, BoxError> {
-        let (mut connector, began) = (HttpConnector::new(), Instant::now());
+        let began = Instant::now();
+        let mut connector = HttpConnector::new_with_resolver(Resolver(Arc::clone(&self.latency)));
         connector.enforce_http(false);
         connector.set_connect_timeout(Some(limit));
         connector.set_nodelay(true);
@@ -159,6 +178,25 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connector = self.clone();
         Box::pin(async move { connector.connect(uri).await.map(TokioIo::new) })
+    }
+}
+
+/// Resolves the host name of one node.
+#[derive(Clone)]
+struct Resolver(Arc<Latency>);
+
+impl Service<Name> for Resolver {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = io::Error;
+    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        let latency = Arc::clone(&self.0);
+        Box::pin(async move { latency.during_lookup(resolve(name.as_str(), 0)).await.map(Vec::into_iter) })
     }
 }
 

@@ -23,7 +23,7 @@ use flux_client::{Client, Code, Error, ErrorKind, Member, TrafficQuery};
 use flux_session::output::console::printable;
 use flux_session::output::{line, unix_ms};
 use flux_session::{CliError, Session};
-use futures_util::future::{LocalBoxFuture, join_all};
+use futures_util::future::{LocalBoxFuture, TryFutureExt as _, join_all};
 use proto::registry::v1 as wire;
 use serde_json::json;
 
@@ -72,7 +72,9 @@ pub fn run<'a>(
     of_host: Vec<HostFinding>,
 ) -> LocalBoxFuture<'a, Result<(), CliError>> {
     Box::pin(async move {
-        let mut findings = match session.client.members().await {
+        // Where clusters are mixed, the one with most of the addresses is examined, and the others are named.
+        let members = internal::survey(&session.client).and_then(|()| session.client.members());
+        let mut findings = match Box::pin(members).await {
             Ok(members) => {
                 // This may wait after an election, which would outdate the other observations.
                 let services = Box::pin(availability::read(session)).await;
@@ -89,18 +91,22 @@ pub fn run<'a>(
                 findings.extend(backups::judge(&cluster));
                 findings.extend(key_store::judge(&cluster));
                 findings.extend(copies::judge(&services, &expired));
-                findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
-                // If the leader cannot be asked, the check of the balancers says so.
-                findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
-                findings.extend(Box::pin(traffic::examine_overloads(&session.client)).await);
-                findings
-                    .extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
-                findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
-                findings.extend(Box::pin(routes::examine(&session.client)).await);
-                findings.extend(Box::pin(policies::examine(&session.client)).await);
-                findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
-                findings.extend(Box::pin(entry::examine(&session.client)).await);
-                findings.extend(Box::pin(history::examine(&session.client)).await);
+                // Without a leader, which `quorum` reports, each further check would only wait for its timeout.
+                if services.is_ok() || cluster.responding().any(|(_, facts)| facts.status.ready) {
+                    findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
+                    // If the leader cannot be asked, the check of the balancers says so.
+                    findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
+                    findings.extend(Box::pin(traffic::examine_overloads(&session.client)).await);
+                    findings.extend(
+                        certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)),
+                    );
+                    findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
+                    findings.extend(Box::pin(routes::examine(&session.client)).await);
+                    findings.extend(Box::pin(policies::examine(&session.client)).await);
+                    findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
+                    findings.extend(Box::pin(entry::examine(&session.client)).await);
+                    findings.extend(Box::pin(history::examine(&session.client)).await);
+                }
                 findings
             }
             Err(error) => {

@@ -148,8 +148,10 @@ impl Observations {
         }
     }
 
+    /// Iterates over the nodes that report their status, except those that belong to another cluster.
     pub(super) fn responding(&self) -> impl Iterator<Item = (&Member, &NodeFacts)> {
-        self.nodes.iter().filter_map(|(member, facts)| Some((member, facts.as_ref().ok()?)))
+        let all = self.nodes.iter().filter_map(|(member, facts)| Some((member, facts.as_ref().ok()?)));
+        all.filter(|(_, facts)| facts.cluster_id == self.cluster_id)
     }
 }
 
@@ -178,8 +180,7 @@ impl NodeFacts {
 }
 
 fn reachability(cluster: &Observations, report: &mut Report) -> String {
-    let has_majority =
-        cluster.responding().any(|(_, facts)| facts.status.ready && facts.cluster_id == cluster.cluster_id);
+    let has_majority = cluster.responding().any(|(_, facts)| facts.status.ready);
     // Without the metrics, any alarm may be that of a rollback.
     let is_rolled_back = cluster.responding().any(|(_, facts)| {
         facts.is_rolled_back() || (facts.metrics.is_err() && !facts.status.alarm.is_empty())
@@ -203,7 +204,8 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
                     ),
                     &format!(
                         "if node {id} was recovered, keep it and stop the nodes that were lost; otherwise start node {id} \
-                         with its own data directory. Keep the directory that it uses now"
+                         with its own data directory, or if that is lost, replace the node with `registryctl cluster replace {id} \
+                         URL`. Keep the directory that it uses now"
                     ),
                 ),
             ),

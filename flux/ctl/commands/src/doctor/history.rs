@@ -42,7 +42,8 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
                         "the balancer {name} ignores {address}, which belongs to another cluster, {}",
                         notice.reason
                     ),
-                    remedy: "remove that address from the balancer's `registry`, and restart the balancer"
+                    remedy: "if the address is that of a member, repair that node; otherwise remove the address from the \
+                             balancer's `registry`, and restart the balancer"
                         .into(),
                 });
             } else if let Some(service) = notice.key.strip_prefix(KEPT_ROUTES_NOTICE_PREFIX) {

@@ -2,11 +2,20 @@
 //!
 //! Running programs follow the members by themselves, but start from these files.
 
+use std::fs::{self, File};
+use std::io::{BufReader, Read as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::time::SystemTime;
+
+use flux_client::internal::{Following, is_endpoint};
 use flux_client::{ErrorKind, Member};
 use flux_session::host::layout::{self, ENDPOINTS_VARIABLE, Layout, failed};
 use flux_session::output::line;
 use flux_session::registry::host_list;
 use flux_session::{CliError, Session};
+use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::config::files::{JOIN_KEY, REGISTRY_KEY, scalar};
@@ -16,11 +25,21 @@ use crate::float;
 use crate::servers::checks;
 use crate::system::changes::Changes;
 
+/// The limits for a balancer's cache, which a less privileged user writes.
+const CACHE_BYTES_MAX: u64 = 256 << 20;
+const LEARNED_MAX: usize = 16;
+
+/// The part of a balancer's cache that names the nodes.
+#[derive(Deserialize)]
+struct Cache {
+    following: Following,
+}
+
 pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout) -> Result<(), CliError> {
     checks::system(layout)?;
     let record = Record::complete(layout)?;
     let known = layout.endpoints()?;
-    layout.connect(session, &known)?;
+    layout.connect(session, &[known.clone(), learned_members(layout)].concat())?;
     // The linearizable read finds a node that is up to date.
     let members = async { session.client.services().await.and(session.client.members().await) };
     let members = Box::pin(members).await;
@@ -49,6 +68,34 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout) -> Result<()
     let result = result.await;
     changes.end(session, result).await?;
     if session.output.json { session.print(&line(&json!({"endpoints": endpoints}))) } else { Ok(()) }
+}
+
+/// Returns the members that this host's balancer has learned. All nodes in the host's files may have been replaced.
+fn learned_members(layout: &Layout) -> Vec<String> {
+    // An older cache may name the nodes of a cluster that this host has left.
+    let Ok(since) = fs::metadata(layout.path(layout::CLIENT_ENV)).and_then(|file| file.modified()) else {
+        return Vec::new();
+    };
+    let names = layout.file_names(layout::BALANCER_STATE).unwrap_or_default();
+    names
+        .iter()
+        .filter(|name| name.starts_with("endpoints-"))
+        .filter_map(|name| read_cache(&layout.path(layout::BALANCER_STATE).join(name), since))
+        .flat_map(|cache| cache.following.members)
+        // The host's token must go only to a server that has a certificate from the cluster's CA.
+        .filter(|url| url.starts_with("https://") && !url.contains(',') && is_endpoint(url))
+        .map(|url| url.to_string())
+        .take(LEARNED_MAX)
+        .collect()
+}
+
+/// Returns `None` if the file is not a cache, or was written before `since`.
+fn read_cache(path: &Path, since: SystemTime) -> Option<Cache> {
+    let file = File::options().read(true).custom_flags(O_NOFOLLOW | O_NONBLOCK).open(path).ok()?;
+    if file.metadata().ok()?.modified().ok()? < since {
+        return None;
+    }
+    serde_json::from_reader(BufReader::new(file.take(CACHE_BYTES_MAX))).ok()
 }
 
 pub(crate) fn update(

@@ -1,7 +1,7 @@
 //! Obtains a cluster's CA from a node, given its hash. A node sends the CA after its own certificate.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,10 +47,9 @@ pub fn fetch_ca(
     limit: Duration,
 ) -> LocalBoxFuture<'_, Result<Pinned, CliError>> {
     Box::pin(async move {
-        let attempts = endpoints.iter().map(|url| async move {
-            let result = timeout(limit, Box::pin(handshake(url, hash))).await;
-            (url.clone(), result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())))
-        });
+        let attempts = endpoints
+            .iter()
+            .map(|url| async move { (url.clone(), Box::pin(connect(url, hash, limit)).await) });
         let mut attempts: FuturesUnordered<_> = attempts.collect();
         let (mut failures, mut is_refused) = (Vec::new(), false);
         while let Some((endpoint, result)) = attempts.next().await {
@@ -89,11 +88,16 @@ pub fn fetch_ca(
     })
 }
 
-/// Returns the CA in PEM, and the local address.
-async fn handshake(url: &str, hash: [u8; 32]) -> io::Result<(String, IpAddr)> {
+/// Returns the CA in PEM, and the local address. The DNS lookup has its own timeout.
+async fn connect(url: &str, hash: [u8; 32], limit: Duration) -> io::Result<(String, IpAddr)> {
     let uri: http::Uri = url.trim().parse().map_err(io::Error::other)?;
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let tcp = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
+    let addresses = flux_client::internal::resolve(host, uri.port_u16().unwrap_or(443)).await?;
+    timeout(limit, handshake(host, &addresses, hash)).await?
+}
+
+async fn handshake(host: &str, addresses: &[SocketAddr], hash: [u8; 32]) -> io::Result<(String, IpAddr)> {
+    let tcp = TcpStream::connect(addresses).await?;
     let (local, provider) = (tcp.local_addr()?.ip(), Arc::new(flux_tls::provider()));
     let config = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
