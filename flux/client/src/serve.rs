@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::log::{info, warn};
 use crate::registration::deadline;
-use crate::{BarrierReport, Client, Error, Instance, Registration, asked_to_end};
+use crate::{BarrierOutcome, BarrierReport, Client, Error, Instance, Registration, asked_to_end};
 
 /// The default of [`Serve::grace`].
 const GRACE_DEFAULT: Duration = Duration::from_secs(10);
@@ -30,12 +30,12 @@ const HEALTH_PATH_DEFAULT: &str = "/health";
 /// check, because it may also be a page, such as `/`.
 const CHECK_AGENTS: [&str; 2] = ["balancer-probe/", "flux-health-check"];
 
-/// During a drain, health checks fail once the registry has been silent for this long, because callers then have no
-/// other way to learn of the drain. A check every 5 s notices that before the barrier gives up and the listener closes.
-const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// How long health checks still pass during a drain. Their failure then tells the callers that cannot reach the registry,
+/// and a balancer that knows of the drain makes no checks. The delay lets the registry report a wait for `min_ready`.
+const HEALTHY_DRAIN_TIME: Duration = Duration::from_secs(2);
 
-/// When the drain began or last had a response from the registry. It is `None` before the drain.
-type DrainProgress = watch::Sender<Option<Instant>>;
+/// When the drain began, not counting its wait for `min_ready`. It is `None` before the drain.
+type DrainStart = watch::Sender<Option<Instant>>;
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -132,8 +132,8 @@ impl Serve {
         if deadline.duration() > deadline::of(&instance).duration() {
             instance.metadata.extend(deadline.label().map(|label| (DEADLINE_KEY.to_owned(), label)));
         }
-        let progress = DrainProgress::new(None);
-        let router = with_health_check(router, &instance.health_path, progress.clone());
+        let drain_start = DrainStart::new(None);
+        let router = with_health_check(router, &instance.health_path, drain_start.clone());
         let (stop, stopped) = oneshot::channel();
         let stopped = async move { stopped.await.unwrap_or(grace) };
         let serving = tokio::spawn(accept::serve_until(listener, router, stopped));
@@ -150,7 +150,7 @@ impl Serve {
                 () = &mut signal => {}
                 () = log_readiness(registration) => signal.await,
             }
-            time_left = drain(&client, registration, deadline, &progress).await;
+            time_left = drain(&client, registration, deadline, &drain_start).await;
         }
         info!("stopping");
         let _ = stop.send(grace.max(time_left));
@@ -186,12 +186,14 @@ async fn drain(
     client: &Client,
     registration: &Registration,
     deadline: DrainDeadline,
-    progress: &DrainProgress,
+    drain_start: &DrainStart,
 ) -> Duration {
     let began = Instant::now();
-    progress.send_replace(Some(began));
-    let on_report = |_: &BarrierReport| {
-        progress.send_replace(Some(Instant::now()));
+    drain_start.send_replace(Some(began));
+    let on_report = |report: &BarrierReport| {
+        if report.outcome == BarrierOutcome::BudgetNotMet {
+            drain_start.send_replace(Some(Instant::now()));
+        }
     };
     let wait = |time| registration.drain(time, on_report);
     let result =
@@ -232,8 +234,8 @@ async fn listen(
     Ok((listener, instance))
 }
 
-/// Responds with 200 to health checks for which the router has no route, and with 503 to flux's own after [`SILENCE_MAX`].
-fn with_health_check(router: Router, path: &str, progress: DrainProgress) -> Router {
+/// Responds with 200 to health checks for which the router has no route, and with 503 to flux's own after [`HEALTHY_DRAIN_TIME`].
+fn with_health_check(router: Router, path: &str, drain_start: DrainStart) -> Router {
     let path = if path.is_empty() { HEALTH_PATH_DEFAULT } else { path };
     let path: std::sync::Arc<str> = path.split('?').next().unwrap_or(path).into();
     router.layer(middleware::from_fn(move |request: Request, next: Next| {
@@ -241,7 +243,7 @@ fn with_health_check(router: Router, path: &str, progress: DrainProgress) -> Rou
         let agent =
             request.headers().get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
         let fails = CHECK_AGENTS.iter().any(|known| agent.starts_with(known))
-            && progress.borrow().is_some_and(|at| at.elapsed() > SILENCE_MAX);
+            && drain_start.borrow().is_some_and(|at| at.elapsed() > HEALTHY_DRAIN_TIME);
         async move {
             if fails {
                 return (StatusCode::SERVICE_UNAVAILABLE, "shutting down\n").into_response();

@@ -123,6 +123,12 @@ fn served_router_drains_only_after_the_calls_of_a_channel() {
         let report =
             client.drain(&instance.id).deadline(Duration::from_secs(2)).wait().await.expect("a report");
         assert_eq!(report.to_string(), "waiting for flux (1 request in flight)");
+        let check_fails = async || {
+            let agent = [("user-agent", "flux-health-check")];
+            let check = testkit::http::request("GET", &format!("{}/health", instance.url), &agent, "");
+            testkit::http::Client::new(false).send(check).await.status == 503
+        };
+        eventually("a caller without the registry can notice the drain", TIMEOUT, check_fails).await;
 
         release.notify_one();
         assert_eq!(call.await.expect("no panic").expect_err("the method's status").message(), "served");
