@@ -31,7 +31,7 @@
 //! [`Client::discover`] follows the instances that may be called now. Create it once, and pick an instance for each request:
 //!
 //! ```no_run
-//! # async fn example(client: flux::Client) -> Result<(), flux::DiscoveryError> {
+//! # async fn example(client: flux::Client) -> Result<(), flux::Error> {
 //! let pay = client.discover("pay");
 //!
 //! let picked = pay.pick().await?;
