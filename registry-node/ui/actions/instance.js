@@ -13,7 +13,8 @@ import { button, text } from "../views/parts.js";
 import { reasonAt } from "../views/summary.js";
 import { checkbox, confirmAction } from "./dialog.js";
 
-const DRAIN_DEADLINE_MS = 30_000;
+/** The balancers end streams at the default deadline of 30 s, and confirm the drain only afterwards. */
+const DRAIN_DEADLINE_MS = 40_000;
 /** The node may extend the wait for `minReady` to an hour, and `minDrain` may be another. */
 const DRAIN_TIMEOUT_MS = 2 * 3_600_000 + 2 * DRAIN_DEADLINE_MS;
 
