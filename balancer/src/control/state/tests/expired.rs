@@ -55,8 +55,8 @@ fn instances_are_kept_if_most_of_them_expire_together() {
         ("a", "10 drain a, 20 expire a", ""),
         ("a", "10 gone a", ""),
         // Another program may have taken the address of a crashed instance.
-        ("a", "10 fail a refused, 400 ok a, 900 ok a, 2000 expire a", ""),
-        ("a", "10 fail a refused, 400 ok a, 900 ok a, 200000 expire a", "a*"),
+        ("a", "10 fail a refused, 300 tick, 400 ok a, 800 tick, 900 ok a, 2000 expire a", ""),
+        ("a", "10 fail a refused, 300 tick, 400 ok a, 800 tick, 900 ok a, 200000 expire a", "a*"),
         // The count is repeated at every change.
         ("a b", "10 expire a b, 20 put c, 30 ok c", "a* b* c"),
         ("a b", "10 expire a b, 20 put c, 30 ok c, 40 put d, 50 ok d", "c d"),

@@ -90,8 +90,8 @@ fn tower_and_tonic_call_the_discovered_instances() {
     with_cluster(Options { balancers: 0, ..one_node("caller_tower") }, async |cluster| {
         let registry = client(cluster);
         let silent = TcpListener::bind((own_address(), 0)).await.expect("a free port");
-        let port = silent.local_addr().expect("it is bound").port();
-        let mut instance = Instance::new("pay", own_address().to_string(), port).id("pay-1");
+        let address = silent.local_addr().expect("it is bound");
+        let mut instance = Instance::new("pay", address.ip().to_string(), address.port()).id("pay-1");
         instance.metadata.insert("health-check".to_owned(), "tcp".to_owned());
         let _registration = registry.register(instance).await.expect("valid");
         let pay = registry.discover("pay");
