@@ -41,6 +41,8 @@ public final class Service {
   private static final Duration DEADLINE = Duration.ofSeconds(30);
   // How long a drain waits for a registry that does not answer. An election takes less.
   private static final Duration OUTAGE = Duration.ofSeconds(10);
+  // After this much of that wait, the health check fails, so that callers leave anyway.
+  private static final Duration UNHEALTHY = Duration.ofSeconds(2);
   // No call asks a node to wait for more than 1 s, so one that takes this long is frozen.
   private static final Duration TIMEOUT = Duration.ofSeconds(3);
   private static final HttpClient HTTP = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
@@ -51,6 +53,8 @@ public final class Service {
 
   private final String path;
   private final String url;
+  // When the registry last answered a drain. It is null until the instance drains.
+  private static volatile Long answered;
   // Limits each call to this registration.
   private String regRev;
   private String position = "&history=none";
@@ -64,7 +68,10 @@ public final class Service {
     String host = ownAddress();
     var address = new InetSocketAddress(env("ADDRESS", host), Integer.parseInt(env("PORT", "0")));
     HttpServer server = HttpServer.create(address, 128);
-    // The server responds to every path, including the balancers' check of /health.
+    server.createContext("/health", exchange -> {
+      boolean isHealthy = answered == null || !hasPassed(UNHEALTHY, answered);
+      respond(exchange, isHealthy ? 200 : 503, isHealthy ? "ok\n" : "stopping\n");
+    });
     server.createContext("/", exchange -> respond(exchange, 200, "hello from Java\n"));
     server.createContext("/pay", exchange -> {
       try {
@@ -179,7 +186,7 @@ public final class Service {
   /** Returns whether every balancer has confirmed that it has no request. */
   private boolean drain() throws InterruptedException {
     long start = System.nanoTime();
-    long answered = start;
+    answered = start;
     long deadlineStart = start;
     while (!hasPassed(DEADLINE, deadlineStart) && !hasPassed(OUTAGE, answered)) {
       try {

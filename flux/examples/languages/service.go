@@ -28,6 +28,8 @@ const (
 	deadline = 30 * time.Second
 	// How long a drain waits for a registry that does not answer. An election takes less.
 	outage = 10 * time.Second
+	// After this much of that wait, the health check fails, so that callers leave anyway.
+	unhealthyAfter = 2 * time.Second
 	// No call asks a node to wait for more than 1 s, so one that takes this long is frozen.
 	timeout = 3 * time.Second
 )
@@ -37,6 +39,8 @@ var (
 	endpoints = strings.Fields(strings.ReplaceAll(nodes, ",", " "))
 	service   = env("SERVICE_NAME", "example")
 	lastNode  atomic.Int32
+	// It is nil until the instance drains.
+	unhealthyAt atomic.Pointer[time.Time]
 )
 
 type instance struct{ ID, URL, Status, Version, RegRev string }
@@ -168,6 +172,8 @@ func (r *registration) drain() string {
 	end := answered.Add(deadline)
 	forceAt := end
 	for ; time.Now().Before(end) && time.Since(answered) < outage; time.Sleep(500 * time.Millisecond) {
+		at := answered.Add(unhealthyAfter)
+		unhealthyAt.Store(&at)
 		var report struct {
 			Outcome           string
 			Unconfirmed, Lost []struct{ Name string }
@@ -308,7 +314,9 @@ func check(err error) {
 
 // handle responds to every path, including the balancers' check of /health.
 func handle(w http.ResponseWriter, request *http.Request) {
-	if request.URL.Path != "/pay" {
+	if at := unhealthyAt.Load(); request.URL.Path == "/health" && at != nil && time.Now().After(*at) {
+		http.Error(w, "stopping", http.StatusServiceUnavailable)
+	} else if request.URL.Path != "/pay" {
 		fmt.Fprintln(w, "hello from Go")
 	} else if body, err := callPay(); err != nil {
 		http.Error(w, "cannot call pay: "+err.Error(), http.StatusBadGateway)

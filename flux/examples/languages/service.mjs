@@ -16,6 +16,8 @@ const service = env.SERVICE_NAME || "example";
 const deadlineMs = 30_000;
 // How long a drain waits for a registry that does not answer. An election takes less.
 const outageMs = 10_000;
+// After this much of that wait, the health check fails, so that callers leave anyway.
+const unhealthyMs = 2000;
 // No call asks a node to wait for more than 1 s, so one that takes this long is frozen.
 const timeoutMs = 3000;
 
@@ -137,6 +139,7 @@ async function callPay() {
   return text;
 }
 
+let unhealthyAt = Infinity;
 const stop = new AbortController();
 process.on("SIGTERM", () => stop.abort()).on("SIGINT", () => stop.abort());
 
@@ -148,6 +151,10 @@ const server = http.createServer((request, response) => {
     if (stop.signal.aborted) response.setHeader("Connection", "close");
     response.writeHead(status).end(text);
   };
+  if (request.url === "/health" && performance.now() > unhealthyAt) {
+    respond(503, "stopping\n");
+    return;
+  }
   const body = request.url === "/pay" ? callPay() : Promise.resolve("hello from Node.js\n");
   body.then(
     (text) => respond(200, text),
@@ -184,6 +191,7 @@ async function drain() {
   let end = answered + deadlineMs;
   const forceAt = end;
   while (performance.now() < Math.min(end, answered + outageMs)) {
+    unhealthyAt = answered + unhealthyMs;
     try {
       await renew();
       // With a longer deadlineMs, the call would block for the service's minDrain.

@@ -28,6 +28,8 @@ PAY_URL = os.getenv("PAY_URL", "")
 DEADLINE_SECONDS = 30
 # How long a drain waits for a registry that does not answer. An election takes less.
 OUTAGE_SECONDS = 10
+# After this much of that wait, the health check fails, so that callers leave anyway.
+UNHEALTHY_SECONDS = 2
 # No call asks a node to wait for more than 1 s, so one that takes this long is frozen.
 TIMEOUT_SECONDS = 3
 
@@ -125,6 +127,7 @@ class Registration:
         answered = time.monotonic()
         end = force_at = answered + DEADLINE_SECONDS
         while time.monotonic() < min(end, answered + OUTAGE_SECONDS):
+            Handler.unhealthy_at = answered + UNHEALTHY_SECONDS
             try:
                 self.renew()
                 # With a longer deadlineMs, the call would block for the service's minDrain.
@@ -202,10 +205,13 @@ class Handler(BaseHTTPRequestHandler):
     """Responds to every path, including the balancers' check of /health."""
 
     timeout = 10  # An idle connection must not delay the exit for longer.
+    unhealthy_at = float("inf")
 
     def do_GET(self) -> None:
         hello = 200, b"hello from Python\n"
         status, body = call_pay() if self.path == "/pay" else hello
+        if self.path == "/health" and time.monotonic() > self.unhealthy_at:
+            status, body = 503, b"stopping\n"
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

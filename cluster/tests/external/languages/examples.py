@@ -295,6 +295,7 @@ def skips_a_version_until_it_is_promoted(example: Example) -> None:
 
 def finishes_a_request_without_the_registry(example: Example) -> None:
     example.terminate_with_open_request()
+    wait(f"{example.name} fails its health check", lambda: request("GET", f"{example.url}/health").status == 503)
     example.prints("^drain: not confirmed$")
     wait(f"{example.name} stops listening", lambda: not example.is_listening())
     example.keeps_running()
