@@ -43,7 +43,16 @@ struct Shared {
     /// Signals that other instances may be callable.
     changed: watch::Sender<()>,
     participant: Participant,
+    roster: Roster,
     access_error: watch::Receiver<Option<Error>>,
+}
+
+/// Whether a caller may start although the registry denies it a place on the roster. No drain waits for such a caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Roster {
+    Required,
+    /// For [`Client::channel`], which was released without that requirement.
+    Optional,
 }
 
 /// The instance for one request. A drain of the instance waits until this is dropped, so keep it until you have read the
@@ -56,7 +65,7 @@ pub struct Picked {
 }
 
 impl Client {
-    /// Starts following the instances of `service`. The token needs the grant `read:SERVICE`. The caller appears on the
+    /// Starts following the instances of `service`. The token needs the grant `balance:SERVICE`. The caller appears on the
     /// roster of deploy barriers under the client's [name](crate::Builder::name).
     ///
     /// ```no_run
@@ -73,6 +82,10 @@ impl Client {
     ///
     /// If called outside a Tokio runtime.
     pub fn discover(&self, service: &str) -> Discovery {
+        self.discover_with(service, Roster::Required)
+    }
+
+    pub(crate) fn discover_with(&self, service: &str, roster: Roster) -> Discovery {
         let participant = self.participate(&self.dispatcher.name, Some(service));
         let watch = participant.watch();
         let shared = Arc::new(Shared {
@@ -80,6 +93,7 @@ impl Client {
             pool: Mutex::default(),
             changed: watch::Sender::new(()),
             participant,
+            roster,
             access_error: watch.access_error(),
         });
         let task = tokio::spawn(task::run(Arc::clone(&shared), self.clone(), watch));
@@ -94,7 +108,7 @@ impl Discovery {
     /// # Errors
     ///
     /// [`Code::NotFound`](crate::Code::NotFound) if the service has no registered instance, an
-    /// [access error](crate::ErrorKind) if the registry denies reading it, and otherwise
+    /// [access error](crate::ErrorKind) if the token lacks the grant, and otherwise
     /// [`Code::Unavailable`](crate::Code::Unavailable) with the reason.
     pub async fn pick(&self) -> Result<Picked, Error> {
         if let Some(picked) = self.try_pick() {
@@ -141,7 +155,7 @@ impl Discovery {
     /// Explains why there is no instance to pick.
     pub(crate) fn unavailable(&self) -> Error {
         let service = &self.shared.service;
-        let denial = self.shared.access_error.borrow().clone();
+        let denial = self.shared.join_denial().or_else(|| self.shared.access_error.borrow().clone());
         match denial {
             Some(error) => error.annotate(&format!("while looking for the service {service:?}")),
             None => self.shared.pool().unavailable(service),
@@ -152,6 +166,13 @@ impl Discovery {
 impl Shared {
     fn pool(&self) -> MutexGuard<'_, Pool> {
         self.pool.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn join_denial(&self) -> Option<Error> {
+        match self.roster {
+            Roster::Required => self.participant.shared.denial.borrow().clone(),
+            Roster::Optional => None,
+        }
     }
 
     /// Applies the changes of the pool to the next picks, and acknowledges them.

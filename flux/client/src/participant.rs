@@ -76,6 +76,8 @@ pub(crate) struct Shared {
     report: Mutex<Report>,
     changed: Notify,
     stage: watch::Sender<Stage>,
+    /// Set while the registry denies the join.
+    pub(crate) denial: watch::Sender<Option<Error>>,
     leaving: CancellationToken,
 }
 
@@ -99,6 +101,7 @@ impl Participant {
             report: Mutex::new(report),
             changed: Notify::new(),
             stage: watch::Sender::new(Stage::Joining),
+            denial: watch::Sender::new(None),
             leaving: CancellationToken::new(),
         });
         let task = Task {
@@ -197,6 +200,9 @@ impl Task {
                     sleep(UNSUPPORTED_PAUSE).await;
                 }
                 Err(error) => {
+                    if error.is_denial() {
+                        self.shared.denial.send_replace(Some(error.clone()));
+                    }
                     self.failed("failed to join the roster of deploy barriers, retrying", &error).await
                 }
             }
@@ -204,6 +210,7 @@ impl Task {
         info!(id = self.shared.join.id, "joined the roster of deploy barriers");
         self.failures = 0;
         self.access_failures.clear("participant");
+        self.shared.denial.send_replace(None);
         self.shared.stage.send_replace(Stage::Joined);
     }
 

@@ -38,6 +38,10 @@ pub(super) async fn run(shared: Arc<Shared>, client: Client, mut watch: Watch) {
     }
     let mut settings = client.watch_settings();
     let catalog = watch.next().await;
+    // Only a new caller waits for its grant. One whose token is revoked later keeps its instances.
+    if shared.join_denial().is_some() {
+        shared.participant.joined().await;
+    }
     let patience = SETTINGS_TIMEOUT.min(client.dispatcher.limit / 2);
     let first = client.dispatcher.within(patience, settings.next()).await;
     let mut inputs: Vec<_> =

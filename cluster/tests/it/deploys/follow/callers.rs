@@ -128,13 +128,16 @@ fn error_names_a_missing_grant_or_an_unknown_service() {
         let cluster = &Box::pin(Cluster::launch_secure(options)).await.expect("it starts");
         let nodes = Vec::from_iter(rest_urls(cluster).into_values());
         let security = cluster.security();
-        security.create_token(&nodes, "shop", &["read:pay"]).await.expect("a token");
+        security.create_token(&nodes, "shop", &["balance:pay", "read:mail"]).await.expect("a token");
         let registry = security.access("shop").expect("its files").client(&nodes).build().expect("valid");
-        let (denied, unknown) =
-            tokio::join!(async { registry.discover("stock").pick().await.expect_err("no grant") }, async {
-                registry.discover("pay").pick().await.expect_err("no instance")
-            },);
-        assert!(denied.to_string().contains("read:stock"), "{denied}");
+        // No drain would wait for a caller that may only read.
+        let mail = Instance::new("mail", "127.0.0.1", 1).url(&nodes[0]);
+        let root = security.root().expect("its files").client(&nodes).build().expect("valid");
+        let _registration = root.register(mail).await.expect("valid");
+        let error = async |service| registry.discover(service).pick().await.expect_err("no instance");
+        let (read_only, denied, unknown) = tokio::join!(error("mail"), error("stock"), error("pay"));
+        assert!(read_only.to_string().contains("balance:mail"), "{read_only}");
+        assert!(denied.to_string().contains("balance:stock"), "{denied}");
         assert!(
             unknown.code() == flux::Code::NotFound && unknown.to_string().contains("\"pay\""),
             "{unknown}"
