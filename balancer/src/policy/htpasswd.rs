@@ -1,4 +1,6 @@
 //! Parses an `htpasswd` file. The fuzzer includes this file, so it uses nothing else of the package.
+//!
+//! bcrypt uses only the first 72 bytes of a password.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
