@@ -2,6 +2,9 @@
 //!
 //! A browser fetches or remembers a missing intermediate certificate, but most other clients fail. The operator's own test
 //! therefore often passes.
+//!
+//! A certificate that a private root CA has signed directly looks like one without its intermediate. Appending the root's
+//! certificate to the file ends that warning.
 
 use std::time::UNIX_EPOCH;
 
