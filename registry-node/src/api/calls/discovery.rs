@@ -1,4 +1,8 @@
 //! Prometheus's HTTP service discovery (`http_sd_configs`).
+//!
+//! A node without a quorum responds with 503 unless the read is stale, and Prometheus then keeps its last list from that
+//! URL. With one URL for each node, Prometheus therefore scrapes a removed instance until every node has responded without
+//! it.
 
 use axum::{
     http::{Uri, header},
