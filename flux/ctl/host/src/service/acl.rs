@@ -1,5 +1,7 @@
 //! Lets a user or a group write to a tree of files, by access control lists; see acl(5). Owners keep their files, so several
 //! services and the user who copies releases can share a directory.
+//!
+//! A new file's mode still limits the other services: they can only read a file with 0644, and cannot open one with 0600.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
