@@ -1,4 +1,8 @@
 //! Finds the routes whose requests no instance can take.
+//!
+//! Stored routes are checked one by one. For its other routes, a balancer reports only the services and versions that they
+//! name. Those count as one route for each service, and are not checked if the balancer has more than 1,000 targets from
+//! the registry. A route to all services is never reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
