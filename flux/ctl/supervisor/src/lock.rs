@@ -1,4 +1,11 @@
 //! The `lock` command, which runs a command only for as long as it holds a lock.
+//!
+//! If this process is stopped with SIGSTOP, the kernel continues it after 90% of the TTL, and it then kills the command. If
+//! this process is killed, so are the command's processes. One survives if this process may not signal it, or if it has
+//! replaced both its environment and its process group within the last 100 ms.
+//!
+//! A waiter that has crashed keeps its place in the queue until its session expires. It can therefore still get the lock,
+//! and its `--min-hold` then applies.
 
 use std::convert::Infallible;
 use std::ffi::OsString;
