@@ -22,7 +22,7 @@ fn isolate() -> bool {
     }
     let etc = tempfile::tempdir().expect("a temporary directory");
     for (name, text) in
-        [("resolv.conf", "nameserver 127.0.0.1\noptions timeout:30\n"), ("nsswitch.conf", "hosts: dns\n")]
+        [("resolv.conf", "nameserver 127.0.0.1\noptions timeout:8\n"), ("nsswitch.conf", "hosts: dns\n")]
     {
         fs::write(etc.path().join(name), text).expect("the directory is writable");
     }

@@ -17,7 +17,10 @@ use tokio::time::{sleep, timeout};
 
 use super::flags::Run;
 
-/// The timeout for resolving one name.
+/// The timeout for resolving a name without which no copy can start. It allows for two silent name servers.
+const NEEDED_LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The timeout for resolving any other name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a machine may take to accept or refuse a connection, and still count as reachable.
@@ -65,17 +68,19 @@ fn given_host(flags: &InstanceFlags) -> Option<String> {
 
 /// Returns the recorded address, or else the one from which this machine would reach the registry.
 pub fn local_host(endpoints: &[String]) -> LocalBoxFuture<'_, Option<String>> {
-    Box::pin(async move {
-        match recorded() {
-            Some(address) => Some(address.to_string()),
-            None => route(endpoints).await.map(|(source, _)| source.to_string()),
-        }
-    })
+    Box::pin(find_local_host(endpoints, NEEDED_LOOKUP_TIMEOUT))
+}
+
+async fn find_local_host(endpoints: &[String], lookup_timeout: Duration) -> Option<String> {
+    match recorded() {
+        Some(address) => Some(address.to_string()),
+        None => route(endpoints, lookup_timeout).await.map(|(source, _)| source.to_string()),
+    }
 }
 
 /// Returns the address for a new copy. It differs from the `last` only if the registry is reachable from the new one.
 pub(super) async fn next_host(endpoints: &[String], last: &str) -> String {
-    match local_host(endpoints).await {
+    match find_local_host(endpoints, LOOKUP_TIMEOUT).await {
         Some(new) if new != last && reaches_registry(endpoints).await => new,
         _ => last.to_owned(),
     }
@@ -109,7 +114,8 @@ pub(super) async fn awaited(flags: &Run, endpoints: &[String]) -> Option<String>
         });
     }
     // A container's port would be open to the public until the correction.
-    let (source, target) = route(endpoints).await.filter(|_| flags.image.is_some())?;
+    flags.image.as_ref()?;
+    let (source, target) = route(endpoints, NEEDED_LOOKUP_TIMEOUT).await?;
     (!is_private(source) && is_private(target.ip()) && !reaches_registry(endpoints).await)
         .then(|| format!("a private address that reaches the registry; to use {source}, give it as --host"))
 }
@@ -163,9 +169,9 @@ fn recorded() -> Option<IpAddr> {
 }
 
 /// Returns the source and the target of the first route to the registry.
-async fn route(endpoints: &[String]) -> Option<(IpAddr, SocketAddr)> {
+async fn route(endpoints: &[String], lookup_timeout: Duration) -> Option<(IpAddr, SocketAddr)> {
     for endpoint in endpoints {
-        let Some(target) = resolve(endpoint).await else { continue };
+        let Some(target) = resolve(endpoint, lookup_timeout).await else { continue };
         if let Some(source) = source_address(target) {
             return Some((source, target));
         }
@@ -173,18 +179,21 @@ async fn route(endpoints: &[String]) -> Option<(IpAddr, SocketAddr)> {
     None
 }
 
-async fn resolve(endpoint: &str) -> Option<SocketAddr> {
+async fn resolve(endpoint: &str, limit: Duration) -> Option<SocketAddr> {
     let endpoint = endpoint.trim();
     let address: http::uri::Authority = endpoint.rsplit("://").next()?.split('/').next()?.parse().ok()?;
     let port = address.port_u16().unwrap_or(if endpoint.starts_with("https://") { 443 } else { 80 });
-    let found = timeout(LOOKUP_TIMEOUT, lookup_host((address.host().trim_matches(['[', ']']), port))).await;
+    let found = timeout(limit, lookup_host((address.host().trim_matches(['[', ']']), port))).await;
     // Prefer IPv4, because many programs listen only on that.
     found.ok()?.ok()?.min_by_key(SocketAddr::is_ipv6)
 }
 
 async fn reaches_registry(endpoints: &[String]) -> bool {
     let accepts = async |endpoint: &String| {
-        timeout(REGISTRY_CONNECT_TIMEOUT, TcpStream::connect(resolve(endpoint).await?)).await.ok()?.ok()
+        timeout(REGISTRY_CONNECT_TIMEOUT, TcpStream::connect(resolve(endpoint, NEEDED_LOOKUP_TIMEOUT).await?))
+            .await
+            .ok()?
+            .ok()
     };
     let attempts: FuturesUnordered<_> = endpoints.iter().map(accepts).collect();
     attempts.any(|stream| std::future::ready(stream.is_some())).await
