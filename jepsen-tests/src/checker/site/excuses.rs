@@ -131,8 +131,11 @@ impl Failure<'_> {
     fn may_have_to_reconnect(&self, copy: &Process) -> bool {
         let end = self.request.during.end;
         let lately = end.saturating_sub(SLACK)..end;
-        // A deploy that stops first holds new requests, so it does not wait for a quiet connection.
-        self.request.kind.is_tcp() && self.is_held_by_deploy(&lately) && self.may_drain(copy, &lately)
+        // If a deploy stops first, the time for which a connection was idle before the drain counts too.
+        let query = self.log.deliveries_of(self.request).last();
+        let has_idled = self.request.kind == Kind::IdleConnection
+            && query.is_some_and(|query| end + TIMER_ERROR >= query.at + RECONNECT_AFTER);
+        has_idled && self.is_held_by_deploy(&lately) && self.may_drain(copy, &lately)
             || self.restarts().any(|restart| overlap(restart, &self.request.during))
             || self.has_outlasted(copy, RECONNECT_AFTER - TIMER_ERROR)
     }

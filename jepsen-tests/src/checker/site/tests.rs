@@ -484,6 +484,14 @@ fn drain_ends_only_clients_that_reconnect_before_the_deadline() {
 }
 
 #[test]
+fn deploy_that_stops_first_ends_a_connection_only_after_its_idle_time() {
+    let closed = |line| Site::new().deployed("v2", line).ended(28..31, Kind::IdleConnection, Ending::Broken);
+    closed("deploy --stop-first").delivered(28, WEB_1).gives("Reconnects");
+    closed("deploy --stop-first").delivered(30, WEB_1).gives("Whole");
+    closed("deploy").delivered(28, WEB_1).gives("Whole");
+}
+
+#[test]
 fn restart_of_a_balancer_waits_only_for_clients_that_do_not_reconnect() {
     let restarted = || Site::new().fault(20..30, Effect::Restart(1)).served(32, WEB_1);
     restarted().refused(21).refused(31).gives("BalancerRestarted");
