@@ -83,6 +83,7 @@ deploy-ends-early True site --seed 21 --time-limit-s 10
 version-only-in-deploy True,Settled site --seed 14 --time-limit-s 20
 expired-not-kept Served site --seed 41 --time-limit-s 20
 post-stream-ended Whole site --seed 21 --time-limit-s 10
+uncounted-picks Served site --seed 21 --time-limit-s 10
 post-retried Once site --seed 24 --time-limit-s 10
 good-release-rejected Promoted site --seed 40 --time-limit-s 10
 key-write-dropped Kept site --seed 40 --time-limit-s 10

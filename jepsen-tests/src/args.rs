@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 use jepsen_tests::plan::nemesis::Profile;
 use jepsen_tests::plan::scenario::Scenario;
 use jepsen_tests::plan::script::Script;
-use jepsen_tests::run::site::app;
+use jepsen_tests::run::site::{app, caller};
 
 /// Fault tests for the registry: injects faults into real processes and checks the recorded history.
 #[derive(Debug, Parser)]
@@ -32,9 +32,12 @@ pub enum Command {
     /// Run random commands on up to three hosts while parts of them fail, and check what clients and operators see.
     /// Requires root, `ip` (iproute2), /dev/net/tun and `mkfs.ext4`.
     Site(SiteArgs),
-    /// The program that the supervisors of `site` run.
+    /// The program of the services in `site`.
     #[command(hide = true)]
     App(app::Args),
+    /// The program that calls services with the SDK in `site`.
+    #[command(hide = true)]
+    Caller(caller::Args),
     /// Repeatedly cut the power to the nodes' disks and check that no acknowledged write is lost. Requires root.
     PowerCuts(PowerCutsArgs),
     /// Start a cluster from an earlier build and replace one process at a time with this build, under load. Check that

@@ -46,6 +46,7 @@ fn main() -> ExitCode {
         Command::Check { .. }
             | Command::Edn { .. }
             | Command::App(_)
+            | Command::Caller(_)
             | Command::Site(SiteArgs { cluster: Some(_), .. })
     );
     if needs_cluster && let Err(error) = cluster::internal::executable::prepare() {
@@ -57,7 +58,8 @@ fn main() -> ExitCode {
         Command::Proxy(args) => proxy_command(&args, std::env::args().collect()),
         Command::Deploys(args) => deploys_command(&args, std::env::args().collect()),
         Command::Site(args) => site_command(&args, std::env::args().collect()),
-        Command::App(args) => app_command(&args),
+        Command::App(args) => site_program(site::app::serve(&args)),
+        Command::Caller(args) => site_program(site::caller::run(&args)),
         Command::PowerCuts(args) => power_cuts_command(&args),
         Command::Upgrade(args) => upgrade_command(&args),
         Command::Secure { dir } => secure_command(dir.as_deref()),
@@ -167,8 +169,10 @@ fn site_command(args: &SiteArgs, argv: Vec<String>) -> anyhow::Result<bool> {
     conclude_tries(args.seed, args.dir.as_deref(), args.tries, &args.expect_violation, attempt)
 }
 
-fn app_command(args: &site::app::Args) -> anyhow::Result<bool> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(site::app::serve(args))?;
+fn site_program(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<bool> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
+    failpoints::from_environment().map_err(anyhow::Error::msg)?;
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(program)?;
     Ok(true)
 }
 

@@ -21,7 +21,9 @@ mod time;
 pub(crate) use commands::{Access, Action, Command, Deploy, Setting, State};
 pub(crate) use faults::{Damage, Effect, Fault};
 pub(crate) use kinds::{Kind, PART_INTERVAL};
-pub(crate) use layout::{FIRST_VERSION, Flaw, Host, Layout, Placement, Role, Service};
+pub(crate) use layout::{
+    CALLER_NAME, FIRST_VERSION, Flaw, Host, Layout, MAIL_HOSTS, Placement, Role, Sdk, Service,
+};
 pub(crate) use requests::{Client, Delivery, Ending, Page, Request, Session};
 pub(crate) use time::{At, COMMAND_TIMEOUT, DRAIN_GRACE, NEVER, RECONNECT_AFTER, REQUEST_TIMEOUT, SECOND};
 
@@ -55,10 +57,10 @@ impl SiteLog {
         self.deliveries.get(&request.id).map_or(&[], Vec::as_slice)
     }
 
-    /// The copy that responded to the request, or else the last one that received it.
+    /// The copy that responded to the request, or else the last one that received it, or else the caller's pick.
     pub fn copy_of(&self, request: &Request) -> Option<&Process> {
         let last = self.deliveries_of(request).last().map(|delivery| delivery.copy);
-        request.copy.or(last).map(|copy| &self.copies[copy])
+        request.copy.or(last).or(request.picked).map(|copy| &self.copies[copy])
     }
 }
 

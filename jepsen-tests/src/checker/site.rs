@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use super::{Report, coverage};
 use crate::history::{CheckedCounts, History};
-use crate::site_log::{Action, At, Client, Command, Effect, SECOND, Service, SiteLog};
+use crate::site_log::{Action, At, Client, Command, Effect, Role, SECOND, Service, SiteLog};
 
 mod deliveries;
 mod diagnosed;
@@ -105,7 +105,7 @@ fn missed(log: &SiteLog) -> Vec<String> {
     let refused = log.requests.iter().filter(|it| it.client == Client::Outsider && it.copy.is_none()).count();
     let mut counts = vec![
         ("commands ran".to_owned(), commands().count(), seconds / 15),
-        ("deploys ended".to_owned(), deploys, Service::ALL.len() + seconds / 120),
+        ("deploys ended".to_owned(), deploys, Service::SUPERVISED.len() + seconds / 120),
         ("settings were changed".to_owned(), settings, seconds / 100),
         ("requests of outsiders were refused".to_owned(), refused, seconds / 4),
         ("writes were acknowledged".to_owned(), log.writes.iter().filter(|it| it.is_acknowledged).count(), 1),
@@ -116,18 +116,13 @@ fn missed(log: &SiteLog) -> Vec<String> {
         ),
         ("surveys followed the faults".to_owned(), log.survey.iter().count(), 1),
     ];
-    for balancer in 1..=log.layout.hosts {
-        for service in Service::ALL {
-            let of_both = log
-                .requests
-                .iter()
-                .filter(|it| it.balancer == balancer && it.page.service() == Some(service));
+    for via in (1..=log.layout.hosts).map(Role::Balancer).chain([Role::Caller]) {
+        let services: &[Service] = if via == Role::Caller { &Service::CALLED } else { &Service::ALL };
+        for &service in services {
+            let of_both =
+                log.requests.iter().filter(|it| it.via == via && it.page.service() == Some(service));
             let served = of_both.filter(|request| request.is_served()).count();
-            counts.push((
-                format!("requests for {service} were served by balancer-{balancer}"),
-                served,
-                seconds / 8,
-            ));
+            counts.push((format!("requests for {service} were served by {via}"), served, seconds / 8));
         }
     }
     for kind in &log.layout.traffic {

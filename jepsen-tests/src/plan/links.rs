@@ -18,6 +18,8 @@ pub struct Rule {
     pub cut: bool,
     /// Drops packets of TCP connections that began before the rule, like a firewall that lost its state.
     pub silent: bool,
+    /// Drops the packets with which a client begins HTTP/2, like a firewall that inspects them.
+    pub blocks_http2: bool,
     /// The fixed delay of every packet.
     pub delay: Duration,
     /// The maximum additional random delay. Packet order is preserved.
@@ -43,6 +45,7 @@ impl Rule {
     pub const CUT: Self = Self {
         cut: true,
         silent: false,
+        blocks_http2: false,
         delay: Duration::ZERO,
         jitter: Duration::ZERO,
         loss: 0,
@@ -59,6 +62,7 @@ impl Rule {
         Self {
             cut: self.cut || other.cut,
             silent: self.silent || other.silent,
+            blocks_http2: self.blocks_http2 || other.blocks_http2,
             delay: self.delay.max(other.delay),
             jitter: self.jitter.max(other.jitter),
             loss: self.loss.max(other.loss),
@@ -81,6 +85,7 @@ impl fmt::Display for Rule {
         let parts = [
             flag(self.cut, "cut"),
             flag(self.silent, "silent"),
+            flag(self.blocks_http2, "no HTTP/2"),
             time(self.delay, "delay"),
             time(self.jitter, "jitter"),
             share(self.loss, "loss"),

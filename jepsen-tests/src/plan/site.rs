@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::rng;
-use crate::site_log::{Kind, Layout, Placement, Service};
+use crate::site_log::{Kind, Layout, MAIL_HOSTS, Placement, Role, Sdk, Service};
 
 mod commands;
 mod faults;
@@ -33,7 +33,7 @@ pub(crate) struct Plan {
 pub(crate) fn plan(seed: u64, limit: Duration) -> Plan {
     let layout = layout(seed);
     let mut operators: Vec<Vec<Step>> =
-        Service::ALL.into_iter().map(|service| commands::releases(seed, service, limit)).collect();
+        Service::SUPERVISED.into_iter().map(|service| commands::releases(seed, service, limit)).collect();
     operators.push(commands::settings(seed, &layout, limit));
     let faults = faults::schedule(seed, &layout, limit);
     // Some seeds still test that a pause or a stop outlasts such a fault.
@@ -77,7 +77,22 @@ fn layout(seed: u64) -> Layout {
         deadline_s: if rng.u8(..4) == 0 { 20 } else { 10 },
         has_one_worker,
         buffers_requests: has_one_worker || rng.bool(),
+        sdk: sdk(seed),
     }
+}
+
+fn sdk(seed: u64) -> Sdk {
+    let mut rng = rng(seed, "sdk");
+    let mut without_http2 = Vec::new();
+    // The seeds take the four combinations in turn. The faults repeat after twenty seeds, and then meet another.
+    let combination = seed % 4 + seed / 20;
+    if combination % 2 == 1 {
+        without_http2.push(Role::Caller);
+    }
+    if combination % 4 >= 2 {
+        without_http2.extend(MAIL_HOSTS.map(Role::Services));
+    }
+    Sdk { without_http2, has_slow_calls: rng.bool(), has_early_exit: rng.u8(..4) == 0 }
 }
 
 fn traffic(seed: u64, has_one_worker: bool) -> Vec<Kind> {

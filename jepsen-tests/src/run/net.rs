@@ -107,7 +107,7 @@ impl Network {
     }
 }
 
-fn address(host: Host) -> Ipv4Addr {
+pub(super) fn address(host: Host) -> Ipv4Addr {
     let [a, b, c] = NETWORK;
     Ipv4Addr::new(a, b, c, u8::try_from(host + 1).expect("a run has fewer than 255 hosts"))
 }

@@ -7,6 +7,7 @@
 //! hosts       sets the hosts up
 //! processes   starts, kills and restarts their processes, in place of systemd
 //! app         the program of the services, and the record of its copies
+//! caller      the program that calls services with the SDK
 //! load        the clients
 //! exchange    one request of a client
 //! wire        the messages between the clients and the copies
@@ -38,6 +39,7 @@ use crate::plan::site::{Plan, opening, plan};
 use crate::site_log::{Role, Service, SiteLog};
 
 pub mod app;
+pub mod caller;
 mod context;
 mod ctl;
 mod exchange;
@@ -71,7 +73,7 @@ pub struct Settings {
 /// Executes and checks a site test. The files are always kept.
 pub async fn run(settings: &Settings) -> anyhow::Result<Report> {
     let (settings, plan) = (settings.clone(), plan(settings.seed, settings.time_limit));
-    let hosts = network_host(Role::Services(plan.layout.hosts));
+    let hosts = network_host(Role::Caller);
     in_network(settings.seed, hosts, move |network| block_on(Box::pin(run_on(&settings, &plan, network))))
         .await
 }
@@ -123,7 +125,10 @@ async fn drive(site: &Site<'_>, plan: &Plan, settings: &Settings) -> anyhow::Res
     let clients = load::short_clients(site, &stop_load).into_iter().chain(long_clients);
     let clients = clients.map(|(name, client)| spawn_worker(name, client)).collect();
     let loaded = site.log.now();
-    try_join_all(Service::ALL.map(async |service| ctl::invoke(site, &opening(service)).await)).await?;
+    if plan.layout.sdk.has_early_exit {
+        hosts::run_exiting_caller(site).await?;
+    }
+    try_join_all(Service::SUPERVISED.map(async |service| ctl::invoke(site, &opening(service)).await)).await?;
     let (began, deploys) = (site.log.now(), RwLock::new(()));
     site.log.with(|log| log.turmoil = loaded..began + limit.as_nanos() as u64);
     let nemesis = faults::Nemesis::new(site);

@@ -41,6 +41,10 @@ pub(crate) enum Effect {
     Restart(Host),
     /// The host's balancer gets SIGUSR2. The fault ends when it has started its successor.
     Upgrade(Host),
+    /// The host's copy of `mail` gets SIGTERM. The fault ends when it has exited and is started again.
+    StopCopy(Host),
+    /// A second caller starts, picks a copy of each service, and exits without `close`.
+    CallerExit,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +71,8 @@ impl Effect {
             Self::FatalRequest(..) => "fatal-request",
             Self::Restart(_) => "restart",
             Self::Upgrade(_) => "upgrade",
+            Self::StopCopy(_) => "stop-copy",
+            Self::CallerExit => "exit",
         }
     }
 
@@ -76,7 +82,8 @@ impl Effect {
             Self::Links(_, links) => links.iter().flat_map(|(from, to)| [*from, *to]).collect(),
             Self::Crash(roles) | Self::Rewind { roles, .. } => roles.clone(),
             Self::Freeze(role) | Self::HungDisk(role) | Self::ExpiredToken(role) => vec![*role],
-            Self::KillCopies(_, host) => vec![Role::Services(*host)],
+            Self::CallerExit => vec![Role::Caller],
+            Self::KillCopies(_, host) | Self::StopCopy(host) => vec![Role::Services(*host)],
             Self::FullDisk(host) => vec![Role::Node(*host), Role::Balancer(*host), Role::Services(*host)],
             Self::Stranger(host) => vec![Role::Node(*host)],
             Self::FatalRequest(host, _) | Self::Restart(host) | Self::Upgrade(host) => {
@@ -86,6 +93,11 @@ impl Effect {
         roles.sort();
         roles.dedup();
         roles
+    }
+
+    /// Returns whether the fault touches only programs that use the SDK, so that it must not disturb a deploy.
+    pub fn is_of_sdk(&self) -> bool {
+        self.roles().into_iter().all(Role::uses_sdk)
     }
 
     /// Returns whether the fault kills the processes of `role`.
@@ -98,7 +110,11 @@ impl Effect {
         let matters = |it: Role| it == role || it.is_node();
         match self {
             Self::Links(_, links) => links.iter().any(|(from, to)| matters(*from) && matters(*to)),
-            Self::KillCopies(..) | Self::FatalRequest(..) | Self::Upgrade(_) => false,
+            Self::KillCopies(..)
+            | Self::FatalRequest(..)
+            | Self::Upgrade(_)
+            | Self::StopCopy(_)
+            | Self::CallerExit => false,
             _ => self.roles().into_iter().any(matters),
         }
     }
@@ -124,7 +140,9 @@ impl Effect {
             | Self::ExpiredToken(_)
             | Self::FatalRequest(..)
             | Self::Restart(_)
-            | Self::Upgrade(_) => self.clone(),
+            | Self::Upgrade(_)
+            | Self::StopCopy(_)
+            | Self::CallerExit => self.clone(),
         }
     }
 }

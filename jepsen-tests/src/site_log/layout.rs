@@ -1,6 +1,7 @@
 //! The hosts of a site, their roles, and the services and releases that they run.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -9,8 +10,13 @@ use super::kinds::Kind;
 /// The number of a host, from 1.
 pub(crate) type Host = u8;
 
-/// The version of both services at the start.
+/// The version of all services at the start.
 pub(crate) const FIRST_VERSION: &str = "v0";
+
+/// The machines that each run a copy of `mail`. They have not joined the cluster, and run nothing else.
+pub(crate) const MAIL_HOSTS: RangeInclusive<Host> = 4..=5;
+/// The name under which the registry knows the callers.
+pub(crate) const CALLER_NAME: &str = "site-caller";
 
 /// Every host has a balancer, and the first hosts have the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,9 +34,21 @@ pub(crate) struct Layout {
     pub has_one_worker: bool,
     /// Whether the public route of `web` is set with `--buffer-requests`.
     pub buffers_requests: bool,
+    pub sdk: Sdk,
 }
 
-/// A service that runs on the hosts from 1 to `hosts`.
+/// The choices for the programs that use the SDK.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Sdk {
+    /// The roles that cannot use HTTP/2 to the nodes.
+    pub without_http2: Vec<Role>,
+    /// Whether some of the caller's requests to `pay` take several seconds.
+    pub has_slow_calls: bool,
+    /// Whether a second caller exits just before the first deploys, which no fault can excuse.
+    pub has_early_exit: bool,
+}
+
+/// A service that supervisors run on the hosts from 1 to `hosts`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Placement {
     pub service: Service,
@@ -43,7 +61,15 @@ pub(crate) struct Placement {
 
 impl Layout {
     pub fn placement(&self, service: Service) -> Placement {
-        *self.placements.iter().find(|it| it.service == service).expect("a site has every service")
+        *self.placements.iter().find(|it| it.service == service).expect("the service is supervised")
+    }
+
+    pub fn hosts_of(&self, service: Service) -> RangeInclusive<Host> {
+        if service == Service::Mail { MAIL_HOSTS } else { 1..=self.placement(service).hosts }
+    }
+
+    pub fn copies_per_host(&self, service: Service) -> usize {
+        if service == Service::Mail { 1 } else { self.placement(service).copies }
     }
 
     pub fn uses_tcp_port(&self) -> bool {
@@ -65,7 +91,11 @@ impl fmt::Display for Layout {
         }
         let worker = if self.has_one_worker { "; web has one worker" } else { "" };
         let buffers = if self.buffers_requests { "; --buffer-requests" } else { "" };
-        write!(f, "; --deadline {}s{worker}{buffers}; traffic: {:?}", self.deadline_s, self.traffic)
+        write!(
+            f,
+            "; --deadline {}s{worker}{buffers}; traffic: {:?}; {:?}",
+            self.deadline_s, self.traffic, self.sdk
+        )
     }
 }
 
@@ -77,20 +107,26 @@ pub(crate) enum Role {
     Outsider,
     Node(Host),
     Balancer(Host),
-    /// The supervisors of a host and their copies.
+    /// The supervisors of a host and their copies, or a copy of `mail`.
     Services(Host),
+    /// A program that finds the copies of `pay` and `mail` with the SDK.
+    Caller,
 }
 
 impl Role {
     pub fn host(self) -> Option<Host> {
         match self {
-            Self::Operator | Self::Outsider => None,
+            Self::Operator | Self::Outsider | Self::Caller => None,
             Self::Node(host) | Self::Balancer(host) | Self::Services(host) => Some(host),
         }
     }
 
     pub fn is_node(self) -> bool {
         matches!(self, Self::Node(_))
+    }
+
+    pub fn uses_sdk(self) -> bool {
+        self == Self::Caller || self.host().is_some_and(|host| MAIL_HOSTS.contains(&host))
     }
 
     pub fn kind(self) -> &'static str {
@@ -100,6 +136,7 @@ impl Role {
             Self::Node(_) => "node",
             Self::Balancer(_) => "balancer",
             Self::Services(_) => "services",
+            Self::Caller => "caller",
         }
     }
 }
@@ -118,15 +155,21 @@ pub(crate) enum Service {
     Web,
     /// Internal.
     Pay,
+    /// Public. It has no supervisor, and registers itself with the SDK.
+    Mail,
 }
 
 impl Service {
-    pub const ALL: [Self; 2] = [Self::Web, Self::Pay];
+    pub const ALL: [Self; 3] = [Self::Web, Self::Pay, Self::Mail];
+    pub const SUPERVISED: [Self; 2] = [Self::Web, Self::Pay];
+    /// The services that the caller uses.
+    pub const CALLED: [Self; 2] = [Self::Pay, Self::Mail];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Web => "web",
             Self::Pay => "pay",
+            Self::Mail => "mail",
         }
     }
 

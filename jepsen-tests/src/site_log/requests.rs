@@ -6,7 +6,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::kinds::Kind;
-use super::layout::{Host, Role, Service};
+use super::layout::{Role, Service};
 use super::time::At;
 
 impl Kind {
@@ -26,7 +26,7 @@ pub(crate) enum Client {
     /// An address that the access policy admits.
     Allowed,
     Outsider,
-    /// A program on the balancer's host, which uses the internal listener.
+    /// A program on the balancer's host, which uses the internal listener, or a client of the caller.
     Local,
 }
 
@@ -41,6 +41,8 @@ pub(crate) enum Page {
     Guarded(Service),
     /// The internal name of `pay`.
     Internal,
+    /// The route of `mail`.
+    Mail,
     /// A route that spreads its requests over all services that are not internal.
     Any,
 }
@@ -52,8 +54,9 @@ impl Page {
             Self::Front => ("web.test", "/"),
             Self::Account => ("account.test", "/"),
             Self::Guarded(Service::Web) => ("web.test", "/admin"),
-            Self::Guarded(Service::Pay) => ("pay.test", "/"),
+            Self::Guarded(_) => ("pay.test", "/"),
             Self::Internal => ("pay.internal", "/"),
+            Self::Mail => ("mail.test", "/"),
             Self::Any => ("any.test", "/"),
         }
     }
@@ -63,6 +66,7 @@ impl Page {
             Self::Front | Self::Account => Some(Service::Web),
             Self::Guarded(service) => Some(service),
             Self::Internal => Some(Service::Pay),
+            Self::Mail => Some(Service::Mail),
             Self::Any => None,
         }
     }
@@ -79,7 +83,8 @@ impl fmt::Display for Page {
 pub(crate) struct Request {
     /// Unique within the run.
     pub id: u64,
-    pub balancer: Host,
+    /// A balancer, or the caller.
+    pub via: Role,
     pub client: Client,
     pub page: Page,
     pub kind: Kind,
@@ -90,6 +95,8 @@ pub(crate) struct Request {
     pub ending: Ending,
     /// The copy that made the response, unless the balancer made it.
     pub copy: Option<usize>,
+    /// The copy that the caller picked.
+    pub picked: Option<usize>,
     /// The requests from this balancer that the copy had in progress, including this one.
     pub in_flight: u32,
     /// The body of an error response, or the reason why no whole response arrived.
@@ -109,7 +116,7 @@ impl Request {
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { id, kind, page, during, .. } = self;
-        write!(f, "request {id} ({kind:?} for {page} through {}, ", Role::Balancer(self.balancer))?;
+        write!(f, "request {id} ({kind:?} for {page} through {}, ", self.via)?;
         write!(f, "{} to {})", At(during.start), At(during.end))
     }
 }

@@ -1,11 +1,13 @@
-//! Diagnosed: `doctor` fails while users are harmed, and passes on a healthy site.
+//! Diagnosed: `doctor` fails while users are harmed, and passes on a healthy site. It never fails because of a caller.
 
 use std::ops::Range;
 
 use super::model::overlap;
 use super::settled::differences;
 use super::verdicts::Verdicts;
-use crate::site_log::{At, Client, Diagnosis, Flaw, Problem, Request, Role, SECOND, Service, SiteLog};
+use crate::site_log::{
+    At, CALLER_NAME, Client, Diagnosis, Effect, Flaw, Problem, Request, Role, SECOND, Service, SiteLog,
+};
 
 /// `doctor` must notice failures that have lasted this long.
 const PATIENCE: u64 = 30 * SECOND;
@@ -32,6 +34,10 @@ pub(super) fn check(log: &SiteLog, harmed: &[&Request], verdicts: &mut Verdicts)
         );
         verdicts.report("Diagnosed", Some(period), what);
     }
+    let mut problems = log.diagnoses.iter().flat_map(|diagnosis| &diagnosis.problems);
+    if let Some(Problem { check, message, .. }) = problems.find(|it| it.message.contains(CALLER_NAME)) {
+        verdicts.report("Diagnosed", None, format!("doctor failed because of a caller: {check}: {message}"));
+    }
     let Some(survey) = log.survey.as_ref().filter(|survey| differences(log, survey).is_empty()) else {
         return;
     };
@@ -50,8 +56,9 @@ pub(crate) fn unfounded_problems<'a>(log: &SiteLog, diagnosis: &'a Diagnosis) ->
     // A balancer also counts the failed attempts that it has hidden from its clients.
     let recently = diagnosis.during.start.saturating_sub(TRAFFIC_MEMORY)..diagnosis.during.end;
     let mut broken = log.copies.iter().filter(|copy| copy.has_crashed || Flaw::breaks(&copy.version));
-    let may_have_failed = log.faults.iter().any(|fault| overlap(&fault.during, &recently))
-        || broken.any(|copy| copy.ended.is_none_or(|ended| ended > recently.start));
+    let may_have_failed =
+        log.faults.iter().any(|it| it.effect != Effect::CallerExit && overlap(&it.during, &recently))
+            || broken.any(|copy| copy.ended.is_none_or(|ended| ended > recently.start));
     diagnosis.problems.iter().filter(|problem| problem.check != "traffic" || !may_have_failed).collect()
 }
 
@@ -63,12 +70,13 @@ fn failing_writes(log: &SiteLog, period: &Range<u64>) -> Option<String> {
 }
 
 fn failing_requests(log: &SiteLog, harmed: &[&Request], period: &Range<u64>) -> Option<String> {
-    let mut pairs =
-        (1..=log.layout.hosts).flat_map(|balancer| Service::ALL.map(|service| (balancer, service)));
+    let mut pairs = (1..=log.layout.hosts)
+        .map(Role::Balancer)
+        .flat_map(|balancer| Service::ALL.map(|service| (balancer, service)));
     let (balancer, service) = pairs.find(|(balancer, service)| {
         (period.start..period.end).step_by(SLICE as usize).all(|start| {
             let is_such = |it: &Request| {
-                (it.balancer, it.page.service()) == (*balancer, Some(*service))
+                (it.via, it.page.service()) == (*balancer, Some(*service))
                     && it.client != Client::Outsider
                     && (start..start + SLICE).contains(&it.during.end)
             };
@@ -76,5 +84,5 @@ fn failing_requests(log: &SiteLog, harmed: &[&Request], period: &Range<u64>) -> 
             failed > 0 && failed * 4 >= log.requests.iter().filter(|it| is_such(it)).count()
         })
     })?;
-    Some(format!("the requests for {service} at {}", Role::Balancer(balancer)))
+    Some(format!("the requests for {service} at {balancer}"))
 }

@@ -21,10 +21,13 @@ const EXIT: u64 = 4 * SECOND;
 const CLOSING: u64 = 5 * SECOND;
 /// The time by which a timer of the balancer may seem early, because it reads a coarse clock.
 const TIMER_ERROR: u64 = SECOND / 10;
+/// The time for which a pick waits for an instance, which is the SDK's default call timeout.
+const PICK_TIMEOUT: u64 = 5 * SECOND;
 
 pub(super) fn excuse(log: &SiteLog, request: &Request, service: Service) -> Option<Excuse> {
     let failure = Failure { log, request, service };
     match (request.status, request.session) {
+        _ if request.via == Role::Caller => failure.excuse_for_call(),
         (Some(200), _) => failure.excuse_for_cut(),
         (Some(401), Some(session)) => failure.may_have_moved(session).then_some(Excuse::SessionMoved),
         _ => failure.excuse_for_error(),
@@ -38,11 +41,32 @@ struct Failure<'a> {
 }
 
 impl Failure<'_> {
+    /// For a request of the caller. Once it has picked a copy, only that copy can explain a failure.
+    fn excuse_for_call(&self) -> Option<Excuse> {
+        match self.log.copy_of(self.request) {
+            _ if self.is_from_broken_release() => Some(Excuse::BrokenRelease),
+            Some(copy) if self.is_open_at_crash_of(copy) => Some(Excuse::PickCrashed),
+            Some(copy) => self.follows_crash_of(copy).then_some(Excuse::CopyCrashed),
+            None if self.request.lasted() < PICK_TIMEOUT => None,
+            None if self.may_all_be_drained() || self.is_held_by_deploy(&self.request.during) => {
+                Some(Excuse::Ordered)
+            }
+            None => self.log.copies.iter().any(|it| self.follows_crash_of(it)).then_some(Excuse::CopyCrashed),
+        }
+    }
+
+    fn is_from_broken_release(&self) -> bool {
+        self.request.copy.is_some_and(|copy| Flaw::of(&self.log.copies[copy].version) == Some(Flaw::Fails))
+    }
+
+    fn may_all_be_drained(&self) -> bool {
+        self.log.layout.hosts_of(self.service).all(|host| self.view().may_be_drained(host))
+    }
+
     /// For a request that got an error or no response.
     fn excuse_for_error(&self) -> Option<Excuse> {
-        let copy = self.request.copy.map(|copy| &self.log.copies[copy]);
         let commands = || self.log.commands.iter();
-        if copy.is_some_and(|copy| Flaw::of(&copy.version) == Some(Flaw::Fails)) {
+        if self.is_from_broken_release() {
             Some(Excuse::BrokenRelease)
         } else if self.is_ordered() {
             Some(Excuse::Ordered)
@@ -65,7 +89,7 @@ impl Failure<'_> {
     fn excuse_for_cut(&self) -> Option<Excuse> {
         let copy = self.log.copy_of(self.request)?;
         let during = &self.request.during;
-        let kills_balancer = |it: &Fault| it.effect.kills(self.balancer()) && overlap(&it.during, during);
+        let kills_balancer = |it: &Fault| it.effect.kills(self.request.via) && overlap(&it.during, during);
         if self.log.faults.iter().any(kills_balancer) {
             Some(Excuse::BalancerCrashed)
         } else if self.is_open_at_crash_of(copy) {
@@ -84,8 +108,7 @@ impl Failure<'_> {
     }
 
     fn restarts(&self) -> impl Iterator<Item = &Range<u64>> {
-        let restart = Effect::Restart(self.request.balancer);
-        self.log.faults.iter().filter(move |fault| fault.effect == restart).map(|fault| &fault.during)
+        self.log.faults.iter().filter(|fault| self.is_restart(fault)).map(|fault| &fault.during)
     }
 
     /// Returns whether the balancer may see `copy` as draining or removed at some moment of the period.
@@ -108,7 +131,7 @@ impl Failure<'_> {
         // The lease may expire, or the host may catch up with a deploy that it has missed.
         let services = Role::Services(copy.host);
         let cuts_off = |it: &Fault| {
-            let known = caught_up(self.log, &[self.balancer(), services], it.during.end, 0);
+            let known = caught_up(self.log, &[self.request.via, services], it.during.end, 0);
             it.effect.separates(services) && overlap(&(it.during.start..known), during)
         };
         view.may_be_drained(copy.host)
@@ -167,37 +190,34 @@ impl Failure<'_> {
     fn damages_link(&self, fault: &Fault, host: Host) -> bool {
         let Effect::Links(_, links) = &fault.effect else { return false };
         let services = Role::Services(host);
-        links.contains(&(self.balancer(), services)) || links.contains(&(services, self.balancer()))
+        links.contains(&(self.request.via, services)) || links.contains(&(services, self.request.via))
     }
 
     /// A balancer that restarts accepts no connection while it finishes its requests, and until it has started again.
     /// It must not prolong that time for clients that reconnect.
     fn meets_closed_listener(&self, fault: &Fault) -> bool {
         let is_refused = self.request.status.is_none() && self.log.copy_of(self.request).is_none();
-        if fault.effect != Effect::Restart(self.request.balancer)
-            || !is_refused
-            || !self.is_before_return(fault)
-        {
+        if !self.is_restart(fault) || !is_refused || !self.is_before_return(fault) {
             return false;
         }
         let Range { start, end } = fault.during;
         let awaited = self.log.requests.iter().filter(|it| {
             let is_stream = it.kind.reconnects() && it.status.is_some();
-            it.balancer == self.request.balancer && it.during.start < start + SECOND && !is_stream
+            it.via == self.request.via && it.during.start < start + SECOND && !is_stream
         });
         let finished = awaited.map(|it| it.during.end).fold(start, u64::max);
         self.request.during.start < finished + EXIT || self.request.during.end >= end
     }
 
-    fn balancer(&self) -> Role {
-        Role::Balancer(self.request.balancer)
+    fn is_restart(&self, fault: &Fault) -> bool {
+        matches!(fault.effect, Effect::Restart(host) if Role::Balancer(host) == self.request.via)
     }
 
     fn view(&self) -> View<'_> {
         View {
             log: self.log,
             service: self.service,
-            observer: self.balancer(),
+            observer: self.request.via,
             during: self.request.during.clone(),
         }
     }
@@ -225,15 +245,14 @@ impl Failure<'_> {
         let has_no_route_at_first = self.request.page == Page::Guarded(Service::Pay);
         view.states().values.iter().any(is_refused_by)
             || got(404) && view.possible(has_no_route_at_first, lacks_route).values.contains(&true)
-            || got(503)
-                && (1..=self.log.layout.placement(self.service).hosts).all(|it| view.may_be_drained(it))
+            || got(503) && self.may_all_be_drained()
             || self.request.lasted() >= REQUEST_TIMEOUT && self.is_held_by_deploy(&self.request.during)
     }
 
     /// The period from the start of a replacement until the balancer must know its end.
     fn period_of(&self, command: &Command) -> Range<u64> {
         let end = concluded(self.log, self.service, command);
-        command.during.start..caught_up(self.log, &[self.balancer()], end, PROPAGATION)
+        command.during.start..caught_up(self.log, &[self.request.via], end, PROPAGATION)
     }
 
     fn is_held_by_deploy(&self, during: &Range<u64>) -> bool {
@@ -246,8 +265,9 @@ impl Failure<'_> {
         let overrides = stops_first(self.log, self.service, command)
             && (command.has("--ignore-lost-balancers") || command.action == Action::Rollback(self.service));
         let is_cut_off = |fault: &Fault| {
-            let until_back = fault.during.start..caught_up(self.log, &[self.balancer()], fault.during.end, 0);
-            fault.effect.separates(self.balancer()) && overlap(&until_back, &self.request.during)
+            let until_back =
+                fault.during.start..caught_up(self.log, &[self.request.via], fault.during.end, 0);
+            fault.effect.separates(self.request.via) && overlap(&until_back, &self.request.during)
         };
         overrides
             && !command.was_refused()
@@ -257,8 +277,7 @@ impl Failure<'_> {
 
     /// The responses of the service through the same balancer, with the copies that made them.
     fn responses(&self) -> impl Iterator<Item = (&Request, &Process)> {
-        let same =
-            self.log.requests.iter().filter(|it| it.balancer == self.request.balancer && it.is_served());
+        let same = self.log.requests.iter().filter(|it| it.via == self.request.via && it.is_served());
         let with_copy = same.filter_map(|request| Some((request, &self.log.copies[request.copy?])));
         with_copy.filter(|(_, copy)| copy.service == self.service)
     }
@@ -278,13 +297,13 @@ impl Failure<'_> {
     }
 
     fn follows_crash_of_balancer(&self, fault: &Fault) -> bool {
-        fault.effect.kills(self.balancer()) && self.is_before_return(fault)
+        fault.effect.kills(self.request.via) && self.is_before_return(fault)
     }
 
     /// Returns whether the request met a balancer that `fault` had stopped, and that had not served the service since.
     fn is_before_return(&self, fault: &Fault) -> bool {
         let Range { start, end } = fault.during;
-        overlap(&(start..caught_up(self.log, &[self.balancer()], end, 0)), &self.request.during)
+        overlap(&(start..caught_up(self.log, &[self.request.via], end, 0)), &self.request.during)
             && !self.responses().any(|(it, _)| {
                 it.during.start > start && it.during.end < self.request.during.start && it.during.end > end
             })
@@ -296,7 +315,7 @@ impl Failure<'_> {
         let Range { start, end } = fault.during;
         // Health checks can pass on a link that is slow or loses only large packets.
         let is_detected = *damage == Damage::Cut && self.request.during.start > start + DETECTION;
-        (1..=self.log.layout.placement(self.service).hosts).any(is_faulty)
+        self.log.layout.hosts_of(self.service).any(is_faulty)
             && overlap(&(start..end + DETECTION), &self.request.during)
             && !(is_detected && self.has_in_rotation(|copy| !is_faulty(copy.host)))
     }
@@ -325,7 +344,7 @@ impl Failure<'_> {
                 || !self.has_in_rotation(|it| it.version == copy.version && it != copy);
         }
         let known =
-            caught_up(self.log, &[self.balancer(), Role::Services(copy.host)], restartable, REPLACEMENT);
+            caught_up(self.log, &[self.request.via, Role::Services(copy.host)], restartable, REPLACEMENT);
         // On the same port, the crashed copy's record can reach the replacement before its registration and its first check.
         let is_known = |it: &Process, at: u64| it.port != copy.port || at > it.started + SLACK;
         let is_replacement = |(response, it): (&Request, &Process)| {

@@ -38,7 +38,9 @@ fn is_disturbed(log: &SiteLog, service: Service, command: &Command) -> bool {
     let recently = during.start.saturating_sub(RECOVERY)..during.end;
     // An upgrade must go unnoticed, and a fatal request counts by the copies that it crashes.
     let is_fault = |it: &Fault| {
-        !matches!(it.effect, Effect::Upgrade(_) | Effect::FatalRequest(..)) && overlap(&it.during, &recently)
+        !matches!(it.effect, Effect::Upgrade(_) | Effect::FatalRequest(..))
+            && !it.effect.is_of_sdk()
+            && overlap(&it.during, &recently)
     };
     let crashes = |it: &Process| {
         it.service == service && it.has_crashed && it.ended.is_some_and(|ended| recently.contains(&ended))

@@ -16,7 +16,7 @@ const NOTICE: u64 = SECOND / 4;
 const REPORT: u64 = SECOND;
 
 pub(super) fn check(log: &SiteLog, verdicts: &mut Verdicts) {
-    for service in Service::ALL {
+    for service in Service::SUPERVISED {
         for command in log.commands.iter().filter(|it| it.replaces(service) && it.has_succeeded()) {
             let Some(deploy) = &command.deploy else { continue };
             let claim = Claim { log, service, command, deploy };
@@ -116,7 +116,7 @@ impl Claim<'_> {
         if winner == loser || self.deploy.has_standby || names_balancer || self.is_repetition() {
             return;
         }
-        let follows_fault = self.log.faults.iter().any(|fault| fault.during.start < end);
+        let follows_fault = self.log.faults.iter().any(|it| !it.effect.is_of_sdk() && it.during.start < end);
         let is_exempt = |host: Host| follows_fault && self.command.named.contains(&Role::Services(host));
         let is_left = |copy: &&Process| {
             let is_loser = copy.service == self.service && copy.version == loser;
@@ -137,7 +137,7 @@ impl Claim<'_> {
     /// Returns whether a fault may have kept news of the new copies from the leader.
     fn is_disturbed(&self) -> bool {
         let during = self.deploy.began.saturating_sub(10 * SECOND)..self.command.during.end;
-        self.log.faults.iter().any(|fault| overlap(&fault.during, &during))
+        self.log.faults.iter().any(|it| !it.effect.is_of_sdk() && overlap(&it.during, &during))
     }
 
     fn check_responses(&self, verdicts: &mut Verdicts) {
@@ -149,14 +149,14 @@ impl Claim<'_> {
         let hosts: Vec<Host> = self.unnamed_hosts().collect();
         for request in self.log.requests.iter().filter(|it| it.during.start > self.command.during.end) {
             let Some(copy) = request.copy.map(|copy| &self.log.copies[copy]) else { continue };
-            let balancer = Role::Balancer(request.balancer);
+            let via = request.via;
             if copy.service != self.service
                 || !hosts.contains(&copy.host)
-                || self.command.named.contains(&balancer)
+                || self.command.named.contains(&via)
             {
                 continue;
             }
-            let what = || format!("{copy} responded through {balancer} at {}", At(request.during.start));
+            let what = || format!("{copy} responded through {via} at {}", At(request.during.start));
             let is_old =
                 copy.version != winner || self.is_completed_restart() && copy.started < self.deploy.began;
             if request.during.end < until && is_old && !self.is_repetition() {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::excuses::excuse;
 use super::verdicts::{Excuse, Verdicts};
-use crate::site_log::{At, Client, Ending, Host, Kind, Request, Role, SECOND, Service, SiteLog};
+use crate::site_log::{At, Client, Ending, Kind, Request, Role, SECOND, Service, SiteLog};
 
 /// Failures that are closer together than this are reported as one violation.
 const GAP: u64 = 5 * SECOND;
@@ -15,7 +15,7 @@ const QUEUE_TIMEOUT: u64 = SECOND;
 /// Reports the violations, and returns the failed requests that `doctor` should know about.
 pub(super) fn check<'a>(log: &'a SiteLog, verdicts: &mut Verdicts) -> Vec<&'a Request> {
     let mut harmed = Vec::new();
-    let mut unexcused: BTreeMap<(Host, Service), Vec<&Request>> = BTreeMap::new();
+    let mut unexcused: BTreeMap<(Role, Service), Vec<&Request>> = BTreeMap::new();
     for request in &log.requests {
         if let Some(what) = deception(log, request) {
             verdicts.report("Whole", None, format!("{request} {what}"));
@@ -35,16 +35,15 @@ pub(super) fn check<'a>(log: &'a SiteLog, verdicts: &mut Verdicts) -> Vec<&'a Re
                 let what = format!("{request} was cut at {copy}: {}", request.error);
                 verdicts.report("Whole", has_timed_out(request).then(|| request.during.clone()), what);
             }
-            (None, _) => unexcused.entry((request.balancer, service)).or_default().push(request),
+            (None, _) => unexcused.entry((request.via, service)).or_default().push(request),
         }
     }
-    for ((balancer, service), mut requests) in unexcused {
+    for ((via, service), mut requests) in unexcused {
         requests.sort_by_key(|request| request.during.start);
         for run in requests.chunk_by(|one, next| next.during.start < one.during.start + GAP) {
             let (first, end) = (run[0], run.iter().map(|it| it.during.end).max().unwrap_or_default());
             let what = format!(
-                "{} failed {} requests for {service} between {} and {}, first a {:?} with {} {}",
-                Role::Balancer(balancer),
+                "{via} failed {} requests for {service} between {} and {}, first a {:?} with {} {}",
                 run.len(),
                 At(first.during.start),
                 At(end),

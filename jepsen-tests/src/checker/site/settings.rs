@@ -21,7 +21,7 @@ pub(super) fn check(log: &SiteLog, verdicts: &mut Verdicts) {
     for request in &log.requests {
         let copy = request.copy.map(|copy| &log.copies[copy]);
         let Some(service) = copy.map(|copy| copy.service).or(request.page.service()) else { continue };
-        let observer = Role::Balancer(request.balancer);
+        let observer = request.via;
         let view = View { log, service, observer, during: request.during.clone() };
         let found = match copy {
             Some(copy) => exposure(&view, request).or_else(|| contradiction(&view, request, copy)),
@@ -70,7 +70,8 @@ fn exposure<'a>(view: &View<'a>, request: &Request) -> Option<Contradiction<'a>>
     let what = || format!("let an outsider reach {} through {}", view.service, request.page);
     let reverts = |it: &Command| it.flag("--revert").is_some_and(|kinds| kinds.contains("routes"));
     match (request.client, request.page, view.service) {
-        (Client::Allowed | Client::Local, ..) | (_, Page::Front | Page::Any, Service::Web) => None,
+        (Client::Allowed | Client::Local, ..)
+        | (_, Page::Front | Page::Any, Service::Web | Service::Mail) => None,
         (_, Page::Guarded(service), _) if service == view.service => {
             let possible = view.possible_after(reverts, Access::NoRoute, access);
             unless(possible, |it| *it == Access::Public, "Private", what)
@@ -89,12 +90,17 @@ fn contradiction<'a>(view: &View<'a>, request: &Request, copy: &Process) -> Opti
         Setting::Status { host, port, is_up } if (host, port) == (copy.host, copy.port) => Some(is_up),
         _ => None,
     };
+    let drain = unless(view.possible(true, status), |is_up| *is_up, "True", what);
+    // Only balancers apply routes, pauses and limits.
+    if request.via == Role::Caller {
+        return drain;
+    }
     let route = || match request.page {
         Page::Guarded(_) => {
             unless(view.possible(Access::NoRoute, access), |it| *it != Access::NoRoute, "True", what)
         }
         Page::Internal => unless(view.possible(false, internal), |it| *it, "True", what),
-        Page::Front | Page::Account | Page::Any => None,
+        Page::Front | Page::Account | Page::Mail | Page::Any => None,
     };
     // A route for all services does not belong to the paused one.
     let state = || {
@@ -108,10 +114,7 @@ fn contradiction<'a>(view: &View<'a>, request: &Request, copy: &Process) -> Opti
         let what = || format!("had {} requests in flight at {copy}", request.in_flight);
         unless(view.limits(), |limit| !is_calm || *limit == 0 || request.in_flight <= *limit, "True", what)
     };
-    unless(view.possible(true, status), |is_up| *is_up, "True", what)
-        .or_else(route)
-        .or_else(state)
-        .or_else(limit)
+    drain.or_else(route).or_else(state).or_else(limit)
 }
 
 /// Checks True for a request that the balancer answered itself. Served covers those of the allowed clients.

@@ -40,11 +40,10 @@ pub(crate) fn differences(log: &SiteLog, survey: &Survey) -> Vec<String> {
     for ServiceView { service, version, standby, is_deploying, is_paused } in &survey.services {
         found.extend(is_deploying.then(|| format!("a deploy of {service} has not ended")));
         found.extend(is_paused.then(|| format!("{service} is paused")));
-        let placement = log.layout.placement(*service);
         let copies = || running.iter().filter(|copy| copy.service == *service);
-        for host in 1..=placement.hosts {
+        for host in log.layout.hosts_of(*service) {
             let count = copies().filter(|copy| copy.host == host && copy.version == *version).count();
-            if count != placement.copies {
+            if count != log.layout.copies_per_host(*service) {
                 found.push(format!("{} runs {count} copies of {service} {version}", Role::Services(host)));
             }
         }

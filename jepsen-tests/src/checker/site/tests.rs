@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use super::{check, missed};
-use crate::site_log::Service::{Pay, Web};
+use crate::site_log::Service::{Mail, Pay, Web};
 use crate::site_log::{
-    Access, Action, BalancerView, Client, Command, Damage, Delivery, Deploy, Diagnosis, Edit, Effect, Ending,
-    Fault, Host, Instance, Kind, Layout, Page, Placement, Problem, Process, Request, Role, SECOND, Service,
-    ServiceView, Session, Setting, SiteLog, State, Survey, Write,
+    Access, Action, BalancerView, CALLER_NAME, Client, Command, Damage, Delivery, Deploy, Diagnosis, Edit,
+    Effect, Ending, Fault, Host, Instance, Kind, Layout, Page, Placement, Problem, Process, Request, Role,
+    SECOND, Service, ServiceView, Session, Setting, SiteLog, State, Survey, Write,
 };
 
 const ADMIN: Page = Page::Guarded(Web);
@@ -121,7 +121,8 @@ impl Site {
     fn request(mut self, at: u64, (client, page): (Client, Page), status: u16, copy: Option<usize>) -> Self {
         let (during, status) = (time(at..at), Some(status));
         let request = Request {
-            balancer: 1,
+            via: Role::Balancer(1),
+            picked: None,
             client,
             page,
             id: self.0.requests.len() as u64,
@@ -169,6 +170,15 @@ impl Site {
         self.failed(at).such_that(|it| it.status = None).such_that(|it| it.ending = Ending::Broken)
     }
 
+    /// Adds a request of the caller that gets no response.
+    fn failed_call(self, at: u64, picked: Option<usize>) -> Self {
+        self.refused(at).by_caller().such_that(|request| request.picked = picked)
+    }
+
+    fn by_caller(self) -> Self {
+        self.such_that(|request| request.via = Role::Caller)
+    }
+
     fn of_kind(self, kind: Kind) -> Self {
         self.such_that(|request| request.kind = kind)
     }
@@ -213,7 +223,7 @@ impl Site {
         let balancers = vec![BalancerView { host: 1, instances: known }];
         let mut survey = Survey {
             at: 210 * SECOND,
-            services: Service::ALL.map(view).into(),
+            services: Service::SUPERVISED.map(view).into(),
             instances,
             balancers,
             ..Survey::default()
@@ -273,7 +283,7 @@ fn crash_of_a_balancer_excuses_failures_until_it_serves_again() {
     let site = Site::new().fault(20..25, Effect::Crash(vec![Role::Balancer(1)])).served(27, WEB_1);
     site.clone().failed(26).gives("BalancerCrashed");
     site.clone().failed(28).gives("Served");
-    site.failed(22).such_that(|request| request.balancer = 2).gives("Served");
+    site.failed(22).such_that(|request| request.via = Role::Balancer(2)).gives("Served");
 }
 
 #[test]
@@ -592,4 +602,49 @@ fn stall_can_explain_only_a_timeout() {
     assert!(may_be_stall(timed_out.clone()));
     assert!(!may_be_stall(timed_out.failed(21)));
     assert!(!may_be_stall(Site::new().refused(20)));
+}
+
+#[test]
+fn only_a_crash_of_the_picked_copy_excuses_a_call() {
+    let crashed = || Site::new().crash(WEB_1, 20);
+    crashed().failed_call(21, Some(WEB_1)).gives("PickCrashed");
+    crashed().failed_call(21, Some(WEB_2)).gives("Served");
+    let late = crashed().failed_call(25, Some(WEB_1));
+    late.gives("CopyCrashed");
+    late.served(24, WEB_2).by_caller().served(26, WEB_2).by_caller().gives("Served");
+    Site::new().deployed("v2", "deploy --stop-first").failed_call(39, Some(WEB_1)).gives("Served");
+}
+
+#[test]
+fn pick_fails_only_after_waiting_for_a_service_without_copies() {
+    let waited = || Site::new().failed_call(32, None).lasting(5);
+    waited().deployed("v2", "deploy --stop-first").gives("Ordered");
+    waited().deployed("v2", "deploy").gives("Served");
+    waited().fault(10..50, Effect::Crash(vec![Role::Node(1)])).gives("Served");
+    Site::new().deployed("v2", "deploy --stop-first").failed_call(32, None).gives("Served");
+}
+
+#[test]
+fn graceful_stop_of_a_copy_excuses_nothing() {
+    let site =
+        Site::new().copy(Mail, 4, "v0", 0).stop(3, 20).request(20, (Client::Allowed, Page::Mail), 502, None);
+    site.clone().fault(19..21, Effect::StopCopy(4)).gives("Served");
+    site.fault(19..21, Effect::Crash(vec![Role::Services(4)])).gives("CopyCrashed");
+}
+
+#[test]
+fn exit_of_a_caller_disturbs_neither_a_deploy_nor_doctor() {
+    let exited = || Site::new().fault(28..31, Effect::CallerExit);
+    exited()
+        .command(30..40, Action::Deploy(Web), "deploy v2")
+        .amend(|it| it.exit = Some(4))
+        .gives("Promoted");
+    exited()
+        .deployed("v2", "deploy")
+        .stop(WEB_2, 50)
+        .amend(|it| it.named = vec![Role::Services(2)])
+        .gives("True");
+    let mut blamed = exited().doctor(50, &["balancers"]);
+    blamed.0.diagnoses[0].problems[0].message = format!("{CALLER_NAME} is lost");
+    blamed.gives("Diagnosed");
 }

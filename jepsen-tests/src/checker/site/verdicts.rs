@@ -15,8 +15,11 @@ pub enum Excuse {
     Ordered,
     /// A broken release made the response.
     BrokenRelease,
-    /// A copy crashed with a request that cannot be repeated, or the balancer has no other copy and cannot know the replacement yet.
+    /// A copy crashed with a request that cannot be repeated, or the balancer or caller has no other copy and cannot
+    /// know the replacement yet.
     CopyCrashed,
+    /// The caller picked a copy that had just crashed, or crashed with the request. The SDK repeats no request.
+    PickCrashed,
     /// The balancer crashed, and has not served the service since.
     BalancerCrashed,
     /// The link between the balancer and a copy is faulty, and health checks cannot have moved the traffic away.

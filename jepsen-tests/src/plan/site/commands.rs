@@ -387,7 +387,7 @@ impl Draw {
             (_, 2) => set(Access::Public).with("--add").with(guarded_route(service)),
             // Without its own route, the path belongs to the public one.
             (Service::Web, _) => publish(layout, set(Access::Public).action),
-            (Service::Pay, _) => set(Access::NoRoute).with("--route=none"),
+            _ => set(Access::NoRoute).with("--route=none"),
         };
         if self.rng.bool() {
             command = command.with("--allow-public");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use crate::plan::rng;
-use crate::site_log::{self, Damage, Effect, Layout, Role, Service};
+use crate::site_log::{self, COMMAND_TIMEOUT, Damage, Effect, Layout, MAIL_HOSTS, Role, Service};
 
 /// The time without faults at the start, in which the first commands begin.
 const CALM_MS: u64 = 3_000;
@@ -131,6 +131,8 @@ pub(super) fn schedule(seed: u64, layout: &Layout, limit: Duration) -> Vec<Plann
         let all = draw.faults.clone();
         draw.faults.retain(|fault| !all.iter().any(|other| prevents(other, fault)));
     }
+    draw.rng = rng(seed, "sdk faults");
+    draw.sdk_faults(calm_ms..limit_ms);
     draw.faults.sort_by_key(|fault| fault.during.start);
     draw.faults
 }
@@ -264,6 +266,17 @@ impl Draw<'_> {
         }
     }
 
+    /// The second copy of `mail` keeps running, so that the service always has one.
+    fn sdk_faults(&mut self, ms: Range<u64>) {
+        let host = *MAIL_HOSTS.start();
+        self.fill(ms.clone(), 5_000..12_000, |draw| match draw.rng.u8(..3) {
+            0 => (Effect::Crash(vec![Role::Services(host)]), draw.rng.u64(SHORT_MS)),
+            _ => (Effect::StopCopy(host), EVENT_MS),
+        });
+        // Each exit may delay the barriers for 15 s, so no command meets two of them.
+        self.fill(ms, 8_000..16_000, |_| (Effect::CallerExit, COMMAND_TIMEOUT / 1_000_000));
+    }
+
     fn crash(&mut self) -> Effect {
         let host = self.host();
         match self.rng.u8(..10) {
@@ -273,7 +286,7 @@ impl Draw<'_> {
             6 => Effect::Crash(self.layout.node_roles()),
             7 => Effect::Freeze(self.pick(&[Role::Node(1), Role::Services(host)])),
             _ => {
-                let service = self.pick(&Service::ALL);
+                let service = self.pick(&Service::SUPERVISED);
                 Effect::KillCopies(service, self.rng.u8(1..=self.layout.placement(service).hosts))
             }
         }

@@ -27,9 +27,10 @@ fn faults_end_in_time_and_touch_only_roles_that_exist() {
             // A fault of a whole host names its node, even if it has none.
             let is_of_host = fault.effect.roles().len() == 3 && !matches!(fault.effect, Effect::Links(..));
             let exists = |role: &Role| {
-                role.host().is_none_or(|host| {
-                    host <= if role.is_node() && !is_of_host { layout.nodes } else { layout.hosts }
-                })
+                role.uses_sdk()
+                    || role.host().is_none_or(|host| {
+                        host <= if role.is_node() && !is_of_host { layout.nodes } else { layout.hosts }
+                    })
             };
             assert!(fault.effect.roles().iter().all(exists), "seed {seed}: {fault:?} in {layout}");
         }
@@ -84,7 +85,9 @@ fn twenty_seeds_have_every_kind_of_traffic_and_event() {
     let kinds: BTreeSet<_> = plans.iter().flat_map(|plan| &plan.layout.traffic).collect();
     assert_eq!(kinds.len(), 13, "{kinds:?}");
     assert!(plans.iter().any(|plan| plan.layout.has_one_worker));
-    for name in ["restart", "upgrade", "fatal-request"] {
+    let blocked: BTreeSet<_> = plans.iter().map(|plan| &plan.layout.sdk.without_http2).collect();
+    assert_eq!(blocked.len(), 4, "{blocked:?}");
+    for name in ["restart", "upgrade", "fatal-request", "stop-copy", "exit"] {
         assert!(plans.iter().flat_map(|plan| &plan.faults).any(|it| it.effect.name() == name), "{name}");
     }
 }

@@ -91,7 +91,7 @@ impl Switch {
     pub(super) fn take(&mut self, now: Duration, (from, to): Link, mut packet: Vec<u8>) {
         let old = self.is_old(&packet);
         let line = &mut self.lines[from * self.hosts + to];
-        let Some(due) = line.due(now, packet.len(), old) else {
+        let Some(due) = line.due(now, &packet, old) else {
             self.dropped += 1;
             return;
         };
@@ -148,9 +148,10 @@ impl Switch {
 
 impl Line {
     /// Returns the arrival time of a packet sent at `now`, or `None` if it is dropped.
-    fn due(&mut self, now: Duration, bytes: usize, old: bool) -> Option<Duration> {
+    fn due(&mut self, now: Duration, packet: &[u8], old: bool) -> Option<Duration> {
         let rule = self.rule;
-        if rule.bytes_max.is_some_and(|max| bytes > max) {
+        let bytes = packet.len();
+        if rule.bytes_max.is_some_and(|max| bytes > max) || rule.blocks_http2 && begins_http2(packet) {
             return None;
         }
         if rule.cut || rule.silent && old || self.draws(rule.loss) || self.queued >= QUEUE_PACKETS_MAX {
@@ -182,6 +183,12 @@ impl Line {
 /// Returns the destination address, or `None` if the packet is not IPv4.
 pub(super) fn destination(packet: &[u8]) -> Option<[u8; 4]> {
     (packet.first()? >> 4 == 4).then(|| packet.get(16..20)?.try_into().ok())?
+}
+
+/// Returns whether the packet has the preface of HTTP/2, or TLS's ALPN extension with only `h2` (RFC 7301, section 3.1).
+fn begins_http2(packet: &[u8]) -> bool {
+    let marks: [&[u8]; 2] = [b"PRI * HTTP/2.0", b"\x00\x10\x00\x05\x00\x03\x02h2"];
+    marks.into_iter().any(|mark| packet.windows(mark.len()).any(|bytes| bytes == mark))
 }
 
 /// The IP protocol number of TCP, and TCP's flags (RFC 9293, section 3.1).

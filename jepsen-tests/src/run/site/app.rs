@@ -1,14 +1,19 @@
 //! The program of a site's services, and the harness's record of its copies.
 //!
 //! A copy keeps a connection to the harness, which therefore sees when the copy starts to listen, which requests it
-//! receives, and when it ends. A copy does not handle SIGTERM, so a request fails if the copy is stopped before it has
-//! drained.
+//! receives, and when it ends. A supervised copy does not handle SIGTERM, so a request fails if the copy is stopped
+//! before it has drained. A copy of `mail` leaves its registration and its shutdown to `Client::serve`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use axum::Router;
+use axum::body::Body;
+use axum::routing::any;
+use http::{Request, StatusCode};
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
@@ -17,19 +22,21 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use crate::site_log::{Delivery, Edit, Flaw, Process, Service, SiteLog};
+use crate::site_log::{Delivery, Edit, Flaw, Process, Role, Service, SiteLog};
 
 mod handler;
 
 use handler::{CRASH, Handler};
 
-const GENERATION: &str = "TEST_GENERATION";
+pub(super) const GENERATION: &str = "TEST_GENERATION";
 const CRASHES: &str = "TEST_CRASHES";
 const SLOW_START: Duration = Duration::from_secs(4);
 const CRASH_AFTER: Duration = Duration::from_millis(2_500);
 const LATE_CRASH_AFTER: Duration = Duration::from_secs(8);
+/// The deadline for the drain of `mail`. With its requests, it ends before the harness would kill the copy.
+const MAIL_DEADLINE: Duration = Duration::from_secs(15);
 
-/// The arguments that a supervisor gives the program.
+/// The arguments of the program.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     harness: SocketAddr,
@@ -73,9 +80,17 @@ pub async fn serve(args: &Args) -> anyhow::Result<()> {
         index: harness.read_u64().await? as usize,
         fails: flaw == Some(Flaw::Fails),
         workers: Semaphore::new(if args.one_worker { 1 } else { Semaphore::MAX_PERMITS }),
-        in_flight: (1..=3).map(|balancer| (balancer, Arc::new(()))).collect(),
+        in_flight: (1..=3).map(Role::Balancer).chain([Role::Caller]).map(|via| (via, Arc::new(()))).collect(),
         harness: reports.into(),
     });
+    if me.service == Service::Mail {
+        let respond = move |request: Request<Body>| async move {
+            handler.respond(request).await.map_err(|_| StatusCode::BAD_REQUEST)
+        };
+        let router = Router::new().route("/", any(respond));
+        let server = flux::Client::from_env()?.serve(flux::Instance::from_env()?, router);
+        return Ok(server.listener(listener).deadline(MAIL_DEADLINE).await?);
+    }
     tokio::spawn(accept(listener, Arc::clone(&handler)));
     let lifetime = match flaw {
         _ if variable(CRASHES)?.parse()? => CRASH_AFTER,
@@ -94,7 +109,9 @@ async fn accept(listener: TcpListener, handler: Arc<Handler>) {
     while let Ok((stream, _)) = listener.accept().await {
         drop(stream.set_nodelay(true));
         let handler = Arc::clone(&handler);
-        let service = service_fn(move |request| Arc::clone(&handler).respond(request));
+        let service = service_fn(move |request: Request<Incoming>| {
+            Arc::clone(&handler).respond(request.map(Body::new))
+        });
         let server = auto::Builder::new(TokioExecutor::new());
         tokio::spawn(server.serve_connection_with_upgrades(TokioIo::new(stream), service).into_owned());
     }

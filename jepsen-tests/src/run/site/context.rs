@@ -25,7 +25,7 @@ use crate::kernel::machine::{LIBRARY, MACHINE_ENV, Machine};
 use crate::plan::links;
 use crate::plan::power_loss::Fs;
 use crate::plan::site::Plan;
-use crate::site_log::{Effect, FILE, Host, Layout, Role, Service, SiteLog};
+use crate::site_log::{Effect, FILE, Host, Layout, MAIL_HOSTS, Role, Service, SiteLog};
 
 pub(super) const HTTP_PORT: u16 = 8080;
 /// The ports that `init` and `join` choose.
@@ -76,7 +76,7 @@ impl Log {
     }
 }
 
-/// The number of a role in the simulated network.
+/// The number of a role in the simulated network. The caller has the highest.
 pub(super) fn network_host(role: Role) -> links::Host {
     let first_of = |host: Host| usize::from(host) * 3 - 1;
     match role {
@@ -85,6 +85,7 @@ pub(super) fn network_host(role: Role) -> links::Host {
         Role::Node(host) => first_of(host),
         Role::Balancer(host) => first_of(host) + 1,
         Role::Services(host) => first_of(host) + 2,
+        Role::Caller => first_of(MAIL_HOSTS.end() + 1),
     }
 }
 
@@ -185,7 +186,7 @@ impl<'a> Site<'a> {
         self.root(host).join(format!("{service}.env"))
     }
 
-    /// The file with the token that a balancer or the supervisors of a host use.
+    /// The file with the token that the processes of `role` use.
     pub fn token_file(&self, role: Role) -> PathBuf {
         match role {
             Role::Balancer(host) => self.etc(host, "balancer/registry.token"),
@@ -216,8 +217,24 @@ impl<'a> Site<'a> {
 
     /// Prepares to run one of the executable's programs at the address of `role`.
     pub fn command(&self, role: Role, program: &str) -> anyhow::Result<Command> {
-        let mut command = Command::new(&self.exe);
-        command.arg0(program).current_dir(&self.dir).process_group(0).stdin(Stdio::null());
+        let mut command = self.confined(role, &self.exe)?;
+        command.arg0(program);
+        Ok(command)
+    }
+
+    /// Prepares to run one of the test's own programs, with the variables that `init` has written for clients.
+    pub fn sdk_command(&self, role: Role, program: &str) -> anyhow::Result<Command> {
+        let mut command = self.confined(role, &std::env::current_exe()?)?;
+        let variables = std::fs::read_to_string(self.etc(1, "client.env"))?;
+        let of_registry = variables.lines().filter(|line| line.starts_with("REGISTRY_"));
+        command.arg(program).envs(of_registry.filter_map(|line| line.split_once('=')));
+        command.env("REGISTRY_TOKEN_FILE", self.token_file(role));
+        Ok(command)
+    }
+
+    fn confined(&self, role: Role, exe: &Path) -> anyhow::Result<Command> {
+        let mut command = Command::new(exe);
+        command.current_dir(&self.dir).process_group(0).stdin(Stdio::null());
         for name in CLIENT_VARIABLES {
             command.env_remove(name);
         }

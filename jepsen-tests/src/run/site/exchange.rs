@@ -56,9 +56,9 @@ pub(super) struct Exchange<'a> {
 
 impl Exchange<'_> {
     /// Fails if the client would see an error of the connection or the stream.
-    pub async fn run(mut self, namespace: &str, to: SocketAddr) -> anyhow::Result<Ending> {
+    pub async fn run(mut self, stream: TcpStream) -> anyhow::Result<Ending> {
         let kind = self.order.kind;
-        let stream = TokioIo::new(connect(namespace, to).await?);
+        let stream = TokioIo::new(stream);
         if kind.is_grpc() {
             let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
             let _connection = AbortOnDropHandle::new(tokio::spawn(connection));

@@ -118,6 +118,8 @@ impl<'a> Nemesis<'a> {
             Effect::FatalRequest(host, kind) => drop(Visit::new(site, *host, *kind).make().await),
             Effect::Restart(host) => processes.restart(Role::Balancer(*host)).await?,
             Effect::Upgrade(host) => processes.upgrade(Role::Balancer(*host)).await?,
+            Effect::StopCopy(host) => processes.restart(Role::Services(*host)).await?,
+            Effect::CallerExit => hosts::run_exiting_caller(site).await?,
             Effect::HungDisk(role) => {
                 let machine = &site.machines[role];
                 anyhow::ensure!(machine.clock_reads() > 0, "choose a --dir that is not mounted noexec");

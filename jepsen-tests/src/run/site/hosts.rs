@@ -1,20 +1,23 @@
 //! Sets a site up as the manual describes for `--root`: its hosts, nodes, balancers, services and first settings.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::super::READY_WITHIN;
-use super::context::{HTTP_PORT, Site};
+use super::context::{HTTP_PORT, Site, network_host};
 use super::processes::Running;
-use super::{ctl, operator, survey};
+use super::{app, caller, ctl, exchange, operator, survey};
 use crate::checker::site::differences;
+use crate::plan::links::Rule;
 use crate::plan::site::{Invocation, POLICY, make_internal, protect, publish};
 use crate::site_log::{
-    Action, DRAIN_GRACE, FIRST_VERSION, Host, Page, Placement, RECONNECT_AFTER, Role, SECOND, Service,
+    Action, CALLER_NAME, DRAIN_GRACE, FIRST_VERSION, Host, MAIL_HOSTS, Page, Placement, RECONNECT_AFTER,
+    Role, SECOND, Service,
 };
 
 /// Longer than the defaults, so that a busy machine causes few elections and idle nodes take little CPU time.
@@ -26,6 +29,7 @@ const PLAIN_FLAGS: [&str; 2] = ["--tls-mode=allow", "--peer-tls-mode=require"];
 const DRAIN: &str = "--drain=700ms";
 /// With these settings, one slow request makes a copy with one worker fail its health checks.
 const QUICK_CHECKS: &str = "healthCheckInterval: 1s\nhealthCheckTimeout: 1s\n";
+const MAIL_PORT: &str = "9000";
 const RETRY: Duration = Duration::from_millis(200);
 
 pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
@@ -48,6 +52,7 @@ pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
         operator::edit(site, placement.service, false)?;
         (1..=placement.hosts).try_for_each(|host| start_supervisor(site, host, placement))?;
     }
+    start_sdk_programs(site).await?;
     let routes = [
         publish(&site.layout, Action::Other).with("--add"),
         protect(Service::Web),
@@ -55,12 +60,68 @@ pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
         make_internal(&site.layout),
     ];
     let versions =
-        Service::ALL.map(|it| Invocation::new(Action::Other, "deploy", &[it.name(), FIRST_VERSION]));
+        Service::SUPERVISED.map(|it| Invocation::new(Action::Other, "deploy", &[it.name(), FIRST_VERSION]));
     until_settled(site).await?;
     for command in routes.map(|command| command.with("--wait")).iter().chain(&versions) {
         let deadline = Instant::now() + READY_WITHIN;
         while ctl::invoke(site, command).await? != Some(0) {
             anyhow::ensure!(Instant::now() < deadline, "`{}` keeps failing; see operator.log", command.verb);
+            sleep(RETRY).await;
+        }
+    }
+    until_caller_picks(site).await?;
+    let is_blocked = site.layout.sdk.without_http2.is_empty() || site.network.dropped() > 0;
+    anyhow::ensure!(is_blocked, "the network has not recognized the SDK's attempts to use HTTP/2");
+    Ok(())
+}
+
+async fn start_sdk_programs(site: &Site<'_>) -> anyhow::Result<()> {
+    // No fault replaces the rules of these links.
+    let rule = Rule { blocks_http2: true, ..Rule::default() };
+    for role in &site.layout.sdk.without_http2 {
+        let nodes = site.layout.node_roles().into_iter();
+        site.network.set(nodes.map(|node| ((network_host(*role), network_host(node)), rule)));
+    }
+    let mail = Service::Mail.name();
+    let token = until_done(site, &["token", "create", mail, "--grant=register:mail"]).await?;
+    for host in MAIL_HOSTS {
+        let role = Role::Services(host);
+        std::fs::write(site.token_file(role), ctl::text(&token["token"]))?;
+        let mut command = site.sdk_command(role, "app")?;
+        command.args([&site.reports.to_string(), mail, &host.to_string(), FIRST_VERSION]);
+        command.envs([("SERVICE_NAME", mail), ("PORT", MAIL_PORT), (app::GENERATION, "0")]);
+        command.env("HOSTNAME", site.address(role).to_string());
+        site.start(role, format!("{mail}-{host}"), command)?;
+    }
+    let token =
+        until_done(site, &["token", "create", "caller", "--grant=balance:pay", "--grant=balance:mail"])
+            .await?;
+    std::fs::write(site.token_file(Role::Caller), ctl::text(&token["token"]))?;
+    site.start(Role::Caller, Role::Caller.to_string(), caller_command(site)?)
+}
+
+fn caller_command(site: &Site<'_>) -> anyhow::Result<Command> {
+    let mut command = site.sdk_command(Role::Caller, "caller")?;
+    command.env("SERVICE_NAME", CALLER_NAME);
+    Ok(command)
+}
+
+/// Runs a second caller, which exits without `close`.
+pub(super) async fn run_exiting_caller(site: &Site<'_>) -> anyhow::Result<()> {
+    let mut command = tokio::process::Command::from(site.logged("exiting-caller", caller_command(site)?)?);
+    let exit = timeout(ctl::PATIENCE, command.arg("--exit").kill_on_drop(true).status());
+    let status = exit.await.context("the second caller has not exited")??;
+    anyhow::ensure!(status.success(), "the second caller has failed; see exiting-caller.log");
+    Ok(())
+}
+
+async fn until_caller_picks(site: &Site<'_>) -> anyhow::Result<()> {
+    let deadline = Instant::now() + READY_WITHIN;
+    let namespace = site.namespace(Role::Caller);
+    for address in Service::CALLED.map(caller::address) {
+        let pick = async || caller::read_pick(&mut exchange::connect(&namespace, address).await?).await;
+        while let Err(error) = timeout(ctl::PATIENCE, pick()).await.context("a pick hangs")? {
+            anyhow::ensure!(Instant::now() < deadline, "the caller is not ready: {error:#}");
             sleep(RETRY).await;
         }
     }
@@ -181,6 +242,7 @@ fn start_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
         config += QUICK_CHECKS;
     }
     let any = format!("{{ match: {{ host: {} }}, service: \"*\" }}", Page::Any.address().0);
+    let mail = format!("{{ match: {{ host: {} }}, service: mail }}", Page::Mail.address().0);
     let account = format!(
         "{{ match: {{ host: {} }}, service: web, strategy: sticky_sessions }}",
         Page::Account.address().0
@@ -192,7 +254,7 @@ fn start_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
             "metrics" => {
                 line.replace(&site.address(Role::Node(host)).to_string(), &site.address(role).to_string())
             }
-            "routes" => format!("{line}\n  - {any}\n  - {account}"),
+            "routes" => format!("{line}\n  - {any}\n  - {account}\n  - {mail}"),
             // The executable's own `init` has chosen the key.
             key @ ("reconnectAfter" | "streamDrainTimeout") => {
                 format!("{key}: {}s", RECONNECT_AFTER / SECOND)

@@ -11,16 +11,19 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::context::{HTTP_PORT, INTERNAL_PORT, Log, Site};
-use super::exchange::{Exchange, body_bytes};
+use super::super::net;
+use super::caller;
+use super::context::{HTTP_PORT, INTERNAL_PORT, Log, Site, network_host};
+use super::exchange::{Exchange, body_bytes, connect};
 use super::wire::Order;
 use crate::plan::rng;
 use crate::plan::site::TCP_PORT;
 use crate::site_log::{
-    Client, Ending, Host, Kind, PART_INTERVAL, Page, REQUEST_TIMEOUT, Request, Role, Service, Session,
+    Client, Ending, Host, Kind, PART_INTERVAL, Page, Process, REQUEST_TIMEOUT, Request, Role, Service,
+    Session,
 };
 
-/// Each balancer gets ten short requests a second. None waits for the previous one.
+/// Each balancer and the caller get ten short requests a second. None waits for the previous one.
 const EVERY: Duration = Duration::from_millis(100);
 /// The requests of one round, which takes two seconds.
 const ROUND: [(Client, Page); 20] = {
@@ -37,6 +40,11 @@ const ROUND: [(Client, Page); 20] = {
 /// The time that a copy works on a request for the front page. One copy then has half a request in flight from each
 /// balancer, which is within the lowest `--max-requests`.
 const WORK: Duration = Duration::from_millis(100);
+/// Each balancer also gets requests for `mail`. They overlap, so that some are open when a copy gets SIGTERM.
+const MAIL_EVERY: Duration = Duration::from_millis(250);
+const MAIL_WORK: Duration = Duration::from_secs(1);
+/// The caller's slow requests to `pay` outlast a drain that does not wait for them.
+const SLOW_CALL: Duration = Duration::from_secs(4);
 /// The time between two long requests or sessions of one client.
 const PAUSE_MS: Range<u64> = 200..2_000;
 /// The same for the only client whose requests block a copy with one worker.
@@ -49,11 +57,22 @@ type Task = (String, BoxFuture<'static, ()>);
 
 /// Returns the clients that send short requests until `stop`.
 pub(super) fn short_clients(site: &Site<'_>, stop: &CancellationToken) -> Vec<Task> {
-    let of_balancer = |host: Host| {
-        let round = ROUND.map(|way| Visit::to_page(site, host, Kind::Get, way));
-        (format!("the clients of {}", Role::Balancer(host)), repeat(round.to_vec(), stop.clone()).boxed())
-    };
-    (1..=site.layout.hosts).map(of_balancer).collect()
+    let task =
+        |name: String, round: &[Visit], every| (name, repeat(round.to_vec(), every, stop.clone()).boxed());
+    let mut tasks = Vec::new();
+    for via in (1..=site.layout.hosts).map(Role::Balancer) {
+        let round = ROUND.map(|way| Visit::to_page(site, via, Kind::Get, way));
+        tasks.push(task(format!("the clients of {via}"), &round, EVERY));
+        let mail = Visit::to_page(site, via, Kind::Get, (Client::Allowed, Page::Mail));
+        tasks.push(task(format!("the mail client of {via}"), &[mail], MAIL_EVERY));
+    }
+    let mut calls = [Page::Internal, Page::Mail, Page::Internal, Page::Mail, Page::Internal]
+        .map(|page| Visit::to_page(site, Role::Caller, Kind::Get, (Client::Local, page)));
+    if site.layout.sdk.has_slow_calls {
+        calls[0].work = SLOW_CALL;
+    }
+    tasks.push(task("the clients of the caller".to_owned(), &calls, EVERY));
+    tasks
 }
 
 /// Returns a client for each balancer and each further kind of the site's traffic.
@@ -72,8 +91,8 @@ pub(super) fn long_clients(site: &Site<'_>, seed: u64, stop: &CancellationToken)
     tasks
 }
 
-async fn repeat(round: Vec<Visit>, stop: CancellationToken) {
-    let mut ticks = interval(EVERY);
+async fn repeat(round: Vec<Visit>, every: Duration, stop: CancellationToken) {
+    let mut ticks = interval(every);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut open = JoinSet::new();
     for (number, mut visit) in round.into_iter().cycle().enumerate() {
@@ -106,7 +125,7 @@ async fn one_at_a_time(first: Visit, pause_ms: Range<u64>, mut rng: Rng, stop: C
 /// A client that is about to make a request.
 #[derive(Clone)]
 pub(super) struct Visit {
-    balancer: Host,
+    via: Role,
     client: Client,
     page: Page,
     kind: Kind,
@@ -120,27 +139,31 @@ pub(super) struct Visit {
 
 impl Visit {
     pub fn new(site: &Site<'_>, balancer: Host, kind: Kind) -> Self {
-        Self::to_page(site, balancer, kind, kind.client_and_page())
+        Self::to_page(site, Role::Balancer(balancer), kind, kind.client_and_page())
     }
 
-    fn to_page(site: &Site<'_>, balancer: Host, kind: Kind, (client, page): (Client, Page)) -> Self {
-        let public = SocketAddr::new(site.address(Role::Balancer(balancer)), HTTP_PORT);
+    fn to_page(site: &Site<'_>, via: Role, kind: Kind, (client, page): (Client, Page)) -> Self {
+        let public = SocketAddr::new(site.address(via), HTTP_PORT);
         let local_port = if kind.is_tcp() { TCP_PORT } else { INTERNAL_PORT };
         let (from, to) = match client {
             Client::Allowed => (Role::Operator, public),
             Client::Outsider => (Role::Outsider, public),
-            Client::Local => (Role::Balancer(balancer), (Ipv4Addr::LOCALHOST, local_port).into()),
+            Client::Local if via == Role::Caller => {
+                (via, caller::address(page.service().expect("a call names its service")))
+            }
+            Client::Local => (via, (Ipv4Addr::LOCALHOST, local_port).into()),
         };
         let work = match kind {
             Kind::SlowGet | Kind::SlowPost | Kind::UnaryCall => kind.duration(),
             Kind::BusyConnection => PART_INTERVAL,
+            Kind::Get if page == Page::Mail => MAIL_WORK,
             // A single worker could not do this work for several balancers.
             Kind::Get if page == Page::Front && !site.layout.has_one_worker => WORK,
             _ => Duration::ZERO,
         };
         let namespace = site.namespace(from);
         Self {
-            balancer,
+            via,
             client,
             page,
             kind,
@@ -155,12 +178,12 @@ impl Visit {
 
     /// Makes the request, and records it.
     pub async fn make(&mut self) -> Request {
-        let Self { balancer, client, page, kind, session, .. } = *self;
+        let Self { via, client, page, kind, session, .. } = *self;
         let id = self.log.new_request_id();
         let order = Order {
             id,
             query: 0,
-            balancer,
+            via,
             kind,
             work_ms: self.work.as_millis() as u64,
             body_bytes: body_bytes(kind, id),
@@ -169,7 +192,7 @@ impl Visit {
         let begun = self.log.now();
         let mut request = Request {
             id,
-            balancer,
+            via,
             client,
             page,
             kind,
@@ -178,12 +201,12 @@ impl Visit {
             status: None,
             ending: Ending::TimedOut,
             copy: None,
+            picked: None,
             in_flight: 0,
             error: String::new(),
         };
-        let exchange = Exchange { order, record: &mut request, cookie: &mut self.cookie };
         let patience = kind.duration() + Duration::from_nanos(REQUEST_TIMEOUT);
-        match timeout(patience, Box::pin(exchange.run(&self.namespace, self.to))).await {
+        match timeout(patience, Box::pin(self.send(order, &mut request))).await {
             Ok(Ok(ending)) => request.ending = ending,
             Ok(Err(error)) => {
                 request.ending = Ending::Broken;
@@ -194,5 +217,18 @@ impl Visit {
         request.during.end = self.log.now();
         self.log.with(|log| log.requests.push(request.clone()));
         request
+    }
+
+    async fn send(&mut self, order: Order, record: &mut Request) -> anyhow::Result<Ending> {
+        let mut stream = connect(&self.namespace, self.to).await?;
+        if self.via == Role::Caller {
+            let picked = caller::read_pick(&mut stream).await?;
+            let is_picked = |copy: &Process| {
+                picked.ip() == net::address(network_host(Role::Services(copy.host)))
+                    && picked.port() == copy.port
+            };
+            record.picked = self.log.with(|log| log.copies.iter().rposition(is_picked));
+        }
+        Exchange { order, record, cookie: &mut self.cookie }.run(stream).await
     }
 }

@@ -13,7 +13,7 @@ use super::{app, ctl};
 use crate::checker::site::may_be_drained;
 use crate::plan::site::{Invocation, Step, rollback};
 use crate::site_log::{
-    Action, Command, Diagnosis, Edit, Host, Instance, Problem, Role, Service, Setting, Write,
+    Action, Command, Diagnosis, Edit, Host, Instance, MAIL_HOSTS, Problem, Role, Service, Setting, Write,
 };
 
 const WRITE_EVERY: Duration = Duration::from_secs(3);
@@ -61,7 +61,10 @@ pub(super) async fn work(
                 up(site, *service, *host, &instances(site).await.unwrap_or_default()).await?;
             }
             Step::DrainHost(host, command) => {
-                if instances(site).await.is_ok_and(|all| all.iter().all(|instance| instance.is_up)) {
+                if instances(site)
+                    .await
+                    .is_ok_and(|all| all.iter().all(|it| it.is_up || it.service == Service::Mail))
+                {
                     change_host(site, *host, false, command).await?;
                 }
             }
@@ -87,7 +90,7 @@ pub(super) async fn work(
                 let Some(_alone) = stop.run_until_cancelled(deploys.write()).await else { continue };
                 if ctl::read(site, &["deploys"])
                     .await
-                    .is_ok_and(|all| Service::ALL.iter().all(|it| !is_deploying(&all, *it)))
+                    .is_ok_and(|all| Service::SUPERVISED.iter().all(|it| !is_deploying(&all, *it)))
                 {
                     let action = Action::Restore { saved };
                     ctl::invoke(site, &Invocation { action, operands: vec![file], ..command.clone() })
@@ -140,7 +143,7 @@ pub(super) async fn instances(site: &Site<'_>) -> anyhow::Result<Vec<Instance>> 
         Some(Instance {
             id: ctl::text(&record["id"]),
             service: Service::named(record["service"].as_str()?)?,
-            host: (1..=site.layout.hosts).find(is_at)?,
+            host: (1..=site.layout.hosts).chain(MAIL_HOSTS).find(is_at)?,
             port: port.parse().ok()?,
             is_up: record["status"] == "up",
             is_in_maintenance: record["status"] == "maintenance",
@@ -183,7 +186,7 @@ pub(super) async fn up(
     let passed_over = || site.passed_over.lock().unwrap_or_else(PoisonError::into_inner);
     let was_drained = passed_over().contains(&(service, host))
         || site.log.with(|log| may_be_drained(log, service, host, site.log.now()));
-    let copies = site.layout.placement(service).copies;
+    let copies = site.layout.copies_per_host(service);
     let drained = |instances: &[Instance]| -> Vec<Invocation> {
         let newest = instances.iter().rev().filter(|it| (it.service, it.host) == (service, host));
         let own = newest.enumerate().filter(|(age, it)| (*age < copies || it.is_in_maintenance) && !it.is_up);
@@ -224,9 +227,9 @@ pub(super) async fn change_host(
     let command = ctl::execute(site, invocation).await?;
     let actions = match command.exit {
         Some(6) => vec![Action::Other],
-        _ => {
-            Service::ALL.map(|service| Action::Set(service, Setting::Status { host, port: 0, is_up })).into()
-        }
+        _ => Service::SUPERVISED
+            .map(|service| Action::Set(service, Setting::Status { host, port: 0, is_up }))
+            .into(),
     };
     site.log.with(|log| {
         log.commands.extend(actions.into_iter().map(|action| Command { action, ..command.clone() }))

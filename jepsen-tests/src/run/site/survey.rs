@@ -167,7 +167,7 @@ async fn acknowledge_rollback(site: &Site<'_>, diagnosis: &Diagnosis) -> anyhow:
     let is_cause = |effect: &Effect| matches!(effect, Effect::Rewind { roles, .. } if roles.iter().any(|it| it.is_node()));
     let has_cause = site.log.with(|log| log.faults.iter().any(|fault| is_cause(&fault.effect)));
     if has_cause && diagnosis.problems.iter().any(|problem| problem.check == "rollback") {
-        for command in Service::ALL.map(protect) {
+        for command in Service::SUPERVISED.map(protect) {
             ctl::invoke(site, &command).await?;
         }
         ctl::invoke(site, &make_internal(&site.layout)).await?;

@@ -12,7 +12,7 @@ use hyper::body::Frame;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 
-use crate::site_log::{Host, Kind, PART_INTERVAL};
+use crate::site_log::{Kind, PART_INTERVAL, Role};
 
 /// The request header with the [`Order`], as JSON. Health checks lack it.
 pub(super) const ORDER: &str = "x-test-order";
@@ -29,7 +29,7 @@ pub(super) struct Order {
     pub id: u64,
     /// The number of earlier queries on a connection to the TCP port. They all have the same id.
     pub query: usize,
-    pub balancer: Host,
+    pub via: Role,
     pub kind: Kind,
     /// The time that the copy works before it responds.
     pub work_ms: u64,

@@ -1,16 +1,17 @@
 //! A copy's responses to each kind of request.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use axum::extract::Request;
 use futures_util::{SinkExt as _, StreamExt as _, stream};
 use http::header::{CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, UPGRADE};
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Response};
 use http_body_util::BodyExt as _;
-use hyper::body::{Frame, Incoming};
+use hyper::body::Frame;
 use hyper_util::rt::TokioIo;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::tcp::OwnedWriteHalf;
@@ -22,7 +23,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::super::wire::{Body, COPY, GRPC_STATUS, IN_FLIGHT, ORDER, Order, full, paced, streamed};
-use crate::site_log::{Host, Kind};
+use crate::site_log::{self, Kind};
 
 /// The last line that a copy sends to the harness if it crashes. The lines before it are the ids of requests.
 pub(super) const CRASH: &str = "crash";
@@ -31,8 +32,8 @@ pub(super) struct Handler {
     pub index: usize,
     pub fails: bool,
     pub workers: Semaphore,
-    /// Each request that awaits its response holds a reference to the value of its balancer.
-    pub in_flight: HashMap<Host, Arc<()>>,
+    /// Each request that awaits its response holds a reference to the value of its balancer or caller.
+    pub in_flight: BTreeMap<site_log::Role, Arc<()>>,
     pub harness: Mutex<OwnedWriteHalf>,
 }
 
@@ -48,14 +49,14 @@ impl Handler {
         std::process::exit(1)
     }
 
-    pub async fn respond(self: Arc<Self>, mut request: Request<Incoming>) -> anyhow::Result<Response<Body>> {
+    pub async fn respond(self: Arc<Self>, mut request: Request) -> anyhow::Result<Response<Body>> {
         let Some(order) = request.headers().get(ORDER) else {
             let _worker = self.workers.acquire().await?;
             let fails = self.fails && request.uri().path() != "/health";
             return Ok(Response::builder().status(if fails { 500 } else { 200 }).body(full("done"))?);
         };
         let order: Order = serde_json::from_slice(order.as_bytes())?;
-        let slot = Arc::clone(&self.in_flight[&order.balancer]);
+        let slot = Arc::clone(&self.in_flight[&order.via]);
         let response =
             Response::builder().header(COPY, self.index).header(IN_FLIGHT, Arc::strong_count(&slot) - 1);
         if order.query == 0 {
@@ -101,7 +102,7 @@ impl Handler {
 }
 
 /// Sends messages on a WebSocket until the client closes it.
-async fn send_messages(request: Request<Incoming>, order: Order) -> anyhow::Result<()> {
+async fn send_messages(request: Request, order: Order) -> anyhow::Result<()> {
     let connection = TokioIo::new(hyper::upgrade::on(request).await?);
     let mut socket = WebSocketStream::from_raw_socket(connection, Role::Server, None).await;
     let mut parts = pin!(paced((0..).map(move |number| order.part(number))));
