@@ -136,6 +136,21 @@ fn silence_keeps_a_drain_confirmed_but_not_readiness() {
 }
 
 #[test]
+fn a_silent_caller_delays_only_the_deploys_of_its_service_and_is_soon_forgotten() {
+    let mut leader = Leader::new(1, &[]);
+    leader.apply(Command::Join { id: "shop".into(), name: "shop".into(), service: Some(web()) });
+    let settings = Barrier::Settings { revision: leader.catalog.settings().revision() };
+    let goal = settings.goal(&leader.catalog, &mut None).expect("a goal");
+    assert!(!leader.tracker.holds(&goal.clone().for_service(&web())));
+    assert!(leader.tracker.holds(&goal.for_service(&ServiceName::new("pay").expect("valid"))));
+    leader.pass(LOST_AFTER.as_secs());
+    assert_eq!(leader.describe(&settings), "holds");
+    assert_eq!(leader.tracker.count(State::Lost), 0);
+    leader.pass(45);
+    assert_eq!(leader.tracker.overdue(leader.now), ["shop"]);
+}
+
+#[test]
 fn a_stalled_leader_does_not_blame_the_participants() {
     let mut leader = Leader::new(0, &["p"]);
     leader.now += 2 * LOST_AFTER;

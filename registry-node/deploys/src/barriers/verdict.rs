@@ -60,6 +60,8 @@ pub struct Goal {
     /// What is left of the service's least drain time. [`Barrier::goal`] has no clock, so its caller sets this.
     pub min_drain_left: Duration,
     instance: Option<(InstanceId, ServiceName)>,
+    /// Set if only the settings of this service matter.
+    settings_of: Option<ServiceName>,
     reachable_only: bool,
     /// Set if the instance's status or health prevents the barrier from holding.
     blocked: Option<&'static str>,
@@ -132,6 +134,7 @@ impl Barrier {
             revision,
             min_drain_left: Duration::ZERO,
             instance,
+            settings_of: None,
             reachable_only: false,
             blocked: None,
             spec: None,
@@ -177,6 +180,11 @@ impl Barrier {
 }
 
 impl Goal {
+    /// Makes a settings barrier ignore the callers of other services than `service`.
+    pub(crate) fn for_service(self, service: &ServiceName) -> Goal {
+        Goal { settings_of: Some(service.clone()), ..self }
+    }
+
     /// Describes what is left of the least drain time, if anything. Clients read the number at the start.
     pub(super) fn describe_min_drain(&self) -> Option<String> {
         let left = self.min_drain_left;
@@ -187,7 +195,8 @@ impl Goal {
         match &self.instance {
             Some((_, service)) => entry.sends_to(service),
             // A caller enforces no setting, so a lost one leaves nothing exposed.
-            None => entry.is_balancer() || entry.state != State::Lost,
+            None if entry.state == State::Lost => entry.is_balancer(),
+            None => self.settings_of.as_ref().is_none_or(|service| entry.sends_to(service)),
         }
     }
 

@@ -353,6 +353,7 @@ impl RunningDeploy {
     fn confirm(&mut self, deploy: &Deploy, view: &DeployView<'_>) -> Result<Duration, String> {
         if self.confirmed.is_none() && !deploy.is_renewal() {
             let goal = Barrier::Settings { revision: self.barrier }.goal(view.fleet.catalog, &mut None);
+            let goal = goal.map(|goal| goal.for_service(view.fleet.service));
             let verdict =
                 goal.map(|goal| view.fleet.tracker.verdict(&goal, view.instant)).unwrap_or_default();
             if !verdict.holds {
