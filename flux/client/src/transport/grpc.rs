@@ -158,15 +158,13 @@ impl Grpc {
         }
         let endpoint = Endpoint::from_shared(node.grpc.to_string())
             .map_err(|error| Failure::no_response(Error::invalid(format!("{}: {error}", node.grpc))))?;
-        let channel = endpoint
+        let endpoint = endpoint
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
-            .keep_alive_while_idle(true)
-            .connect_with_connector_lazy(Connector::new(
-                self.tls.clone(),
-                Alpn::Http2,
-                self.latencies.of(node),
-            ));
+            .keep_alive_while_idle(true);
+        let connector = Connector::new(self.tls.clone(), Alpn::Http2, self.latencies.of(node));
+        // If the application enables tonic's own TLS, `connect_with_connector_lazy` refuses an `https` URL.
+        let channel = transport::Channel::new(tower::util::MapErr::new(connector, ConnectError), endpoint);
         self.lock().insert(node.clone(), channel.clone());
         Ok(channel)
     }
