@@ -4,6 +4,8 @@ pub(crate) mod accept;
 
 use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -18,13 +20,11 @@ use tokio::time::Instant;
 
 use crate::log::{info, warn};
 use crate::registration::deadline;
+use crate::rotation::HEALTH_PATH;
 use crate::{BarrierOutcome, BarrierReport, Client, Error, Instance, Registration, asked_to_end};
 
 /// The default of [`Serve::grace`].
 const GRACE_DEFAULT: Duration = Duration::from_secs(10);
-
-/// The balancer's default health check path.
-const HEALTH_PATH_DEFAULT: &str = "/health";
 
 /// How the `User-Agent` starts in the health checks of balancers and of [`Client::discover`]. The path does not identify a
 /// check, because it may also be a page, such as `/`.
@@ -33,6 +33,9 @@ const CHECK_AGENTS: [&str; 2] = ["balancer-probe/", "flux-health-check"];
 /// How long health checks still pass during a drain. Their failure then tells the callers that cannot reach the registry,
 /// and a balancer that knows of the drain makes no checks. The delay lets the registry report a wait for `min_ready`.
 const HEALTHY_DRAIN_TIME: Duration = Duration::from_secs(2);
+
+/// How long a drain lasts without a registration. A check every 5 s has then failed three times.
+const UNREGISTERED_DRAIN_TIME: Duration = Duration::from_secs(10);
 
 /// When the drain began, not counting its wait for `min_ready`. It is `None` before the drain.
 type DrainStart = watch::Sender<Option<Instant>>;
@@ -133,7 +136,9 @@ impl Serve {
             instance.metadata.extend(deadline.label().map(|label| (DEADLINE_KEY.to_owned(), label)));
         }
         let drain_start = DrainStart::new(None);
-        let router = with_health_check(router, &instance.health_path, drain_start.clone());
+        let is_checked = Arc::<AtomicBool>::default();
+        let router =
+            with_health_check(router, &instance.health_path, drain_start.clone(), is_checked.clone());
         let (stop, stopped) = oneshot::channel();
         let stopped = async move { stopped.await.unwrap_or(grace) };
         let serving = tokio::spawn(accept::serve_until(listener, router, stopped));
@@ -151,6 +156,11 @@ impl Serve {
                 () = log_readiness(registration) => signal.await,
             }
             time_left = drain(&client, registration, deadline, &drain_start).await;
+        } else if is_checked.load(Ordering::Relaxed) {
+            drain_start.send_replace(Some(Instant::now()));
+            let wait = UNREGISTERED_DRAIN_TIME.min(time_left);
+            tokio::time::sleep(wait).await;
+            time_left = time_left.saturating_sub(wait);
         }
         info!("stopping");
         let _ = stop.send(grace.max(time_left));
@@ -235,15 +245,24 @@ async fn listen(
 }
 
 /// Responds with 200 to health checks for which the router has no route, and with 503 to flux's own after [`HEALTHY_DRAIN_TIME`].
-fn with_health_check(router: Router, path: &str, drain_start: DrainStart) -> Router {
-    let path = if path.is_empty() { HEALTH_PATH_DEFAULT } else { path };
-    let path: std::sync::Arc<str> = path.split('?').next().unwrap_or(path).into();
+/// The first of flux's own sets `is_checked`.
+fn with_health_check(
+    router: Router,
+    path: &str,
+    drain_start: DrainStart,
+    is_checked: Arc<AtomicBool>,
+) -> Router {
+    let path = if path.is_empty() { HEALTH_PATH } else { path };
+    let path: Arc<str> = path.split('?').next().unwrap_or(path).into();
     router.layer(middleware::from_fn(move |request: Request, next: Next| {
         let is_check = request.uri().path() == &*path;
         let agent =
             request.headers().get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
-        let fails = CHECK_AGENTS.iter().any(|known| agent.starts_with(known))
-            && drain_start.borrow().is_some_and(|at| at.elapsed() > HEALTHY_DRAIN_TIME);
+        let is_own_check = CHECK_AGENTS.iter().any(|known| agent.starts_with(known));
+        if is_own_check {
+            is_checked.store(true, Ordering::Relaxed);
+        }
+        let fails = is_own_check && drain_start.borrow().is_some_and(|at| at.elapsed() > HEALTHY_DRAIN_TIME);
         async move {
             if fails {
                 return (StatusCode::SERVICE_UNAVAILABLE, "shutting down\n").into_response();

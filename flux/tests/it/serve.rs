@@ -74,3 +74,19 @@ async fn only_health_checks_fail_during_a_drain_without_the_registry() {
     eventually("the check fails", DEADLINE, async || status("balancer-probe/0.1.4").await == 503).await;
     assert_eq!(status("curl").await, 200);
 }
+
+/// A balancer may still have the record of an earlier process at this address.
+#[tokio::test]
+async fn server_that_is_checked_drains_although_it_has_never_registered() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let url = format!("http://{}/health", listener.local_addr().expect("an address"));
+    let client = Client::connect(["http://127.0.0.1:1"]).expect("a client");
+    let stop = CancellationToken::new();
+    let server = client.serve(Instance::new("pay", "127.0.0.1", 0), Router::new()).listener(listener);
+    tokio::spawn(server.shutdown_on(stop.clone().cancelled_owned()).into_future());
+    let check = || http::request("GET", &url, &[("user-agent", "balancer-probe/0.1.4")], "");
+    let status = async || http::Client::new(false).send(check()).await.status;
+    assert_eq!(status().await, 200);
+    stop.cancel();
+    eventually("the check fails", DEADLINE, async || status().await == 503).await;
+}
