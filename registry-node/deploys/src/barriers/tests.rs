@@ -143,7 +143,10 @@ fn a_silent_caller_delays_only_the_deploys_of_its_service_and_is_soon_forgotten(
     let goal = settings.goal(&leader.catalog, &mut None).expect("a goal");
     assert!(!leader.tracker.holds(&goal.clone().for_service(&web())));
     assert!(leader.tracker.holds(&goal.for_service(&ServiceName::new("pay").expect("valid"))));
-    leader.pass(LOST_AFTER.as_secs());
+    leader.pass(3);
+    let ready = Barrier::Ready { id: id("a"), reg_rev: None, reachable_only: false };
+    assert_eq!(leader.describe(&ready), "holds, lost shop");
+    leader.pass(12);
     assert_eq!(leader.describe(&settings), "holds");
     assert_eq!(leader.tracker.count(State::Lost), 0);
     leader.pass(45);

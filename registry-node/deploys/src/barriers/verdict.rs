@@ -201,7 +201,15 @@ impl Goal {
     }
 
     pub(super) fn waits_for(&self, entry: &Entry) -> bool {
-        entry.state == State::Connected || (entry.state == State::Unreachable && !self.reachable_only)
+        match entry.state {
+            State::Connected => true,
+            // A silent participant never confirms a ready barrier, and short-lived callers may always leave one behind.
+            State::Unreachable if self.kind == BarrierKind::Ready => {
+                entry.is_balancer() && !self.reachable_only
+            }
+            State::Unreachable => true,
+            State::Lost => false,
+        }
     }
 
     /// Returns why a participant has not confirmed, or `None` if it has. An applied revision and a finished drain stay
