@@ -9,7 +9,9 @@ use flux::{Client, Discovery, Instance};
 async fn main() -> anyhow::Result<()> {
     let client = Client::from_env()?;
     let pay = client.discover("pay");
-    let http = reqwest::Client::builder().timeout(Duration::from_secs(30)).build()?;
+    // Some servers close an idle connection after 2 s, which would fail a request that is just being sent.
+    let http = reqwest::Client::builder().pool_idle_timeout(Duration::from_secs(1));
+    let http = http.timeout(Duration::from_secs(30)).build()?;
     let app = Router::new().route("/", post(order)).with_state((pay.clone(), http));
     client.serve(Instance::from_env()?, app).await?;
     pay.close().await;

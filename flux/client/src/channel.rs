@@ -150,10 +150,11 @@ impl Shared {
             loop {
                 let picked = self.discovery.next_pick().await;
                 let open = async {
-                    failure = Some(describe(&picked, "no response"));
+                    failure.get_or_insert_with(|| describe(&picked, "no response"));
                     let endpoint =
                         Endpoint::from_shared(picked.url.clone())?.connect_timeout(CONNECT_TIMEOUT);
-                    (self.configure)(endpoint)?.connect().await
+                    let endpoint = (self.configure)(endpoint)?;
+                    Box::pin(endpoint.connect()).await
                 };
                 let connected = self.connection(&picked).get_or_try_init(|| open).await.cloned();
                 match connected {
@@ -165,7 +166,7 @@ impl Shared {
                 sleep(RECONNECT_PAUSE).await;
             }
         };
-        let connected = self.discovery.within_timeout(attempts).await;
+        let connected = self.discovery.within_timeout(Box::pin(attempts)).await;
         connected.ok_or_else(|| {
             Status::unavailable(failure.unwrap_or_else(|| self.discovery.unavailable().to_string()))
         })
@@ -193,6 +194,6 @@ fn describe(instance: &Instance, why: &str) -> String {
 }
 
 /// tonic's own message is only "transport error".
-fn root_cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), |source| root_cause(source))
+fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
 }

@@ -123,8 +123,8 @@ impl Discovery {
         self.shared.pool().callable().cloned().collect()
     }
 
-    /// Leaves the roster of deploy barriers, within 2 s. If the process exits without this, drains of the service wait up
-    /// to 15 s for it.
+    /// Leaves the roster of deploy barriers, within 2 s unless a node is slow. If the process exits without this, drains
+    /// of the service wait up to 15 s for it.
     pub async fn close(&self) {
         self.shared.participant.leave().await;
     }

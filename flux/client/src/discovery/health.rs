@@ -4,12 +4,14 @@ use std::time::{Duration, Instant};
 
 use crate::rotation::{FALL, RECHECK_INTERVAL};
 
-/// A check is late once it has taken this many times as long as the last one that passed, and at least [`LATE_MIN`].
+/// A check is late once it has taken this many times as long as the last one, and at least [`LATE_MIN`].
 const LATE_FACTOR: u32 = 4;
 const LATE_MIN: Duration = Duration::from_millis(250);
 
-/// The time between the checks of an instance whose open requests make no progress.
+/// The time between the checks of an instance whose open requests make no progress. It grows to this many times the
+/// duration of the last check, because a check may occupy the instance's only worker.
 const STALLED_INTERVAL: Duration = Duration::from_secs(1);
+const STALLED_FACTOR: u32 = 10;
 
 /// The longest time between the checks of an instance that refuses connections. A pick may be waiting for it.
 const REFUSING_INTERVAL_MAX: Duration = Duration::from_secs(2);
@@ -40,7 +42,7 @@ pub(super) struct Health {
     /// The start of the running check.
     pub(super) checking_since: Option<Instant>,
     checked_at: Instant,
-    /// The duration of the last check that passed.
+    /// The duration of the last check.
     took: Duration,
 }
 
@@ -62,7 +64,7 @@ impl Health {
             Verdict::Unchecked => Duration::ZERO,
             Verdict::Doubtful => RECHECK_INTERVAL,
             Verdict::Refusing => (RECHECK_INTERVAL * self.failures).min(REFUSING_INTERVAL_MAX),
-            _ if is_stalled => STALLED_INTERVAL,
+            _ if is_stalled => (self.took * STALLED_FACTOR).clamp(STALLED_INTERVAL, routine),
             _ => routine,
         };
         self.checking_since.is_none().then(|| self.checked_at + interval)
@@ -87,9 +89,8 @@ impl Health {
     pub(super) fn checked(&mut self, result: Verdict, now: Instant) {
         let began = self.checking_since.take().unwrap_or(now);
         self.checked_at = now;
-        if result == Verdict::Up {
-            self.took = now.saturating_duration_since(began);
-        } else {
+        self.took = now.saturating_duration_since(began);
+        if result != Verdict::Up {
             self.failures = self.failures.saturating_add(1);
         }
         self.verdict = match (self.verdict, result) {
