@@ -40,6 +40,7 @@ fn effort(bug: Bug) -> Option<u64> {
         // These bugs prove the rules of the site test.
         Bug::KeyWriteDropped
         | Bug::ExpiredNotKept
+        | Bug::UncountedPicks
         | Bug::AllowListIgnored
         | Bug::PostStreamEnded
         | Bug::GoodReleaseRejected
