@@ -4,7 +4,7 @@
 # A run compiles the code in one profile. If a suite needs `checked`, the others share that build.
 if selected "${checked[@]}"; then
     profile=checked
-    tests=(cargo test --workspace --profile checked --features system-tests,cluster/examples)
+    tests=(cargo test --workspace --profile checked --features "system-tests,cluster/examples")
 else
     profile=debug
     tests=(cargo test --workspace)
