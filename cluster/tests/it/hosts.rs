@@ -197,12 +197,13 @@ fn host_finds_a_moved_registry_through_the_members_that_its_balancer_has_saved()
         new.join(&invitation).await.ok();
         new.start_node();
         old.await_nodes(&["voter", "learner"]).await;
-        new.ctl("hosts refresh").await.ok();
-        new.ctl("hosts remove first").await.ok();
         let url = format!("https://{}:8081", new.address);
         let cache = edge.path("var/lib/flux-balancer/endpoints-edge.json");
         let is_saved = |text: &str| std::fs::read_to_string(&cache).is_ok_and(|saved| saved.contains(text));
-        eventually("the new node is saved", TIMEOUT, async || is_saved(&url)).await;
+        // A client asks for the members about every 30 s, and a removed node no longer names them.
+        eventually("the new node is saved", 2 * TIMEOUT, async || is_saved(&url)).await;
+        new.ctl("hosts refresh").await.ok();
+        new.ctl("hosts remove first").await.ok();
         old.kill().await;
 
         edge.kill().await;
