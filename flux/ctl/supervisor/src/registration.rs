@@ -163,6 +163,22 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         Ok(())
     }
 
+    /// Like [`CopyRegistration::register`], but the successor of a registered copy also outlasts access errors, as that copy
+    /// would have. It has the same port, so it may already be serving under the old record.
+    pub async fn register_as_successor(&mut self) -> Result<(), CliError> {
+        loop {
+            match Box::pin(self.register()).await {
+                Err(CliError::Call { error, .. })
+                    if error.is_access_error() && self.slot.was_registered.get() =>
+                {
+                    self.progress(&format!("not registered yet, retrying: {error}"));
+                    sleep(ACCESS_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
     /// Registers a copy whose checks have not ended. While a deploy pauses the service, the balancers send it internal calls.
     pub async fn register_for_checks(&mut self) -> Result<(), CliError> {
         self.log("a check is waiting; letting internal calls pass the pause, in case the page calls its own service");

@@ -65,6 +65,8 @@ pub(super) struct Slot {
     wanted: Cell<Option<u64>>,
     /// Whether `saved` has been compared with the registry since this process started.
     is_current: Cell<bool>,
+    /// Whether a copy of this process has been registered in the slot.
+    pub was_registered: Cell<bool>,
     changed: Notify,
 }
 
@@ -99,6 +101,7 @@ impl Slot {
 
     /// Makes a registered copy the holder, if its release is the wanted one.
     pub fn offer(&self, release: u64, given: &Instance) {
+        self.was_registered.set(true);
         if self.wanted.get() == Some(release) && !self.is_held_by(&given.id) {
             self.holder.replace(Some(Rc::new(given.clone())));
             self.is_current.set(true);

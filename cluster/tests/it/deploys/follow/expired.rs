@@ -1,4 +1,4 @@
-//! A supervisor that is frozen sends no heartbeats, while its program keeps serving.
+//! A supervisor that is frozen or denied sends no heartbeats, while its program keeps serving.
 
 use cluster::{Cluster, Kind, Options};
 use hyper::Method;
@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 use super::{Site, Traffic, one_node};
 use crate::{
     deploys::shows,
-    support::{TIMEOUT, balancers, eventually, get_json, metric, request, with_cluster},
+    support::{TIMEOUT, balancers, eventually, get_json, metric, request, rest_urls, run, with_cluster},
 };
 
 const FLAGS: &str = "--version good1 --ttl 3s --no-capture";
@@ -87,5 +87,30 @@ fn balancer_that_was_down_tells_an_expiry_from_a_deregistration() {
         shows(cluster, 1, "doctor", &[&expected]).await;
         responds(cluster, 200).await;
         (0..2).for_each(|nth| site.signal(nth, Signal::SIGCONT));
+    });
+}
+
+#[test]
+fn restarted_copy_keeps_running_while_the_registry_denies_its_token() {
+    run(async {
+        let launched = Box::pin(Cluster::launch_secure(one_node("follow_denied"))).await;
+        let cluster = &launched.expect("it starts");
+        let nodes = Vec::from_iter(rest_urls(cluster).into_values());
+        let security = cluster.security();
+        security.create_token(&nodes, "web", &["register:web"]).await.expect("a token");
+        let mut site =
+            Site { are_apart: true, ..Site::start(cluster, 0, "--version good1 --restart always").await };
+        site.flags.push(format!("--ca-file={}", security.ca_file().display()));
+        site.flags.push(format!("--token-file={}", security.token_file("web").display()));
+        site.start_hosts(1).await;
+
+        let root = security.root().expect("its files").client(&nodes).build().expect("valid");
+        root.revoke_token("web").await.expect("it exists");
+        site.kill_last_program(0);
+        site.logged(0, "not registered yet, retrying: ").await;
+        security.create_token(&nodes, "web", &["register:web"]).await.expect("a token");
+        let is_registered = async || site.log(0).matches("healthy and registered").count() == 2;
+        eventually("the copy registers", TIMEOUT, is_registered).await;
+        assert_eq!(site.programs(0).len(), 2, "{}", site.log(0));
     });
 }

@@ -203,13 +203,14 @@ impl<'a, 's> Server<'a, 's> {
     async fn become_ready(&mut self, replica: &Replica<'_, '_>) -> Result<(), CliError> {
         let (entry, deadline) = (&mut self.entry, replica.release.launch.flags.deadline().duration());
         let end = Instant::now() + deadline;
-        if let Ok(registered) = timeout(deadline, entry.register()).await {
+        if let Ok(registered) = timeout(deadline, entry.register_as_successor()).await {
             registered?;
         } else {
-            let reason = "running without a registration, because the registry is unavailable";
+            let reason =
+                "running without a registration, because the registry is unavailable or denies access";
             entry.log(&format!("warning: {reason}"));
             replica.context.send(Event::Overdue(reason.to_owned()));
-            entry.register().await?;
+            entry.register_as_successor().await?;
         }
         while let Err(reason) = entry.pass_ready_barrier(deadline, false).await {
             entry.progress(&format!("not ready yet: {reason}"));
