@@ -19,6 +19,7 @@ use crate::{
     balancer::baselines::{KillOnDrop, Registry, last_log_line},
     external::spawn,
     net::free_port,
+    servers,
 };
 
 const READY_WITHIN: Duration = Duration::from_secs(90);
@@ -111,8 +112,6 @@ async fn metric(admin: SocketAddr, series: &str) -> Result<usize> {
 /// Starts proxies. All balancers follow one registry, and each routes to one service.
 pub(super) struct Launcher {
     balancer: PathBuf,
-    /// Whether that program needs the role `balancer` as its first argument.
-    has_roles: bool,
     registry: Registry,
     registry_url: String,
     /// The ports given to proxies, which may not have bound them yet.
@@ -123,11 +122,9 @@ pub(super) struct Launcher {
 
 impl Launcher {
     pub async fn new(balancer: Option<PathBuf>) -> Result<Launcher> {
-        let has_roles = balancer.as_ref().is_none_or(|path| path.ends_with("cluster"));
         let balancer = match balancer {
             Some(path) => std::path::absolute(path)?,
-            // In that role, this program runs the selected executable, whatever its name is.
-            None => std::env::current_exe()?,
+            None => servers::command("balancer")?.get_program().into(),
         };
         ensure!(
             balancer.is_file(),
@@ -142,15 +139,7 @@ impl Launcher {
             _ => None,
         });
         let registry_url = url.context("no node is running")?;
-        Ok(Launcher {
-            balancer,
-            has_roles,
-            registry,
-            registry_url,
-            ports: RefCell::default(),
-            _cluster: cluster,
-            dir,
-        })
+        Ok(Launcher { balancer, registry, registry_url, ports: RefCell::default(), _cluster: cluster, dir })
     }
 
     /// Registers `instances` as a new service.
@@ -187,7 +176,10 @@ impl Launcher {
              serviceRegistryURL: {}\nroutes: [{{service: {}}}]\n{settings}\n",
             self.registry_url, service.name
         );
-        let args: &[&str] = if self.has_roles { &["balancer", "--config"] } else { &["--config"] };
+        // The package installs `cluster` as `flux-cluster`.
+        let has_roles =
+            self.balancer.file_name().is_some_and(|name| name.to_string_lossy().contains("cluster"));
+        let args: &[&str] = if has_roles { &["balancer", "--config"] } else { &["--config"] };
         let (process, log) = launch(&self.balancer.display().to_string(), args, &dir, &config)?;
         Running { address, process, admin: Some(admin) }.wait_ready(service, &log).await
     }
