@@ -497,7 +497,7 @@ impl Control {
             }
             report.set_settings_revision(settings_revision);
             if let Some(notes) = notes {
-                report.set_problems(flux_client::tables::Table::INSTANCE_NOTES, notes);
+                report.set_notices(flux_records::Topic::Traffic, notes);
             }
             self.tables.acknowledge(report);
         });

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use flux_client::tables::{Problem, ProblemKind};
-use flux_records::FloatingAddress;
+use flux_records::{FloatingAddress, Notice, Topic};
 
 use crate::readiness::Readiness;
 use crate::table::Table;
@@ -25,18 +24,8 @@ pub async fn report(
         let is_watched = readiness.is_checked_locally(Instant::now());
         let state = address.map(|address| FloatingAddress { address, is_held: is_held(address), is_watched });
         if state != reported {
-            participant.report(|report| {
-                if let Some((key, _)) = reported.map(FloatingAddress::notice) {
-                    report.set_problem(FloatingAddress::TABLE, &key, None);
-                }
-                if let Some((key, reason)) = state.map(FloatingAddress::notice) {
-                    report.set_problem(
-                        FloatingAddress::TABLE,
-                        &key,
-                        Some(Problem { kind: ProblemKind::Notice, reason }),
-                    );
-                }
-            });
+            participant
+                .report(|report| report.set_notices(Topic::FloatingAddresses, state.map(Notice::Floating)));
             reported = state;
         }
         tokio::time::sleep(INTERVAL).await;

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use flux_client::tables::{self, Problem, ProblemKind};
-use flux_records::POLICY_NOTICE_PREFIX;
+use flux_records::{Notice, Topic};
 use sha2::{Digest, Sha256};
 
 use crate::cidr::AddressRange;
@@ -21,13 +20,15 @@ const POLICIES_MAX: usize = 256;
 pub async fn report(table: Arc<ArcSwap<Table>>, participant: flux_client::Participant) {
     loop {
         let routes = table.load().routes.clone();
-        let notices = routes.policies().iter().take(POLICIES_MAX).map(|policy| {
-            let notice = Problem { kind: ProblemKind::Notice, reason: digest(policy) };
-            (format!("{POLICY_NOTICE_PREFIX}{}", policy.name), notice)
-        });
-        let notices: Vec<_> = notices.collect();
+        let policies = routes.policies().iter().take(POLICIES_MAX);
+        let digests: Vec<_> = policies.map(|policy| (policy.name.to_string(), digest(policy))).collect();
         drop(routes);
-        participant.report(|report| report.set_problems(tables::Table::Hosts, notices));
+        participant.report(|report| {
+            report.set_notices(
+                Topic::Policies,
+                digests.iter().map(|(name, digest)| Notice::Policy { name, digest }),
+            );
+        });
         tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use flux_client::certificates::EXPIRED_PREFIX;
-use flux_client::tables::{Problem, ProblemKind, Table};
+use flux_client::tables::{Problem, Table, notice_as_problem};
+use flux_records::Notice;
 
 use crate::net::listeners::Listeners;
 
@@ -14,9 +14,7 @@ pub const INTERVAL: Duration = Duration::from_secs(10);
 pub fn expired(listeners: &Listeners) -> Vec<(String, Problem)> {
     let expired = listeners.certificates().into_iter().flat_map(|set| set.expired(SystemTime::now()));
     expired
-        .map(|(host, reason)| {
-            (format!("{EXPIRED_PREFIX}{host}"), Problem { kind: ProblemKind::Notice, reason })
-        })
+        .map(|(host, reason)| notice_as_problem(&Notice::ExpiredFile { host: &host, reason: &reason }))
         .collect()
 }
 

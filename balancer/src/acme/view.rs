@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
 use bytes::Bytes;
-use flux_client::certificates::{
-    ACCOUNT_PREFIX, EXCLUDED_PREFIX, FILE_PREFIX, SEAL_KEYS, STATUS_PREFIX, Status, seal_key_of,
-};
-use flux_client::tables::{Problem, ProblemKind, Row, TableUpdate};
+use flux_client::certificates::{ACCOUNT_PREFIX, STATUS_PREFIX, Status, seal_key_of};
+use flux_client::tables::{Problem, ProblemKind, Row, TableUpdate, notice_as_problem};
+use flux_records::Notice;
 
 use super::rows::{self, RECORD_PREFIX, name_of};
 use super::schedule::Budget;
@@ -112,10 +111,7 @@ impl View {
 
     /// Judges each name. `account` and `budget` are the keys of those rows.
     pub fn report(&self, account: &str, budget: Option<&str>, keys: &Keys, now_ms: u64) -> Report {
-        let notice =
-            |key: String, reason: &str| (key, Problem { kind: ProblemKind::Notice, reason: reason.into() });
-        let mut report =
-            Report { problems: vec![notice(SEAL_KEYS.into(), &keys.ids().join(" "))], ..Report::default() };
+        let mut report = Report::default();
         let blocked = self.missing_key(account, keys).map(|id| format!("the ACME account {}", lacks(id)));
         let blocked = self.is_denied.then(|| DENIED.to_owned()).or(blocked);
         let budget = budget.map(|key| rows::budget(self.shared.get(key)));
@@ -141,14 +137,14 @@ impl View {
             };
             report.problems.push((name.to_owned(), Problem { kind, reason }));
         }
+        let mut notices = vec![Notice::SealKeys { ids: keys.ids() }];
         let unused = self.statuses.keys().filter(|id| !self.needed.contains(*id));
-        report.problems.extend(unused.map(|id| notice(format!("{STATUS_PREFIX}{id}"), "unused")));
-        let excluded =
-            self.excluded.iter().map(|(name, why)| notice(format!("{EXCLUDED_PREFIX}{name}"), why));
-        report.problems.extend(excluded);
-        let files =
-            self.files.iter().map(|(name, at)| notice(format!("{FILE_PREFIX}{name}"), &at.to_string()));
-        report.problems.extend(files.chain(self.expired_files.iter().cloned()));
+        notices.extend(unused.map(|id| Notice::UnusedCertificate { id }));
+        notices.extend(self.excluded.iter().map(|(host, reason)| Notice::ExcludedHost { host, reason }));
+        notices
+            .extend(self.files.iter().map(|(host, &expires_ms)| Notice::ExpiringFile { host, expires_ms }));
+        report.problems.extend(notices.iter().map(notice_as_problem));
+        report.problems.extend(self.expired_files.iter().cloned());
         report
     }
 }

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_client::tables::{Problem, ProblemKind};
-use flux_records::{ExpiredInstance, KEY_SEPARATOR, OVERLOAD_NOTICE_SUFFIX, REFUSED_NOTICE_SUFFIX};
+use flux_records::{ExpiredInstance, Notice};
 use tracing::{info, warn};
 
 use super::record::Record;
@@ -16,6 +15,9 @@ use crate::table::Table;
 
 /// The most notes, and the most expired instances, that the registry gets. It lists no more instances.
 pub const NOTES_MAX: usize = 1_000;
+
+/// The most services whose counts of refused requests are among those notes.
+const COUNTS_MAX: usize = NOTES_MAX / 2;
 
 /// An episode ends after this long without a sign of it. Its start is logged once.
 const QUIET: Duration = Duration::from_secs(30);
@@ -51,29 +53,28 @@ pub struct Notes {
     pub refusals: Arc<Refusals>,
     /// Their totals by service, each with the time of its last refusal.
     refused: BTreeMap<String, (u64, Instant)>,
-    /// The notes as of the last update, by key.
-    notes: BTreeMap<String, String>,
+    /// Why instances got less traffic at the last update, by service and id.
+    reasons: BTreeMap<(Arc<str>, Arc<str>), String>,
+    /// The services whose overload was lasting at the last update, each with a description.
+    lasting: Vec<(Arc<str>, String)>,
 }
 
 impl Notes {
     /// Logs what has changed.
     pub fn update(&mut self, findings: Findings, table: &Table, now: Instant) {
-        let key = |endpoint: &Endpoint| format!("{}{KEY_SEPARATOR}{}", endpoint.service, endpoint.id);
+        let key = |endpoint: &Endpoint| (endpoint.service.clone(), endpoint.id.clone());
         for (service, count) in self.refusals.take() {
             let total = self.refused.entry(service).or_insert((0, now));
             *total = (total.0 + count, now);
         }
         self.refused.retain(|_, (_, seen)| now < *seen + QUIET);
-        let totals = self
-            .refused
-            .iter()
-            .map(|(service, (count, _))| (format!("{service}{REFUSED_NOTICE_SUFFIX}"), count.to_string()));
-        let mut notes: BTreeMap<String, String> = totals.take(NOTES_MAX / 2).collect();
-        for (endpoint, why) in findings.avoided.into_iter().take(NOTES_MAX - notes.len()) {
+        self.reasons.clear();
+        self.lasting.clear();
+        for (endpoint, why) in findings.avoided.into_iter().take(self.room()) {
             if self.avoided.insert(endpoint.id.clone(), now).is_none() {
                 warn!(service = %endpoint.service, instance = %endpoint.id, %why, "avoiding an instance");
             }
-            notes.insert(key(&endpoint), why);
+            self.reasons.insert(key(&endpoint), why);
         }
         self.avoided.retain(|_, seen| now < *seen + QUIET);
         for (service, refused) in findings.refused {
@@ -93,33 +94,40 @@ impl Notes {
         });
         for (service, overload) in &self.overloads {
             let (refused, seconds) = (overload.refused, now.duration_since(overload.began).as_secs() + 1);
-            if overload.seconds >= LASTING_SECONDS
-                && now < overload.seen + LASTING_QUIET
-                && notes.len() < NOTES_MAX
-            {
-                notes.insert(
-                    format!("{service}{OVERLOAD_NOTICE_SUFFIX}"),
-                    format!("{refused} in the last {seconds} s"),
-                );
+            if overload.seconds >= LASTING_SECONDS && now < overload.seen + LASTING_QUIET && self.room() > 0 {
+                self.lasting.push((service.clone(), format!("{refused} in the last {seconds} s")));
             }
             let note =
                 format!("at its request limit: the service had {refused} refused in the last {seconds} s");
             let entries = table.services.get(service).into_iter().flat_map(|pool| pool.rotation());
-            for entry in entries.take(NOTES_MAX - notes.len()) {
-                notes.entry(key(&entry.endpoint)).or_insert_with(|| note.clone());
+            for entry in entries.take(self.room()) {
+                self.reasons.entry(key(&entry.endpoint)).or_insert_with(|| note.clone());
             }
         }
-        self.notes = notes;
     }
 
-    /// Returns all notices for the registry.
-    pub fn notices<'a>(&self, expired: impl Iterator<Item = &'a Record>) -> Vec<(String, Problem)> {
-        let notice = |record: &Record| {
+    /// Returns how many more notes the registry may get.
+    fn room(&self) -> usize {
+        NOTES_MAX - self.refused.len().min(COUNTS_MAX) - self.reasons.len() - self.lasting.len()
+    }
+
+    /// Returns all notices of [`Topic::Traffic`](flux_records::Topic::Traffic).
+    pub fn notices<'a>(&self, expired: impl Iterator<Item = &'a Record>) -> Vec<Notice<'_>> {
+        let mut notices = Vec::new();
+        for (service, &(count, _)) in self.refused.iter().take(COUNTS_MAX) {
+            notices.push(Notice::Refused { service, count });
+        }
+        for ((service, id), reason) in &self.reasons {
+            notices.push(Notice::LessTraffic { service, id, reason });
+        }
+        for (service, detail) in &self.lasting {
+            notices.push(Notice::Overloaded { service, detail });
+        }
+        for record in expired.take(NOTES_MAX) {
             let Record { id, service, incarnation: reg_rev, weight, url, version, .. } = record.clone();
-            ExpiredInstance { id, service, reg_rev, weight, url, version }.to_notice()
-        };
-        let all = self.notes.clone().into_iter().chain(expired.take(NOTES_MAX).map(notice));
-        all.map(|(key, reason)| (key, Problem { kind: ProblemKind::Notice, reason })).collect()
+            notices.push(Notice::Expired(ExpiredInstance { id, service, reg_rev, weight, url, version }));
+        }
+        notices
     }
 }
 
@@ -139,7 +147,10 @@ mod tests {
                 &table,
                 start + Duration::from_secs(second),
             );
-            let is_reported = notes.notices(std::iter::empty()).iter().any(|it| it.0 == "web\t\toverloaded");
+            let is_reported = notes
+                .notices(std::iter::empty())
+                .iter()
+                .any(|it| matches!(it, Notice::Overloaded { service: "web", .. }));
             assert_eq!(is_reported, (9..21).contains(&second), "after {second} s");
         }
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flux_client::internal::Feed;
-use flux_client::tables::{Problem, ProblemKind, Table, TableUpdate};
-use flux_records::history::{KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX};
+use flux_client::tables::{Table, TableUpdate};
+use flux_records::Notice;
 use tracing::{info, warn};
 
 use super::Control;
@@ -205,10 +205,9 @@ impl Control {
         } else {
             withheld.filter_changes(update, stored.rows());
         }
-        let key = |service| format!("{KEPT_ROUTES_NOTICE_PREFIX}{service}");
-        before
-            .services()
-            .for_each(|service| self.tables.set_problem(Table::HISTORY_NOTES, &key(service.clone()), None));
+        for service in before.services() {
+            self.tables.remove_notice(&Notice::KeptRoutes { service });
+        }
         for service in withheld.services() {
             if update.reset {
                 warn!(
@@ -216,9 +215,7 @@ impl Control {
                     "the registry has lost the protection of a route; keeping the service's routes"
                 );
             }
-            let notice =
-                Problem { kind: ProblemKind::Notice, reason: "the registry was rolled back".to_owned() };
-            self.tables.set_problem(Table::HISTORY_NOTES, &key(service.clone()), Some(notice));
+            self.tables.add_notice(&Notice::KeptRoutes { service });
         }
         // The history position of the routes is saved with the catalog.
         self.unsaved = true;
@@ -230,13 +227,12 @@ impl Control {
     /// Reports the services that the registry's settings cannot make public.
     pub(super) fn report_kept_internal(&mut self) {
         for (service, is_kept) in self.internal.take_kept_changes() {
-            let reason = "the registry has lost the setting".to_owned();
-            let notice = is_kept.then_some(Problem { kind: ProblemKind::Notice, reason });
-            self.tables.set_problem(
-                Table::HISTORY_NOTES,
-                &format!("{KEPT_INTERNAL_NOTICE_PREFIX}{service}"),
-                notice,
-            );
+            let notice = Notice::KeptInternal { service: &service };
+            if is_kept {
+                self.tables.add_notice(&notice);
+            } else {
+                self.tables.remove_notice(&notice);
+            }
         }
     }
 

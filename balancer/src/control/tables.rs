@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use flux_client::certificates::NEW_ROUTES;
 use flux_client::tables::{Position, Problem, ProblemKind, Table, TableUpdate, TableWatch};
+use flux_records::{EncodedNotice, Notice};
 use futures_util::future::select_all;
 use tokio_util::sync::CancellationToken;
 
@@ -82,6 +83,18 @@ impl Tables {
     /// Sets or ends the problem of one row, from the next acknowledgement.
     pub fn set_problem(&mut self, table: Table, key: &str, problem: Option<Problem>) {
         self.problems.insert((table, key.to_owned()), problem);
+    }
+
+    /// Reports a notice, from the next acknowledgement.
+    pub fn add_notice(&mut self, notice: &Notice<'_>) {
+        let EncodedNotice { table, key, text } = notice.encode();
+        self.problems.insert((table, key), Some(Problem { kind: ProblemKind::Notice, reason: text }));
+    }
+
+    /// Ends a notice, from the next acknowledgement.
+    pub fn remove_notice(&mut self, notice: &Notice<'_>) {
+        let EncodedNotice { table, key, .. } = notice.encode();
+        self.problems.insert((table, key), None);
     }
 
     /// Replaces all problems of a table, from the next acknowledgement.

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flux_client::tables::{Problem, ProblemKind, Table};
-use flux_records::calls::{PORT_NOTICE_PREFIX, TCP_NOTICE_PREFIX};
+use flux_records::{Notice, Topic};
 use tracing::warn;
 
 use super::Control;
@@ -21,10 +20,8 @@ impl Control {
     pub(super) fn report_tcp_deploys(&self) {
         let routes = self.table.load().routes.clone();
         let services = self.state.deploys().keys().filter(|service| routes.is_tcp_service(service));
-        let notice = Problem { kind: ProblemKind::Notice, reason: "only connections are judged".to_owned() };
-        let notices = services.map(|service| (format!("{TCP_NOTICE_PREFIX}{service}"), notice.clone()));
-        self.participant
-            .report(|report| report.set_problems_below(Table::PORT_NOTES, TCP_NOTICE_PREFIX, notices));
+        let notices = services.map(|service| Notice::TcpDeploy { service });
+        self.participant.report(|report| report.set_notices(Topic::TcpDeploys, notices));
     }
 
     /// Opens and closes ports for the published routes. It also tries again those that have failed.
@@ -40,19 +37,13 @@ impl Control {
         if failures == self.port_failures {
             return;
         }
-        let before = std::mem::replace(&mut self.port_failures, failures);
-        let key = |service: &str| format!("{PORT_NOTICE_PREFIX}{service}");
-        self.participant.report(|report| {
-            for service in before.keys().filter(|service| !self.port_failures.contains_key(*service)) {
-                report.set_problem(Table::PORT_NOTES, &key(service), None);
-            }
-            for (service, reason) in
-                self.port_failures.iter().filter(|(it, why)| before.get(*it) != Some(why))
-            {
+        for (service, reason) in &failures {
+            if self.port_failures.get(service) != Some(reason) {
                 warn!(%service, reason, "cannot open the TCP port of a service");
-                let notice = Problem { kind: ProblemKind::Notice, reason: reason.clone() };
-                report.set_problem(Table::PORT_NOTES, &key(service), Some(notice));
             }
-        });
+        }
+        let notices = failures.iter().map(|(service, reason)| Notice::ClosedPort { service, reason });
+        self.participant.report(|report| report.set_notices(Topic::ClosedPorts, notices));
+        self.port_failures = failures;
     }
 }

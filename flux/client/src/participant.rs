@@ -8,7 +8,7 @@ mod tables;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use flux_records::history::OTHER_CLUSTER_NOTICE_PREFIX;
+use flux_records::{Notice, Topic};
 use proto::registry::v1 as wire;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -22,7 +22,6 @@ use crate::backoff::{Backoff, retry_pause, retry_timeout, should_log};
 use crate::credentials::Bearer;
 use crate::failover::Dispatcher;
 use crate::log::{debug, info, warn};
-use crate::tables::{Problem, ProblemKind, Table};
 use crate::{Code, Error};
 
 /// The interval between acknowledgements when nothing changes. After a change of leader, barriers wait up to this long.
@@ -271,13 +270,11 @@ impl Task {
         if base_seq == 0 {
             report.resend_all();
         }
-        let strangers = self.dispatcher.home.strangers().into_iter().map(|(node, reason)| {
-            (
-                format!("{OTHER_CLUSTER_NOTICE_PREFIX}{}", node.rest),
-                Problem { kind: ProblemKind::Notice, reason },
-            )
-        });
-        report.tables.set_problems_below(Table::HISTORY_NOTES, OTHER_CLUSTER_NOTICE_PREFIX, strangers);
+        let strangers = self.dispatcher.home.strangers();
+        let notices = strangers
+            .iter()
+            .map(|(node, cluster_id)| Notice::OtherCluster { address: &node.rest, cluster_id });
+        report.set_notices(Topic::OtherClusters, notices);
         let id = self.shared.join.id.clone();
         let (mut extended, traffic) = (report.tables.take(), report.attempts.batch(Instant::now()));
         if let Some(extended) = &mut extended {

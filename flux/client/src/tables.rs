@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use flux_records::Table;
+use flux_records::{Notice, Topic};
 use proto::registry::v1 as wire;
 
 pub use self::barrier::{TableBarrier, TableOutcome};
@@ -124,6 +125,20 @@ pub struct Problem {
     pub reason: String,
 }
 
+/// Returns the key and the problem under which a notice is reported.
+pub fn notice_as_problem(notice: &Notice<'_>) -> (String, Problem) {
+    let encoded = notice.encode();
+    (encoded.key, Problem { kind: ProblemKind::Notice, reason: encoded.text })
+}
+
+/// Iterates over the notices among the problems of a [report](Client::reports_on).
+pub fn notices(report: &wire::ParticipantReport) -> impl Iterator<Item = Notice<'_>> {
+    report
+        .problems
+        .iter()
+        .filter_map(|problem| Notice::decode(problem.table.parse().ok()?, &problem.key, &problem.reason))
+}
+
 #[doc(hidden)]
 impl Client {
     /// Follows the rows of `table` whose keys start with `prefix`.
@@ -162,6 +177,11 @@ impl Client {
     /// Returns a barrier that holds once every balancer that follows `table` serves `revision`.
     pub fn table_barrier(&self, table: Table, revision: u64) -> TableBarrier {
         TableBarrier::new(Arc::clone(&self.dispatcher), table, revision)
+    }
+
+    /// Lists the participants, each with its [`notices`] of one topic.
+    pub async fn reports_on(&self, topic: Topic<'_>) -> Result<Vec<wire::ParticipantReport>, Error> {
+        self.reports(Some(topic.table()), &topic.prefix()).await
     }
 
     /// Lists the participants, each with its problems in `table` whose keys start with `prefix`.

@@ -8,13 +8,6 @@ use serde::{Deserialize, Serialize};
 /// The feature that a balancer reports if it applies [`CallSettings`].
 pub const FEATURE: &str = "calls";
 
-/// Starts the key of a notice on [`Table::PORT_NOTES`](crate::Table::PORT_NOTES). The service follows, and the reason says
-/// why its TCP port is not open.
-pub const PORT_NOTICE_PREFIX: &str = "tcp-port\t";
-
-/// Starts the key of a notice on the same table, which names a service that the balancer forwards TCP connections to.
-pub const TCP_NOTICE_PREFIX: &str = "tcp-service\t";
-
 /// The header in which an internal listener names a service's TCP port, in its own reply to an OPTIONS request.
 pub const PORT_HEADER: &str = "x-flux-tcp-port";
 

@@ -1,4 +1,4 @@
-//! The rows of the table `certificates`, and the keys of the problems that balancers report about them.
+//! The rows of the table `certificates`.
 //!
 //! Balancers write the rows, and `registryctl certs` reads them. `docs/internals/storage.md` lists the keys.
 
@@ -6,23 +6,13 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// Precedes `NAME/AUTHORITY` in the key of a [`Status`]. A balancer that does not need the row reports a notice under
-/// the same key.
+/// Precedes `NAME/AUTHORITY` in the key of a [`Status`].
 pub const STATUS_PREFIX: &str = "name/";
 /// Precedes `AUTHORITY` in the key of an account's sealed credentials.
 pub const ACCOUNT_PREFIX: &str = "account/";
-/// Precedes a routed host in the key of a notice that says why a balancer does not order its certificate.
-pub const EXCLUDED_PREFIX: &str = "excluded/";
-/// Precedes a routed host in the key of a notice that its certificate file needs a successor. The reason is the Unix time in
-/// milliseconds at which the file expires.
-pub const FILE_PREFIX: &str = "file/";
-/// Precedes a host in the key of a notice that a listener without `tls.auto` has only an expired file for it.
-pub const EXPIRED_PREFIX: &str = "expired/";
 /// The key of the problem that is pending until a balancer has reported on the hosts of its latest routes. It
 /// sorts after every host, so its end is sent after their problems.
 pub const NEW_ROUTES: &str = "~routes";
-/// The key of the notice that lists the ids of a balancer's sealing keys, separated by spaces.
-pub const SEAL_KEYS: &str = "keys";
 
 /// The state of one name at one authority. Times are Unix times.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,17 +15,5 @@ pub const HISTORY_HEADER: &str = "flux-history";
 /// The value of that header until the watch has a position.
 pub const NO_HISTORY: &str = "none";
 
-/// Starts the key of a balancer's notice about an address that belongs to another cluster. The address follows, and the
-/// reason is that cluster's id.
-pub const OTHER_CLUSTER_NOTICE_PREFIX: &str = "other-cluster/";
-
-/// Starts the key of a balancer's notice that it keeps routes which a rollback would have made public. The service
-/// follows.
-pub const KEPT_ROUTES_NOTICE_PREFIX: &str = "kept-routes/";
-
-/// Starts the key of a balancer's notice that it keeps a service internal, because the registry has lost the setting. The
-/// service follows.
-pub const KEPT_INTERNAL_NOTICE_PREFIX: &str = "kept-internal/";
-
 /// The most earlier positions in one report.
 pub const EARLIER_HISTORIES_MAX: usize = 8;

@@ -27,10 +27,6 @@ pub enum Table {
     Placements,
 }
 
-/// Starts the key under which a balancer reports the digest of an access policy, as a notice on [`Table::Hosts`]. The
-/// policy's name follows.
-pub const POLICY_NOTICE_PREFIX: &str = "policy/";
-
 /// The size limits of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -43,16 +39,6 @@ pub struct Limits {
 }
 
 impl Table {
-    /// The table under which a balancer reports why an instance gets less traffic, as a notice whose key is the service
-    /// and the instance's id. Older nodes accept such notices, and no barrier waits for them.
-    pub const INSTANCE_NOTES: Table = Table::Deploys;
-
-    /// The table under which a balancer reports the notices of [`history`](crate::history). No barrier waits for it.
-    pub const HISTORY_NOTES: Table = Table::Claims;
-
-    /// The table under which a balancer reports the [TCP ports](crate::calls::PORT_NOTICE_PREFIX) that it cannot open.
-    pub const PORT_NOTES: Table = Table::Claims;
-
     /// All tables, in the order of the variants.
     pub const ALL: [Table; 7] = [
         Table::Routes,

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use flux_client::tables::{Problem, ProblemKind};
+use flux_client::tables::{Problem, notice_as_problem};
+use flux_records::Notice;
 use flux_routes::tags::Format;
 
 use crate::control::internal::InternalServices;
@@ -29,15 +30,38 @@ pub struct Notes {
 }
 
 impl Notes {
-    /// Lists a route that only this balancer knows. `reason` is empty if it is served.
-    pub fn list(&mut self, key: String, reason: String) {
-        self.problems.push((key, Some(Problem { kind: ProblemKind::Notice, reason })));
+    /// Lists a route that only this balancer knows. `rejection` says why it is not served.
+    pub fn list(&mut self, route: &ListedRoute, rejection: Option<&str>) {
+        let (key, problem) = notice_as_problem(&route.notice(rejection));
+        self.problems.push((key, Some(problem)));
+    }
+
+    /// Undoes [`Notes::list`].
+    pub fn unlist(&mut self, route: &ListedRoute) {
+        self.problems.push((route.notice(None).encode().key, None));
     }
 }
 
-/// Returns the key for [`Notes::list`].
-pub fn list_key(service: &str, source: Source, route: &str) -> String {
-    format!("{service}\t\t{}\t{}", source.name(), route.replace(char::is_control, " "))
+/// A route from the file or from tags, as the registry lists it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct ListedRoute {
+    service: String,
+    source: &'static str,
+    pub name: String,
+}
+
+impl ListedRoute {
+    pub fn new(service: &str, source: Source, name: &str) -> ListedRoute {
+        ListedRoute {
+            service: service.to_owned(),
+            source: source.name(),
+            name: name.replace(char::is_control, " "),
+        }
+    }
+
+    fn notice<'a>(&'a self, rejection: Option<&'a str>) -> Notice<'a> {
+        Notice::Route { service: &self.service, source: self.source, name: &self.name, rejection }
+    }
 }
 
 impl Default for Merged {
@@ -56,8 +80,8 @@ impl Merged {
     /// Starts again with only the routes of `file`, and returns the previous routes.
     pub fn replace_file(&mut self, file: &Routes) -> Routes {
         let before = std::mem::replace(&mut self.routes, file.clone());
-        self.notes.problems.extend(file_keys(&before).map(|key| (key, None)));
-        file_keys(file).for_each(|key| self.notes.list(key, String::new()));
+        file_routes(&before).for_each(|route| self.notes.unlist(&route));
+        file_routes(file).for_each(|route| self.notes.list(&route, None));
         before
     }
 
@@ -91,13 +115,13 @@ impl Merged {
     }
 }
 
-/// Returns the keys under which the file's routes are listed.
-fn file_keys(routes: &Routes) -> impl Iterator<Item = String> {
+/// Returns the routes of the file that the registry lists.
+fn file_routes(routes: &Routes) -> impl Iterator<Item = ListedRoute> {
     let configured =
         routes.all().iter().filter(|route| routes.has_matcher() && route.action != Action::NoRoute);
     configured.map(|route| {
         let service =
             route.targets(0).next().and_then(|target| routes.selector(target.selector).service.as_deref());
-        list_key(service.unwrap_or_default(), Source::File, &route.name)
+        ListedRoute::new(service.unwrap_or_default(), Source::File, &route.name)
     })
 }

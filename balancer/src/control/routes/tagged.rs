@@ -11,7 +11,7 @@ use flux_routes::tags::{Declaration, Match};
 use tracing::warn;
 
 use super::super::record::Record;
-use super::merged::{Merged, list_key};
+use super::merged::{ListedRoute, Merged};
 use super::stored::Stored;
 use crate::route::{Origin, Source, Sources};
 
@@ -32,8 +32,8 @@ struct Service {
     /// The match of each declaration that has a route.
     routes: BTreeMap<u64, Match>,
     hosts: BTreeSet<String>,
-    /// What the registry lists: the reason, or nothing, by key.
-    listed: BTreeMap<String, String>,
+    /// What the registry lists: each route, and why it is rejected.
+    listed: BTreeMap<ListedRoute, Option<String>>,
     /// Why instances are not ready, by id.
     rejections: BTreeMap<String, String>,
 }
@@ -100,9 +100,8 @@ impl Tagged {
                 match verdict {
                     Some(refusal) => refusals.push((source, &declaration.tag, refusal.clone())),
                     None => {
-                        _ = new
-                            .listed
-                            .insert(list_key(name, source, &declaration.when.to_string()), String::new())
+                        new.listed
+                            .insert(ListedRoute::new(name, source, &declaration.when.to_string()), None);
                     }
                 }
             }
@@ -118,7 +117,7 @@ impl Tagged {
                     let describe = || format!("a route in its tags is rejected: {reason} ({tag})");
                     new.rejections.entry(record.id.clone()).or_insert_with(describe);
                 }
-                new.listed.insert(list_key(name, source, tag), reason);
+                new.listed.insert(ListedRoute::new(name, source, tag), Some(reason));
             }
         }
         for (id, when) in old.routes.iter().filter(|(id, _)| !new.routes.contains_key(id)) {
@@ -228,13 +227,17 @@ fn host_refusal(
 
 /// Records the differences between `old` and `new` for the registry.
 fn report(service: &Arc<str>, old: &Service, new: &Service, merged: &mut Merged) {
-    let gone = old.listed.keys().filter(|key| !new.listed.contains_key(*key));
-    merged.notes.problems.extend(gone.map(|key| (key.clone(), None)));
-    for (key, reason) in new.listed.iter().filter(|(key, reason)| old.listed.get(*key) != Some(*reason)) {
-        if !reason.is_empty() {
-            warn!(service = &**service, tag = key.rsplit('\t').next(), reason, "tag rejected");
+    for route in old.listed.keys().filter(|route| !new.listed.contains_key(*route)) {
+        merged.notes.unlist(route);
+    }
+    for (route, rejection) in &new.listed {
+        if old.listed.get(route) == Some(rejection) {
+            continue;
         }
-        merged.notes.list(key.clone(), reason.clone());
+        if let Some(reason) = rejection {
+            warn!(service = &**service, tag = route.name, reason, "tag rejected");
+        }
+        merged.notes.list(route, rejection.as_deref());
     }
     if old.rejections != new.rejections {
         merged.notes.rejecting.insert(service.clone());

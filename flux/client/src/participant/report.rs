@@ -3,13 +3,14 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use flux_records::{Notice, Topic};
 use proto::registry::v1 as wire;
 use wire::obstacle::Kind;
 
 use super::attempts::{AttemptCounts, AttemptTarget, Outbox};
 use super::tables::TablesReport;
 use crate::positions::{Delivery, Feed, Held, Positions};
-use crate::tables::{Position, Problem, Table};
+use crate::tables::{Position, Problem, Table, notice_as_problem};
 
 #[cfg(test)]
 mod tests;
@@ -92,14 +93,10 @@ impl Report {
         self.tables.set_problems(table, problems);
     }
 
-    /// Like [`Report::set_problems`], for the keys that start with `prefix`.
-    pub fn set_problems_below(
-        &mut self,
-        table: Table,
-        prefix: &str,
-        problems: impl IntoIterator<Item = (String, Problem)>,
-    ) {
-        self.tables.set_problems_below(table, prefix, problems);
+    /// Replaces all notices of a topic.
+    pub fn set_notices<'a>(&mut self, topic: Topic<'_>, notices: impl IntoIterator<Item = Notice<'a>>) {
+        let problems = notices.into_iter().map(|notice| notice_as_problem(&notice));
+        self.tables.set_problems_below(topic.table(), &topic.prefix(), problems);
     }
 
     /// Adds to the counts for the leader, and sends them without delay.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use flux_client::Client;
 use flux_client::internal::within;
-use flux_client::tables::Table;
-use flux_records::{ExpiredInstance, KEY_SEPARATOR};
+use flux_client::tables::notices;
+use flux_records::{ExpiredInstance, Notice, Topic};
 use flux_session::output::table;
 use proto::registry::v1::participant::State;
 use serde::Serialize;
@@ -24,17 +24,15 @@ pub(crate) struct Served {
 
 /// Lists those of one service or of all, by id. Returns none without a leader.
 pub(crate) async fn read(client: &Client, service: Option<&str>) -> Vec<Served> {
-    let prefix = service.map(|service| format!("{service}{KEY_SEPARATOR}")).unwrap_or_default();
-    let call = Box::pin(client.reports(Some(Table::INSTANCE_NOTES), &prefix));
+    let call = Box::pin(client.reports_on(service.map_or(Topic::Traffic, Topic::TrafficOf)));
     let Some(Ok(reports)) = within(client, TIMEOUT, call).await else { return Vec::new() };
     let mut all = BTreeMap::new();
     for report in &reports {
         let Some(balancer) = report.participant.as_ref().filter(|it| it.state() != State::Lost) else {
             continue;
         };
-        for instance in
-            report.problems.iter().filter_map(|it| ExpiredInstance::from_notice(&it.key, &it.reason))
-        {
+        for notice in notices(report) {
+            let Notice::Expired(instance) = notice else { continue };
             let served = all.entry(instance.id.clone()).or_insert(Served { instance, balancers: Vec::new() });
             served.balancers.push(balancer.name.clone());
         }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use flux_client::tables::notices;
 use flux_client::{Client, Error};
-use flux_records::FloatingAddress;
+use flux_records::{Notice, Topic};
 use futures_util::future::LocalBoxFuture;
 use proto::registry::v1::participant::State;
 
@@ -21,11 +22,10 @@ pub struct Holders {
 pub fn read(client: &Client) -> LocalBoxFuture<'_, Result<BTreeMap<IpAddr, Holders>, Error>> {
     Box::pin(async move {
         let mut all = BTreeMap::<IpAddr, Holders>::new();
-        for report in Box::pin(client.reports(Some(FloatingAddress::TABLE), FloatingAddress::PREFIX)).await? {
+        for report in Box::pin(client.reports_on(Topic::FloatingAddresses)).await? {
             let Some(balancer) = &report.participant else { continue };
-            for state in
-                report.problems.iter().filter_map(|it| FloatingAddress::from_notice(&it.key, &it.reason))
-            {
+            for notice in notices(&report) {
+                let Notice::Floating(state) = notice else { continue };
                 let holders = all.entry(state.address).or_default();
                 if balancer.state() == State::Connected {
                     holders.candidates.extend(state.is_watched.then(|| balancer.name.clone()));

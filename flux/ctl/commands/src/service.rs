@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::builder::{BoolishValueParser, NonEmptyStringValueParser};
 use clap::{ArgGroup, Args, Subcommand};
-use flux_client::tables::Table;
+use flux_client::tables::notices;
 use flux_client::{BarrierReport, Code, Error, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
-use flux_records::history::{KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX};
+use flux_records::{Notice, Topic};
 use flux_session::flags::calls::{self, CallFlags};
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
@@ -220,8 +220,14 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
             let hint = format!(
                 "run `registryctl service set {service} --internal --wait`, and then repeat this command"
             );
-            require_none_keeps(&client, KEPT_INTERNAL_NOTICE_PREFIX, service, "the setting `internal`", hint)
-                .await?;
+            require_none_keeps(
+                &client,
+                Notice::KeptInternal { service },
+                service,
+                "the setting `internal`",
+                hint,
+            )
+            .await?;
         }
         session.log(&format!("the settings are applied: {report}"));
     }
@@ -233,7 +239,8 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         let hint =
             "the balancers serve the registry's routes after their next change, so add the policy again"
                 .to_owned();
-        require_none_keeps(&client, KEPT_ROUTES_NOTICE_PREFIX, service, "the protected routes", hint).await?;
+        require_none_keeps(&client, Notice::KeptRoutes { service }, service, "the protected routes", hint)
+            .await?;
         Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await?;
     }
     Ok(())
@@ -252,16 +259,15 @@ fn require_none_lost(report: &BarrierReport, stored: &str) -> Result<(), CliErro
     })
 }
 
-/// Fails if a balancer reports under `prefix` that it keeps `what` for the service.
+/// Fails if a balancer reports the notice `kept`, which says that it keeps `what` for the service.
 async fn require_none_keeps(
     client: &flux_client::Client,
-    prefix: &str,
+    kept: Notice<'_>,
     service: &str,
     what: &str,
     hint: String,
 ) -> Result<(), CliError> {
-    let key = format!("{prefix}{service}");
-    let mut reports = match Box::pin(client.reports(Some(Table::HISTORY_NOTES), &key)).await {
+    let mut reports = match Box::pin(client.reports_on(Topic::Balancer)).await {
         Ok(reports) => reports,
         Err(error) if error.is_retryable() => {
             return Err(CliError::call(
@@ -272,7 +278,7 @@ async fn require_none_keeps(
         // A registry of an earlier release may have no reports.
         Err(_) => return Ok(()),
     };
-    reports.retain(|report| report.problems.iter().any(|notice| notice.key == key));
+    reports.retain(|report| notices(report).any(|notice| notice == kept));
     let names: Vec<String> =
         reports.into_iter().filter_map(|report| Some(report.participant?.name)).collect();
     if names.is_empty() {

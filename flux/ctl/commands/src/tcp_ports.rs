@@ -1,8 +1,9 @@
 //! Finds the balancers that do not apply the settings of internal calls.
 
-use flux_client::tables::Table;
+use flux_client::tables::notices;
 use flux_client::{Client, Error, Settings};
-use flux_records::calls::{CallSettings, FEATURE, PORT_NOTICE_PREFIX};
+use flux_records::calls::{CallSettings, FEATURE};
+use flux_records::{Notice, Topic};
 use flux_session::CliError;
 use futures_util::future::LocalBoxFuture;
 use proto::registry::v1::participant::State;
@@ -22,10 +23,11 @@ pub(crate) async fn unapplied(client: &Client, settings: &Settings) -> Result<Ve
         return Ok(Vec::new());
     };
     let mut found = Vec::new();
-    for report in Box::pin(client.reports(Some(Table::PORT_NOTES), PORT_NOTICE_PREFIX)).await? {
+    for report in Box::pin(client.reports_on(Topic::ClosedPorts)).await? {
         let is_balancer =
             |it: &proto::registry::v1::Participant| it.service.is_empty() && it.state() != State::Lost;
-        let Some(name) = report.participant.filter(|it| report.reported && is_balancer(it)).map(|it| it.name)
+        let Some(name) =
+            report.participant.as_ref().filter(|it| report.reported && is_balancer(it)).map(|it| &it.name)
         else {
             continue;
         };
@@ -37,16 +39,11 @@ pub(crate) async fn unapplied(client: &Client, settings: &Settings) -> Result<Ve
                 remedy: "upgrade that balancer".to_owned(),
             });
         }
-        for notice in report.problems {
-            let Some((service, of)) = notice
-                .key
-                .strip_prefix(PORT_NOTICE_PREFIX)
-                .and_then(|name| settings.services.get_key_value(name))
-            else {
-                continue;
-            };
+        for notice in notices(&report) {
+            let Notice::ClosedPort { service, reason } = notice else { continue };
+            let Some(of) = settings.services.get(service) else { continue };
             found.push(Unapplied {
-                message: format!("the TCP port of {service} is closed at the balancer {name}: {}", notice.reason),
+                message: format!("the TCP port of {service} is closed at the balancer {name}: {reason}"),
                 remedy: format!(
                     "on that host, stop the program that `ss -ltnp 'sport = {}'` shows, or choose another port with \
                      `registryctl service set {service} --tcp-port PORT`",

@@ -8,8 +8,8 @@ mod saved_keys;
 
 use std::time::Duration;
 
+use flux_records::Notice;
 use flux_records::drain::HostDrain;
-use flux_records::history::{KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX};
 use registry_catalog::{
     Catalog, Command, Effect, LEVEL_4, LEVEL_5, LEVEL_8, Outcome, Refusal, Role, ServiceName,
     tables::{self, RowWrite, Table, Written},
@@ -122,11 +122,14 @@ impl Registry {
         let is_own_host = || !key.contains('.') || identity.grants().allows_route(Some(key));
         let may_read =
             |service| ServiceName::new(service).is_ok_and(|name| identity.allows(Role::Read, &name));
-        let kept =
-            || key.strip_prefix(KEPT_ROUTES_NOTICE_PREFIX).or(key.strip_prefix(KEPT_INTERNAL_NOTICE_PREFIX));
+        // The key alone identifies these two notices.
+        let kept = || match Notice::decode(table, key, "") {
+            Some(Notice::KeptRoutes { service } | Notice::KeptInternal { service }) => Some(service),
+            _ => None,
+        };
         identity.allows_all(Role::Read)
             || self.may_read_row(table, key)
-            || (table == Table::HISTORY_NOTES && kept().is_some_and(may_read))
+            || kept().is_some_and(may_read)
             || (table == Table::Certificates && is_own_host())
     }
 

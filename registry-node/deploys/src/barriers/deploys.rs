@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use flux_records::{ExpiredInstance, LostBalancers};
-use registry_catalog::{Health, InstanceId, Record, ServiceName, tables::KEY_SEPARATOR};
+use registry_catalog::{Health, InstanceId, Record, ServiceName};
 
 use super::{Entry, ObstacleKind, State, Tracker, selectors::Selection};
 
@@ -83,13 +83,12 @@ impl Tracker {
 
     /// Returns the instance `id` if a balancer serves it although its lease has expired.
     pub fn expired_instance(&self, id: &InstanceId) -> Option<ExpiredInstance> {
-        self.entries.values().flat_map(|entry| entry.expired("")).find(|it| it.id == id.as_str())
+        self.entries.values().flat_map(|entry| entry.expired(None)).find(|it| it.id == id.as_str())
     }
 
     /// Returns the ids of such instances of `service`, apart from those of `version`.
     pub fn expired_instances(&self, service: &ServiceName, version: Option<&str>) -> BTreeSet<String> {
-        let prefix = format!("{service}{KEY_SEPARATOR}");
-        let expired = self.connected(service).flat_map(|entry| entry.expired(&prefix));
+        let expired = self.connected(service).flat_map(|entry| entry.expired(Some(service.as_str())));
         expired.filter(|it| Some(it.version.as_str()) != version).map(|it| it.id).collect()
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
-use flux_records::{ExpiredInstance, REFUSED_NOTICE_SUFFIX};
+use flux_records::{ExpiredInstance, Notice, Topic};
 use registry_catalog::{
     Catalog, Record,
     tables::{KEY_SEPARATOR, Table},
@@ -148,6 +148,22 @@ impl Served {
             .map(|((_, key), problem)| (key, problem))
     }
 
+    fn notices<'a>(&'a self, topic: Topic<'_>) -> impl Iterator<Item = Notice<'a>> + use<'a> {
+        let table = topic.table();
+        self.problems(table, topic.prefix())
+            .filter_map(move |(key, problem)| Notice::decode(table, key, &problem.reason))
+    }
+
+    /// Returns the notice that is of the same kind as `like`, and has the same subject.
+    fn find(&self, like: &Notice<'_>) -> Option<Notice<'_>> {
+        if self.problems.is_empty() {
+            return None;
+        }
+        let like = like.encode();
+        let ((table, key), problem) = self.problems.get_key_value(&(like.table, like.key))?;
+        Notice::decode(*table, key, &problem.reason)
+    }
+
     /// Returns the reason of the first problem of this kind that concerns the barrier.
     fn reason(&self, barrier: &TableBarrier, kind: ProblemKind) -> Option<String> {
         let mut problems = barrier.keys.iter().flat_map(|key| {
@@ -159,37 +175,53 @@ impl Served {
 }
 
 impl Entry {
+    fn notices<'a>(&'a self, topic: Topic<'_>) -> impl Iterator<Item = Notice<'a>> + use<'a> {
+        self.served.as_ref().map(|served| served.notices(topic)).into_iter().flatten()
+    }
+
     /// Iterates over the ids of the instances to which it gives less traffic.
     pub(super) fn noted(&self) -> impl Iterator<Item = &str> {
-        let notes =
-            self.served.iter().flat_map(|served| served.problems(Table::INSTANCE_NOTES, String::new()));
-        notes.filter_map(|(key, _)| Some(key.split_once(KEY_SEPARATOR)?.1))
+        self.notices(Topic::Traffic).filter_map(|notice| match notice {
+            Notice::LessTraffic { id, .. } => Some(id),
+            _ => None,
+        })
     }
 
     /// Returns why it gives an instance less traffic.
     pub(super) fn note(&self, record: &Record) -> Option<&str> {
-        let problems = &self.served.as_ref().filter(|served| !served.problems.is_empty())?.problems;
-        let key = format!("{}{KEY_SEPARATOR}{}", record.service().as_str(), record.spec.id.as_str());
-        problems.get(&(Table::INSTANCE_NOTES, key)).map(|note| note.reason.as_str())
+        let like = Notice::LessTraffic {
+            service: record.service().as_str(),
+            id: record.spec.id.as_str(),
+            reason: "",
+        };
+        match self.served.as_ref()?.find(&like)? {
+            Notice::LessTraffic { reason, .. } => Some(reason),
+            _ => None,
+        }
     }
 
     /// Returns its count of the refused requests of `service`, or `None` until it has reported.
     pub(super) fn refused(&self, service: &str) -> Option<u64> {
-        let key = (Table::INSTANCE_NOTES, format!("{service}{REFUSED_NOTICE_SUFFIX}"));
-        Some(self.served.as_ref()?.problems.get(&key).and_then(|note| note.reason.parse().ok()).unwrap_or(0))
+        match self.served.as_ref()?.find(&Notice::Refused { service, count: 0 }) {
+            Some(Notice::Refused { count, .. }) => Some(count),
+            _ => Some(0),
+        }
     }
 
     /// Whether it forwards TCP connections to `service`. It says so only during a deploy.
     pub(super) fn forwards_tcp(&self, service: &str) -> bool {
-        let key = (Table::PORT_NOTES, format!("{}{service}", flux_records::calls::TCP_NOTICE_PREFIX));
-        self.served.as_ref().is_some_and(|served| served.problems.contains_key(&key))
+        self.served.as_ref().is_some_and(|served| served.find(&Notice::TcpDeploy { service }).is_some())
     }
 
-    /// Iterates over the expired instances that it serves, of the services whose names start with `prefix`.
-    pub(super) fn expired(&self, prefix: &str) -> impl Iterator<Item = ExpiredInstance> + use<'_> {
-        let notes =
-            self.served.as_ref().map(|served| served.problems(Table::INSTANCE_NOTES, prefix.to_owned()));
-        notes.into_iter().flatten().filter_map(|(key, note)| ExpiredInstance::from_notice(key, &note.reason))
+    /// Iterates over the expired instances that it serves, of one service or of all.
+    pub(super) fn expired<'a>(
+        &'a self,
+        service: Option<&str>,
+    ) -> impl Iterator<Item = ExpiredInstance> + use<'a> {
+        self.notices(service.map_or(Topic::Traffic, Topic::TrafficOf)).filter_map(|notice| match notice {
+            Notice::Expired(instance) => Some(instance),
+            _ => None,
+        })
     }
 
     fn supporting(&self, feature: &str) -> Option<&Served> {

@@ -14,6 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use flux_records::EncodedNotice;
 use registry_catalog::{
     Catalog, Command, InstanceId, Outcome, Proposal, Provenance, ServiceName, Spec, Status, Traffic,
     tables::Table,
@@ -47,7 +48,7 @@ struct World {
     not_ready: BTreeMap<String, &'static str>,
     applies_settings: bool,
     is_connected: bool,
-    notices: Vec<(String, String)>,
+    notices: Vec<EncodedNotice>,
     samples: Vec<Sample>,
 }
 
@@ -280,8 +281,9 @@ impl World {
             ..Acknowledgement::default()
         };
         let tables = vec![(Table::Pauses, self.catalog.table(Table::Pauses).revision())];
-        let notice =
-            |(key, reason)| (Table::INSTANCE_NOTES, key, Some(Problem { kind: ProblemKind::Notice, reason }));
+        let notice = |EncodedNotice { table, key, text }| {
+            (table, key, Some(Problem { kind: ProblemKind::Notice, reason: text }))
+        };
         let problems = self.notices.iter().cloned().map(notice).collect();
         let (extension, catalog, now) = (
             Extension { features: self.features.clone(), tables, problems, ..Extension::default() },

@@ -57,8 +57,8 @@ pub async fn set_routes(
         routes.iter().enumerate().map(validate).collect::<Result<Vec<_>, _>>()
     };
     let routes = registry.run_blocking(validate).await??;
-    // Balancers report the routes of their files and of tags under this prefix.
-    let other_sources = format!("{service}\t\t");
+    // Balancers report the routes of their files and of tags as notices.
+    let other_sources = flux_records::Topic::RoutesOf(service.as_str()).prefix();
     let request = RoutesRequest { service, routes, add, share_host, allow_public, add_removed, dry_run };
     let answer = registry.set_routes(request, caller).await?;
     let mut response = pb::SetRoutesResponse::default();

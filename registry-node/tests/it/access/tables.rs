@@ -83,11 +83,11 @@ async fn reader_of_a_service_sees_what_a_balancer_keeps_for_it() {
         report.support("internal");
         for key in ["kept-internal/web", "kept-routes/pay", "kept-routes/web"] {
             let notice = Problem { kind: ProblemKind::Notice, reason: "lost".to_owned() };
-            report.set_problem(Table::HISTORY_NOTES, key, Some(notice));
+            report.set_problem(Table::Claims, key, Some(notice));
         }
     });
     super::eventually("the reader sees the notices of its service", async || {
-        let reports = web.reports(Some(Table::HISTORY_NOTES), "").await.expect("a list");
+        let reports = web.reports(Some(Table::Claims), "").await.expect("a list");
         reports
             .iter()
             .flat_map(|it| &it.problems)

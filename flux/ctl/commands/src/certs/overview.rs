@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use flux_client::certificates::{
-    ACCOUNT_PREFIX, BalancerReport, EXCLUDED_PREFIX, EXPIRED_PREFIX, FILE_PREFIX, STATUS_PREFIX, Status,
-    seal_key_of,
+    ACCOUNT_PREFIX, BalancerReport, Notice, STATUS_PREFIX, Status, Topic, seal_key_of,
 };
 use flux_client::tables::{ProblemKind, Table};
 use flux_client::{Client, Error};
@@ -80,7 +79,7 @@ impl Overview {
         let (statuses, accounts, reports) = tokio::try_join!(
             Box::pin(client.read_table(Table::Certificates, STATUS_PREFIX)),
             Box::pin(client.read_table(Table::Certificates, ACCOUNT_PREFIX)),
-            Box::pin(client.certificate_reports("")),
+            Box::pin(client.certificate_reports(Topic::Certificates)),
         )?;
         let statuses =
             statuses.rows.into_iter().filter_map(|(key, row)| Some((key, Status::decode(&row?.value))));
@@ -93,9 +92,12 @@ impl Overview {
 
     fn of(statuses: BTreeMap<String, Status>, mut reports: Vec<BalancerReport>, now_ms: u64) -> Overview {
         let mut expired_files = Vec::new();
-        for BalancerReport { holder, problems, .. } in &reports {
-            let expired = problems.iter().filter(|(key, _)| key.starts_with(EXPIRED_PREFIX));
-            expired_files.extend(expired.map(|(_, problem)| format!("{}: {}", holder.name, problem.reason)));
+        for report in &reports {
+            for notice in report.notices() {
+                if let Notice::ExpiredFile { reason, .. } = notice {
+                    expired_files.push(format!("{}: {reason}", report.holder.name));
+                }
+            }
         }
         reports.retain(|report| report.follows == Some(true));
         let summaries = statuses.values().filter_map(|status| status.certificate.as_ref());
@@ -107,10 +109,10 @@ impl Overview {
             entries.iter().filter(|it| it.state != State::Unused).map(|it| it.name.clone()),
         );
         for (key, problem) in reports.iter().flat_map(|report| &report.problems) {
-            let (name, state) = match key.strip_prefix(EXCLUDED_PREFIX) {
-                Some(name) => (name, State::Excluded),
+            let (name, state) = match Notice::decode(Table::Certificates, key, &problem.reason) {
+                Some(Notice::ExcludedHost { host, .. }) => (host, State::Excluded),
                 None if key.contains('.') && !key.contains('/') => (key.as_str(), State::Missing),
-                None => continue,
+                _ => continue,
             };
             if used.insert(name.to_owned()) {
                 let last_error =
@@ -137,8 +139,7 @@ impl Overview {
 
 /// Returns when the first of the files expires that an automatic certificate for `name` is to replace.
 fn file_expiry(name: &str, reports: &[BalancerReport]) -> Option<u64> {
-    let key = format!("{FILE_PREFIX}{name}");
-    reports.iter().filter_map(|report| report.problems.get(&key)?.reason.parse().ok()).min()
+    reports.iter().filter_map(|report| report.file_expiry_ms(name)).min()
 }
 
 fn entry(key: String, status: Status, reports: &[BalancerReport], now_ms: u64) -> Entry {
@@ -153,9 +154,7 @@ fn entry(key: String, status: Status, reports: &[BalancerReport], now_ms: u64) -
         .then(|| "no balancer has made the attempt; either none runs, or many names wait for the authority's order limit".to_owned());
     let last_error = reported.or(last_error).or(overdue);
     let state = match expires_ms {
-        _ if !reports.is_empty() && reports.iter().all(|report| report.problems.contains_key(&key)) => {
-            State::Unused
-        }
+        _ if !reports.is_empty() && reports.iter().all(|report| !report.uses(&key)) => State::Unused,
         _ if (holder.is_some() || forced) && last_error.is_none() => State::Ordering,
         Some(expiry) if expiry >= now_ms && last_error.is_some() => State::Failing,
         Some(expiry) if expiry >= now_ms => State::Valid,

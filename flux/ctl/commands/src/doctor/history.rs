@@ -1,10 +1,8 @@
 //! Finds a rollback of the registry, and the balancers that do not follow all that they are sent.
 
 use flux_client::Client;
-use flux_client::tables::Table;
-use flux_records::history::{
-    KEPT_INTERNAL_NOTICE_PREFIX, KEPT_ROUTES_NOTICE_PREFIX, OTHER_CLUSTER_NOTICE_PREFIX,
-};
+use flux_client::tables::notices;
+use flux_records::{Notice, Topic};
 
 use super::checks::{Finding, Observations, Severity};
 
@@ -31,22 +29,21 @@ pub(super) fn judge(cluster: &Observations) -> Vec<Finding> {
 /// Returns no finding if the reports cannot be read.
 pub(super) async fn examine(client: &Client) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for report in client.reports(Some(Table::HISTORY_NOTES), "").await.unwrap_or_default() {
-        let name = report.participant.map(|balancer| balancer.name).unwrap_or_default();
-        for notice in report.problems {
-            if let Some(address) = notice.key.strip_prefix(OTHER_CLUSTER_NOTICE_PREFIX) {
+    for report in client.reports_on(Topic::Balancer).await.unwrap_or_default() {
+        let name = report.participant.as_ref().map_or("", |balancer| balancer.name.as_str());
+        for notice in notices(&report) {
+            if let Notice::OtherCluster { address, cluster_id } = notice {
                 findings.push(Finding {
                     check: "balancers",
                     severity: Severity::Warning,
                     message: format!(
-                        "the balancer {name} ignores {address}, which belongs to another cluster, {}",
-                        notice.reason
+                        "the balancer {name} ignores {address}, which belongs to another cluster, {cluster_id}"
                     ),
                     remedy: "if the address is that of a member, repair that node; otherwise remove the address from the \
                              balancer's `registry`, and restart the balancer"
                         .into(),
                 });
-            } else if let Some(service) = notice.key.strip_prefix(KEPT_ROUTES_NOTICE_PREFIX) {
+            } else if let Notice::KeptRoutes { service } = notice {
                 findings.push(Finding {
                     check: "rollback",
                     severity: Severity::Problem,
@@ -59,7 +56,7 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
                          after any change of the routes of {service}, the balancer serves the registry's"
                     ),
                 });
-            } else if let Some(service) = notice.key.strip_prefix(KEPT_INTERNAL_NOTICE_PREFIX)
+            } else if let Notice::KeptInternal { service } = notice
                 && lacks_internal(client, service).await
             {
                 findings.push(Finding {

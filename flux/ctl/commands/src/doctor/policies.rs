@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use flux_client::Client;
-use flux_client::tables::Table;
-use flux_records::POLICY_NOTICE_PREFIX;
+use flux_client::tables::notices;
+use flux_records::{Notice, Topic};
 
 use super::checks::{Finding, Severity};
 
@@ -13,16 +13,16 @@ const REMEDY: &str = "compare `policies` in their balancer.yaml and the users in
 
 /// Returns no finding if the reports cannot be read. The check of the routes names a policy that a balancer lacks.
 pub(super) async fn examine(client: &Client) -> Vec<Finding> {
-    let Ok(reports) = client.reports(Some(Table::Hosts), POLICY_NOTICE_PREFIX).await else {
+    let Ok(reports) = client.reports_on(Topic::Policies).await else {
         return Vec::new();
     };
     // The names of the balancers, by policy and by its digest.
     let mut policies: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
     for report in &reports {
         let Some(balancer) = &report.participant else { continue };
-        for notice in &report.problems {
-            let Some(name) = notice.key.strip_prefix(POLICY_NOTICE_PREFIX) else { continue };
-            policies.entry(name).or_default().entry(&notice.reason).or_default().push(&balancer.name);
+        for notice in notices(report) {
+            let Notice::Policy { name, digest } = notice else { continue };
+            policies.entry(name).or_default().entry(digest).or_default().push(&balancer.name);
         }
     }
     let finding = |(name, variants): (&str, BTreeMap<&str, Vec<&str>>)| {

@@ -1,8 +1,8 @@
 //! Finds the services and instances that fail their requests.
 
-use flux_client::tables::Table;
+use flux_client::tables::notices;
 use flux_client::{Client, ServiceTraffic, Traffic, TrafficSummary};
-use flux_records::OVERLOAD_NOTICE_SUFFIX;
+use flux_records::{Notice, Topic};
 use proto::registry::v1::participant::State;
 
 use super::checks::{Finding, Severity, count};
@@ -31,16 +31,18 @@ pub(super) fn judge(traffic: &Traffic, notes: &Notes) -> Vec<Finding> {
 /// Returns a problem for each service whose requests a balancer keeps refusing, and none if the reports cannot be read.
 pub(super) async fn examine_overloads(client: &Client) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for report in client.reports(Some(Table::INSTANCE_NOTES), "").await.unwrap_or_default() {
-        let Some(balancer) = report.participant.filter(|it| it.state() == State::Connected) else { continue };
-        for notice in report.problems {
-            let Some(service) = notice.key.strip_suffix(OVERLOAD_NOTICE_SUFFIX) else { continue };
+    for report in client.reports_on(Topic::Traffic).await.unwrap_or_default() {
+        let Some(balancer) = report.participant.as_ref().filter(|it| it.state() == State::Connected) else {
+            continue;
+        };
+        for notice in notices(&report) {
+            let Notice::Overloaded { service, detail } = notice else { continue };
             findings.push(Finding {
                 check: "traffic",
                 severity: Severity::Problem,
                 message: format!(
-                    "the balancer {} keeps refusing requests for {service} at their limit: {}",
-                    balancer.name, notice.reason
+                    "the balancer {} keeps refusing requests for {service} at their limit: {detail}",
+                    balancer.name
                 ),
                 remedy: format!(
                     "see `registryctl instances {service}`; repair or add instances, or raise --max-requests"

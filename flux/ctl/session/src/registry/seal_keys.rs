@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use flux_client::certificates::{SEAL_KEYS, STATUS_PREFIX, Status};
+use flux_client::certificates::{STATUS_PREFIX, Status, Topic};
 use flux_client::tables::Table;
 use flux_client::{Client, Error};
 use futures_util::future::LocalBoxFuture;
@@ -23,17 +23,16 @@ impl SealKeys {
     pub fn read(client: &Client) -> LocalBoxFuture<'_, Result<SealKeys, Error>> {
         Box::pin(async move {
             let statuses = Box::pin(client.read_table(Table::Certificates, STATUS_PREFIX)).await?;
-            let mut reports = Box::pin(client.certificate_reports("")).await?;
+            let mut reports = Box::pin(client.certificate_reports(Topic::Certificates)).await?;
             reports.retain(|report| report.follows == Some(true));
             let now_ms = unix_ms(SystemTime::now());
             let needed = statuses.rows.into_iter().filter_map(|(key, row)| {
-                let is_used =
-                    reports.is_empty() || reports.iter().any(|report| !report.problems.contains_key(&key));
+                let is_used = reports.is_empty() || reports.iter().any(|report| report.uses(&key));
                 let certificate = Status::decode(&row?.value).certificate?;
                 (is_used && certificate.expires_ms > now_ms).then_some(certificate.seal_key)
             });
             let balancers = reports.iter().filter_map(|report| {
-                let ids = report.problems.get(SEAL_KEYS)?.reason.split(' ').map(str::to_owned);
+                let ids = report.seal_keys()?.into_iter().map(str::to_owned);
                 Some((report.holder.name.clone(), ids.collect()))
             });
             Ok(SealKeys { needed: needed.collect(), balancers: balancers.collect() })

@@ -1,7 +1,7 @@
 //! Restarts and deploys of a moved tag.
 
 use flux_plan::Cause;
-use flux_records::{PinnedImage, REFUSED_NOTICE_SUFFIX, follow::Profile};
+use flux_records::{Notice, PinnedImage, follow::Profile};
 use registry_catalog::{SettingsChange, tables::RowWrite};
 
 use super::{
@@ -302,7 +302,7 @@ fn a_hung_command_is_a_problem_until_it_is_aborted() {
 #[test]
 fn the_result_counts_the_requests_that_were_refused_during_the_deploy() {
     let mut world = World::supervised(&["a"], &profile());
-    let notice = |count: u32| vec![(format!("web{REFUSED_NOTICE_SUFFIX}"), count.to_string())];
+    let notice = |count| vec![Notice::Refused { service: "web", count }.encode()];
     world.notices = notice(100);
     world.tick();
     world.begin_trial();

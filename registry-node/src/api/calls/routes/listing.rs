@@ -1,13 +1,14 @@
 //! Describes routes with their state at each balancer.
 //!
 //! A balancer reports a stored route that it cannot serve as a problem under the route's key. It reports each route from
-//! its file or from tags as a notice under the service, an empty part, the source and the route, separated by tabs.
+//! its file or from tags as a [`Notice::Route`].
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use flux_records::Notice;
 use flux_routes::StoredRoute;
 use proto::registry::v1::{self as pb, route_state::State};
-use registry_catalog::tables::{KEY_SEPARATOR, Row, Table};
+use registry_catalog::tables::{Row, Table};
 use registry_core::registry::RoutesQuery;
 use registry_deploys::barriers::{self, ParticipantReport, Problem, ProblemKind};
 
@@ -65,14 +66,18 @@ fn other_routes(
     for report in balancers {
         for (_, key, problem) in report.problems.iter().filter(|(_, key, _)| query.finds(key, key.as_bytes()))
         {
-            let [service, "", source, name] = key.splitn(4, KEY_SEPARATOR).collect::<Vec<_>>()[..] else {
+            let Some(Notice::Route { service, source, name, rejection }) =
+                Notice::decode(Table::Routes, key, &problem.reason)
+            else {
                 continue;
             };
             let entry = entries.entry(key).or_default();
             (entry.service, entry.source, entry.name) =
                 (service.to_owned(), source.to_owned(), name.to_owned());
-            let found = if problem.reason.is_empty() { State::Served } else { State::Failed };
-            entry.balancers.push(state(report, found, &problem.reason));
+            entry.balancers.push(match rejection {
+                Some(reason) => state(report, State::Failed, reason),
+                None => state(report, State::Served, ""),
+            });
         }
     }
     entries.into_values()
