@@ -7,6 +7,7 @@ use bytes::Bytes;
 use flux_client::certificates::{ACCOUNT_PREFIX, STATUS_PREFIX, Status, seal_key_of};
 use flux_client::tables::{Problem, ProblemKind, Row, TableUpdate, notice_as_problem};
 use flux_records::Notice;
+use flux_records::released_texts::PendingOrder;
 
 use super::rows::{self, RECORD_PREFIX, name_of};
 use super::schedule::Budget;
@@ -132,7 +133,9 @@ impl View {
                 (false, None, None) if is_limited && !self.statuses.contains_key(id) => {
                     (ProblemKind::Pending, Budget::EXHAUSTED.to_owned())
                 }
-                (false, None, None) if self.is_loaded => (ProblemKind::Pending, format!("ordering {name}")),
+                (false, None, None) if self.is_loaded => {
+                    (ProblemKind::Pending, PendingOrder { name }.to_string())
+                }
                 (false, None, None) => (ProblemKind::Pending, NOT_LOADED.to_owned()),
             };
             report.problems.push((name.to_owned(), Problem { kind, reason }));

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use flux_client::rotation;
 use flux_probe::FormSearch;
+use flux_records::released_texts::NotReady;
 
 use super::outlier::{self, Outlier};
 use super::record::{InstanceStatus, Probe, Record};
@@ -482,7 +483,7 @@ impl EndpointState {
                     if self.record.health_path.is_empty() { "backendHealthPath" } else { "--health-path" };
                 // A query may hold a secret.
                 let path = path.split('?').next().unwrap_or_default();
-                format!("health check got {status} for {path}, set by {setting}")
+                NotReady::BadStatus { status, path, setting }.to_string()
             }
             ProbeResult::Refused => {
                 self.refused_at = Some(now);

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use failpoints::Bug;
 use flux_probe::{Definition, Form, FormSearch, Kind};
+use flux_records::released_texts::NotReady;
 use tokio::sync::mpsc;
 
 use self::expired::{Evidence, Expired};
@@ -493,9 +494,9 @@ impl State {
         }
         self.endpoints.change(id, |member| {
             let until = member.outlier.eject(&self.policy.outlier, now);
-            let rest = until.saturating_duration_since(now).as_secs();
+            let seconds = until.saturating_duration_since(now).as_secs();
             member.sessions = None;
-            member.why = format!("{why}; ejected for {rest} s");
+            member.why = NotReady::Ejected { cause: why, seconds }.to_string();
         });
         self.ejections += 1;
         self.record_health_change(id);

@@ -16,6 +16,7 @@ pub mod observations;
 mod pause;
 mod placement;
 mod release;
+pub mod released_texts;
 mod table;
 #[cfg(test)]
 mod tests;

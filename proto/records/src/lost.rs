@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::released_texts::LostObjection;
+
 /// The number of balancers that a message names.
 const NAMED_MAX: usize = 3;
 
@@ -15,9 +17,6 @@ pub struct LostBalancers {
 }
 
 impl LostBalancers {
-    /// Ends every [objection](LostBalancers::objection).
-    pub const REMEDY: &str = "reconnect the balancer, run `registryctl balancers remove` if it is gone, or give --ignore-lost-balancers";
-
     /// Takes the name of each balancer, and whether it is lost. Returns `None` if none is.
     pub fn among<'a>(balancers: impl IntoIterator<Item = (&'a str, bool)>) -> Option<LostBalancers> {
         let (mut lost, mut are_all) = (Vec::new(), true);
@@ -35,15 +34,12 @@ impl LostBalancers {
 
     /// Returns why the copies must not be replaced now. `cannot_keep` says why the old ones cannot keep running, if so.
     pub fn objection(&self, cannot_keep: Option<&str>) -> Option<String> {
-        let (names, remedy) = (&self.names, Self::REMEDY);
-        match cannot_keep {
-            _ if self.are_all => {
-                Some(format!("no balancer is connected, and {names} may still use the old copies; {remedy}"))
-            }
-            Some(why) => Some(format!(
-                "the registry has lost {names}, which may still use the old copies, and {why}; {remedy}"
-            )),
-            None => None,
-        }
+        let names = &self.names;
+        let cause = if self.are_all {
+            format!("no balancer is connected, and {names} may still use the old copies")
+        } else {
+            format!("the registry has lost {names}, which may still use the old copies, and {}", cannot_keep?)
+        };
+        Some(LostObjection { cause: &cause }.to_string())
     }
 }

@@ -36,8 +36,13 @@ const BODY_BYTES_MAX: usize = 256 * 1024;
 /// The maximum number of attempts for one request.
 const ATTEMPTS_MAX: usize = 3;
 
-/// The error of a call that has met a pause.
-const PAUSED: &str = "is paused";
+/// Why a call has no response.
+enum Unanswered {
+    /// The call has met a pause.
+    Paused,
+    /// Every attempt has failed. The text ends a sentence that starts with the service's name.
+    Failed(String),
+}
 
 /// Asks the service of `auth` about the request, and records what it adds to an admitted one. Returns `None` if the
 /// client leaves while that service is paused.
@@ -53,8 +58,10 @@ pub async fn ask(
         let answer = send(context, auth, downstream.request(), &fields, address).await;
         let latest = context.worker.table.latest();
         let is_held = latest.table.pauses.get(&auth.service).is_some_and(|pause| !pause.exempts(address));
-        if !answer.as_ref().is_err_and(|why| is_held || why == PAUSED) {
-            break answer;
+        match answer {
+            Ok(answer) => break Ok(answer),
+            Err(Unanswered::Failed(why)) if !is_held => break Err(why),
+            Err(Unanswered::Failed(_) | Unanswered::Paused) => {}
         }
         drop(latest);
         match pause::wait(context, &auth.service, (address, None), |cx| downstream.poll_left(cx)).await {
@@ -106,15 +113,15 @@ fn question(auth: &ForwardAuth, request: &Request, client: &ClientInfo<'_>, id: 
     fields
 }
 
-/// Returns the service's response, or the end of a sentence that starts with the service's name. The attempts are counted,
-/// and take part in a deploy of the service, like those of a client's GET.
+/// Returns the service's response. The attempts are counted, and take part in a deploy of the service, like
+/// those of a client's GET.
 async fn send(
     context: &RequestContext,
     auth: &ForwardAuth,
     request: &Request,
     fields: &Fields,
     client: Option<IpAddr>,
-) -> Result<(Response, Option<Vec<u8>>), String> {
+) -> Result<(Response, Option<Vec<u8>>), Unanswered> {
     let (worker, mut deploy) = (&*context.worker, DeployState::of_subrequest());
     let (mut tried, mut why) = (Vec::new(), "has no usable instance".to_owned());
     let mut until = context.clamp_to_deadline(Instant::now() + auth.timeout);
@@ -127,7 +134,7 @@ async fn send(
         let (endpoint, began) = (slot.endpoint(), Instant::now());
         let kind = if deploy.repeats_at.is_some() { RequestKind::Repeated } else { RequestKind::Safe };
         if !pause::admits(worker, endpoint, client, false) {
-            return Err(PAUSED.to_owned());
+            return Err(Unanswered::Paused);
         }
         let counters = &worker.local_metrics.attempts;
         let is_judged = deploy.role(&worker.table.latest().table, endpoint) == Role::Judged;
@@ -188,7 +195,7 @@ async fn send(
             worker.metrics.repeats.inc();
         }
     }
-    Err(why)
+    Err(Unanswered::Failed(why))
 }
 
 /// Takes an in-flight slot at an instance of `service`, so that a drain of that instance waits for the response.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use flux_records::released_texts::MinDrainLeft;
 use proto::registry::v1 as wire;
 use serde::Serialize;
 
@@ -74,7 +75,8 @@ impl BarrierReport {
     /// Returns how much longer the drain waits for the service's `min_drain`, in whole seconds, if it does.
     pub fn min_drain_left(&self) -> Option<Duration> {
         let entry = self.unconfirmed.first().filter(|entry| entry.id.is_empty())?;
-        let seconds: u32 = entry.reason.split(' ').next()?.parse().ok()?;
+        // Callers add this to an instant, which a larger number could overflow.
+        let seconds = u32::try_from(MinDrainLeft::parse(&entry.reason)?.seconds).ok()?;
         Some(Duration::from_secs(seconds.into()))
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use flux_records::released_texts::NotReady;
 use flux_records::{ExpiredInstance, LostBalancers};
 use registry_catalog::{Health, InstanceId, Record, ServiceName};
 
@@ -12,7 +13,7 @@ use super::{Entry, ObstacleKind, State, Tracker, selectors::Selection};
 pub enum Readiness {
     /// It is in rotation at every connected participant that routes to it.
     Ready,
-    /// The participants have not caught up, disagree, or have only ejected it.
+    /// The participants have not caught up, disagree, or keep it out of rotation although it passes its health check.
     Unsure(String),
     /// It fails its health check at every participant that has checked it.
     Unhealthy(String),
@@ -26,6 +27,11 @@ impl Readiness {
             Readiness::Unsure(reason) | Readiness::Unhealthy(reason) => Some(reason),
         }
     }
+}
+
+/// Whether an instance that is not ready for this reason may still pass its health check.
+fn passes_check(reason: &str) -> bool {
+    matches!(NotReady::parse(reason), NotReady::Ejected { .. } | NotReady::TagRejected { .. })
 }
 
 impl Tracker {
@@ -45,7 +51,7 @@ impl Tracker {
             let selection =
                 report.selectors.as_ref().map(|all| all.select(spec.service.as_str(), &spec.version));
             match report.obstacle(&spec.id, ObstacleKind::NotReady) {
-                Some(why) if why.contains("ejected") => reason = reason.or(Some(why)),
+                Some(why) if passes_check(why) => reason = reason.or(Some(why)),
                 Some(why) => (reason, fails_check) = (Some(why), true),
                 // A caller does not report its health checks.
                 None => in_rotation |= entry.is_balancer() && selection != Some(Selection::None),

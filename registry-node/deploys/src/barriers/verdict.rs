@@ -6,6 +6,7 @@ use std::{
 };
 
 use failpoints::Bug;
+use flux_records::released_texts::MinDrainLeft;
 use registry_catalog::{Catalog, Health, InstanceId, Refusal, ServiceName, Spec, Status};
 use serde::{Deserialize, Serialize};
 
@@ -185,10 +186,11 @@ impl Goal {
         Goal { settings_of: Some(service.clone()), ..self }
     }
 
-    /// Describes what is left of the least drain time, if anything. Clients read the number at the start.
+    /// Describes what is left of the least drain time, if anything.
     pub(super) fn describe_min_drain(&self) -> Option<String> {
         let left = self.min_drain_left;
-        (!left.is_zero()).then(|| format!("{} s left", left.as_nanos().div_ceil(1_000_000_000)))
+        let seconds = left.as_secs() + u64::from(left.subsec_nanos() > 0);
+        (seconds > 0).then(|| MinDrainLeft { seconds }.to_string())
     }
 
     pub(super) fn concerns(&self, entry: &Entry) -> bool {

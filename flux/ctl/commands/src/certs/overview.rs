@@ -8,6 +8,7 @@ use flux_client::certificates::{
 };
 use flux_client::tables::{ProblemKind, Table};
 use flux_client::{Client, Error};
+use flux_records::released_texts::PendingOrder;
 use flux_session::output::unix_ms;
 use serde::{Serialize, Serializer};
 
@@ -115,8 +116,10 @@ impl Overview {
                 _ => continue,
             };
             if used.insert(name.to_owned()) {
-                let last_error =
-                    Some(problem.reason.clone()).filter(|reason| *reason != format!("ordering {name}"));
+                let last_error = match PendingOrder::parse(&problem.reason) {
+                    Some(_) => None,
+                    None => Some(problem.reason.clone()),
+                };
                 let expires_ms = file_expiry(name, &reports);
                 let (warning, next_attempt_ms, directory, key) = Default::default();
                 entries.push(Entry {

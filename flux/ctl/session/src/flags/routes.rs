@@ -2,6 +2,7 @@
 
 use clap::Args;
 use flux_client::{Code, Error};
+use flux_records::released_texts::RouteRefusal;
 use flux_routes::{Shorthand, StoredRoute};
 
 use crate::{CliError, Session};
@@ -72,16 +73,19 @@ fn is_none(text: &str) -> bool {
 
 /// Returns whether the registry has refused a route because its host belongs to another service.
 pub fn is_host_taken(error: &Error) -> bool {
-    error.code() == Code::Precondition && error.to_string().contains("belongs to")
+    error.code() == Code::Precondition
+        && matches!(RouteRefusal::parse(&error.to_string()), Some(RouteRefusal::HostTaken { .. }))
 }
 
 /// Describes the failure to change routes. `share` is the command line that would share a host.
 pub fn refused(service: &str, error: Error, share: &str) -> CliError {
+    let lifts_policy =
+        matches!(RouteRefusal::parse(&error.to_string()), Some(RouteRefusal::LiftsPolicy { .. }));
     let hint = match error.code() {
         _ if is_host_taken(&error) => {
             format!("use another host, or {share} with the grant operate for both services")
         }
-        Code::Precondition if error.to_string().contains("--allow-public") => {
+        Code::Precondition if lifts_policy => {
             format!(
                 "give only the new routes with --add, repeat --policy, or edit the output of `registryctl routes {service} -o json` for --routes-file"
             )

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flux_records::released_texts::RouteRefusal;
 use registry_catalog::{
     Catalog, Grants, Outcome, Refusal, Role, ServiceName,
     routes::{Route, RoutesChange, route_key},
@@ -159,12 +160,9 @@ pub fn claim(
             match sharer {
                 Some(grants) if grants.allows(Role::Operate, &name) => shared_with.insert(owner),
                 Some(_) => return Err(Objection::NoOperateGrant(name)),
-                None if host.starts_with('*') => {
-                    return Err(
-                        refused(format!("{host} covers a host that belongs to the service {owner}")).into()
-                    );
+                None => {
+                    return Err(refused(RouteRefusal::HostTaken { host, owner: &owner }.to_string()).into());
                 }
-                None => return Err(refused(format!("the host {host} belongs to the service {owner}")).into()),
             };
         }
     }

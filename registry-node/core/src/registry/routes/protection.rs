@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flux_records::released_texts::RouteRefusal;
 use flux_routes::{
     StoredRoute,
     exposure::{self, Exposure},
@@ -34,9 +35,9 @@ pub fn check_replacement(catalog: &Catalog, request: &RoutesRequest) -> Result<V
     let after = Vec::from_iter(request.routes.iter().map(|route| &*route.json));
     let Exposure { losses, warnings } = compare_with_past(catalog, request, &after);
     match losses.first() {
-        Some((_, loss)) if !request.allow_public => Err(refused(format!(
-            "{loss}: keep the policy, or confirm with --allow-public (allowPublic in the API)"
-        ))),
+        Some((_, loss)) if !request.allow_public => {
+            Err(refused(RouteRefusal::LiftsPolicy { loss }.to_string()))
+        }
         _ => Ok(limited(warnings)),
     }
 }

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use flux_records::released_texts::VanishedHost;
 use registry_catalog::{InstanceId, deploys::Phase};
 
 use crate::{
@@ -84,7 +85,7 @@ impl Evidence {
             let was_stopped = host.and_then(|host| host.follower).is_some_and(|it| it.report.leaving);
             // Other tools stop the losing version of a decided deploy.
             if is_gone && !was_stopped && (deploy.outcome.is_none() || matches!(key, HostKey::Follower(_))) {
-                vanished.push(format!("{} vanished, and was not waited for", known.name));
+                vanished.push(VanishedHost { name: &known.name }.to_string());
             }
             !is_gone
         });
