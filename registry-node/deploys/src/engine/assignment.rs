@@ -47,7 +47,7 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
         return assignment;
     }
     let assigned = assigned.filter(|it| it.follower.as_ref().map_or(deploy.is_some(), |holder| holder == id));
-    let is_held = || orders.paused && fleet.confirm_pause(now).is_ok();
+    let is_held = || orders.paused && fleet.awaited_pause(now).is_none();
     let mut own = Orders {
         task: assigned.map(|assigned| assigned.task.clone()),
         delays_start: fleet.unprepared(&versions, follower).is_some(),

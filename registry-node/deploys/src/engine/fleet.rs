@@ -166,19 +166,20 @@ impl<'a> Fleet<'a> {
         })
     }
 
-    /// Fails with what to wait for, until the balancers hold the service's requests. The drains of the copies wait for
+    /// Returns what to wait for, until the balancers hold the service's requests. The drains of the copies wait for
     /// the requests in flight.
-    pub fn confirm_pause(self, now: Instant) -> Result<(), String> {
+    pub fn awaited_pause(self, now: Instant) -> Option<String> {
         let table = Table::Pauses;
         let row = self.catalog.table(table).get(self.service.as_str());
-        let revision = row.ok_or("room for another pause: resume a service")?.mod_rev;
+        let Some(row) = row else { return Some("room for another pause: resume a service".to_owned()) };
+        let revision = row.mod_rev;
         let barrier =
             TableBarrier { table, revision, feature: table.to_string(), keys: Vec::new(), strict: false };
         let found = self.tracker.table_verdict(&barrier, now);
         if found.verdict.holds {
-            return Ok(());
+            return None;
         }
         let first = found.failed.iter().chain(&found.verdict.unconfirmed).next();
-        Err(first.map_or("the pause".to_owned(), |it| format!("the pause at {} ({})", it.name, it.reason)))
+        Some(first.map_or("the pause".to_owned(), |it| format!("the pause at {} ({})", it.name, it.reason)))
     }
 }

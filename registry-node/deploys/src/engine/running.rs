@@ -23,7 +23,7 @@ use self::{
     evidence::Evidence,
     hold::{Hold, Verdict},
     refusals::Refusals,
-    view::{BARRIER_MAX, Decision, time_out, with_detail},
+    view::{BARRIER_MAX, Decision, Next, time_out, with_detail},
 };
 use super::{
     followers::repeated_restarts,
@@ -75,6 +75,15 @@ pub struct Output {
     pub host: String,
     /// The lines.
     pub text: String,
+}
+
+/// The state of the barrier for the shares of a stage.
+enum Shares {
+    Confirmed {
+        since: Duration,
+    },
+    /// The text names the balancers that have not confirmed.
+    Awaited(String),
 }
 
 /// The memory of one deploy. A new leader starts with an empty one, and so repeats the barrier and the hold.
@@ -144,18 +153,26 @@ impl RunningDeploy {
             }
         }
         hosts.sort_by(|a, b| (a.state, &a.name).cmp(&(b.state, &b.name)));
-        let decided = match (has_trial, deploy.outcome) {
+        let next = match (has_trial, deploy.outcome) {
             (true, None) => self.decide(rows, deploy, view, unfit),
             (true, Some(_)) => self.wind_down(rows, deploy, view),
-            (false, None) => old_hosts::next(rows, deploy, view, self.began)
-                .or_else(|what| time_out(deploy, view.now - self.ordered.1, what)),
-            (false, Some(_)) => Ok(Decision::End),
+            (false, None) => {
+                old_hosts::next(rows, deploy, view, self.began).or_time_out(deploy, view.now - self.ordered.1)
+            }
+            (false, Some(_)) => Next::Apply(Decision::End),
         };
         hosts.truncate(HOSTS_SHOWN_MAX);
         (self.progress.old, self.progress.new) = self.evidence.whole().totals();
-        (self.progress.hosts, self.progress.waiting_for) =
-            (hosts, clip(decided.as_ref().err().cloned().unwrap_or_default()));
-        Some(self.apply(decided.ok()?, rows.clone(), view))
+        self.progress.hosts = hosts;
+        self.progress.waiting_for.clear();
+        match next {
+            Next::Apply(decision) => Some(self.apply(decision, rows.clone(), view)),
+            Next::WaitFor(what) => {
+                self.progress.waiting_for = clip(what);
+                None
+            }
+            Next::Hold => None,
+        }
     }
 
     fn begin_stage(&mut self, deploy: &Deploy, view: &DeployView<'_>) {
@@ -285,7 +302,7 @@ impl RunningDeploy {
         deploy: &Deploy,
         view: &DeployView<'_>,
         unfit: Option<String>,
-    ) -> Result<Decision, String> {
+    ) -> Next {
         let worse = self.evidence.proof(deploy).filter(|_| deploy.undoes == 0);
         // A return to an earlier version goes ahead on the hosts that can.
         let failure = || {
@@ -301,30 +318,31 @@ impl RunningDeploy {
         if let Some(reason) =
             unfit.or_else(failure).or(worse).or_else(lost).or_else(|| renewal::lost_trial(rows, deploy, view))
         {
-            return Ok(Decision::RollBack(reason));
+            return Next::Apply(Decision::RollBack(reason));
         }
         let held = match self.confirm(deploy, view) {
-            Ok(held) => held,
-            Err(waiting) if view.now >= self.began + BARRIER_MAX => {
-                return Ok(Decision::RollBack(format!("the balancers did not apply the shares: {waiting}")));
+            Shares::Confirmed { since } => view.now - since,
+            Shares::Awaited(waiting) if view.now >= self.began + BARRIER_MAX => {
+                return Next::Apply(Decision::RollBack(format!(
+                    "the balancers did not apply the shares: {waiting}"
+                )));
             }
-            Err(waiting) => return Err(waiting),
+            Shares::Awaited(waiting) => return Next::WaitFor(waiting),
         };
         if deploy.stage().phase == Phase::Starting {
             let waited = held.min(view.now - self.ordered.1);
             self.last_incomplete = view.now;
-            return start::next(rows, deploy, view, (self.began, waited))
-                .or_else(|what| time_out(deploy, waited, what));
+            return start::next(rows, deploy, view, (self.began, waited)).or_time_out(deploy, waited);
         }
         if rows.versions.orders.paused && rows.versions.orders.deploy_owns_pause() {
-            return Ok(Decision::order("resume", rows, |it| it.paused = false));
+            return Next::Apply(Decision::order("resume", rows, |it| it.paused = false));
         }
         // A new leader knows nothing about a worker, or about the hosts of a renewal, until they report.
         if let Some(host) =
             view.fleet.unheard_since(Duration::ZERO).filter(|_| deploy.workers || deploy.is_renewal())
         {
             self.last_healthy = view.now;
-            return Err(format!("{host} to report"));
+            return Next::WaitFor(format!("{host} to report"));
         }
         let late = view.present().find(|host| host.follower.is_some() && host.is_awaited(deploy));
         let late = late.filter(|_| (deploy.stage().phase, deploy.stage().share) == (Phase::Steps, 100));
@@ -336,7 +354,7 @@ impl RunningDeploy {
         }
         // The last hold of a renewal begins once all hosts run the new release.
         match (renewal::widen(rows, deploy, view), late) {
-            (Some(next), _) => Ok(next),
+            (Some(decision), _) => Next::Apply(decision),
             (None, Some(host)) => {
                 self.last_healthy = view.now;
                 let what = with_detail(
@@ -349,8 +367,8 @@ impl RunningDeploy {
         }
     }
 
-    /// Returns for how long the balancers have had the shares of this stage, or which of them is awaited.
-    fn confirm(&mut self, deploy: &Deploy, view: &DeployView<'_>) -> Result<Duration, String> {
+    /// Checks whether the balancers have the shares of this stage.
+    fn confirm(&mut self, deploy: &Deploy, view: &DeployView<'_>) -> Shares {
         if self.confirmed.is_none() && !deploy.is_renewal() {
             let goal = Barrier::Settings { revision: self.barrier }.goal(view.fleet.catalog, &mut None);
             let goal = goal.map(|goal| goal.for_service(view.fleet.service));
@@ -359,13 +377,13 @@ impl RunningDeploy {
             if !verdict.holds {
                 let names =
                     verdict.unconfirmed.iter().take(3).map(|it| format!("{} ({})", it.name, it.reason));
-                return Err(clip(names.collect::<Vec<_>>().join(", ")));
+                return Shares::Awaited(clip(names.collect::<Vec<_>>().join(", ")));
             }
             for lost in verdict.lost {
                 self.note(format!("did not wait for {}, which is unreachable", lost.name));
             }
         }
-        Ok(view.now - *self.confirmed.get_or_insert(view.now))
+        Shares::Confirmed { since: *self.confirmed.get_or_insert(view.now) }
     }
 
     /// Decides whether the trial or a step is over. `held` is the time since its barrier, and `late` a host that the last
@@ -376,7 +394,7 @@ impl RunningDeploy {
         view: &DeployView<'_>,
         held: Duration,
         late: Option<&HostView<'_>>,
-    ) -> Result<Decision, String> {
+    ) -> Next {
         let (plan, to, present) = (&deploy.plan, deploy.name(Side::New), || view.present());
         if !present().any(|host| any_healthy(&host.new)) {
             let lasted = view.now - self.last_healthy;
@@ -384,7 +402,7 @@ impl RunningDeploy {
                 || plan.stop_first
                 || present().any(|host| host.old.contains(&Readiness::Ready));
             if lasted >= evidence::DOWN_MAX && has_fallback {
-                return Ok(Decision::RollBack(format!("no instance of {to} is ready any more")));
+                return Next::Apply(Decision::RollBack(format!("no instance of {to} is ready any more")));
             }
             return time_out(deploy, lasted, format!("a ready instance of {to}"));
         }
@@ -392,7 +410,7 @@ impl RunningDeploy {
         // Only the time spent waiting for hosts counts towards their timeout.
         let blocked_since = std::mem::replace(&mut self.last_unblocked, view.now);
         if deploy.undoes > 0 {
-            return Ok(Decision::Advance);
+            return Next::Apply(Decision::Advance);
         }
         let hold =
             if deploy.skips_holds { Duration::ZERO } else { Duration::from_millis(plan.hold_ms.into()) };
@@ -404,10 +422,10 @@ impl RunningDeploy {
         });
         // A new leader would not see the failures of a copy that the balancers avoid by then.
         if let Some(doubt) = of_host.as_ref().filter(|it| !deploy.findings.doubted[it.kind]) {
-            return Ok(Decision::RecordDoubt(doubt.kind));
+            return Next::Apply(Decision::RecordDoubt(doubt.kind));
         }
         if held < hold {
-            return Err(String::new());
+            return Next::Hold;
         }
         if let Some(host) = self.evidence.doubtful_host(deploy, view.hosts) {
             self.last_unblocked = blocked_since;
@@ -422,17 +440,17 @@ impl RunningDeploy {
             if let Some(doubt) = doubt.as_ref().filter(|it| !deploy.findings.doubted[it.kind])
                 && view.fleet.catalog.feature_level() >= LEVEL_5
             {
-                return Ok(Decision::RecordDoubt(doubt.kind));
+                return Next::Apply(Decision::RecordDoubt(doubt.kind));
             }
             match hold.decide(doubt) {
                 Verdict::Pass => {}
-                Verdict::Extend(what) => return Err(what),
+                Verdict::Extend(what) => return Next::WaitFor(what),
                 Verdict::Await(reason) if deploy.awaits_promotion && is_fresh(&reason) => {
-                    return Err("a promotion or a rollback".to_owned());
+                    return Next::WaitFor("a promotion or a rollback".to_owned());
                 }
                 Verdict::Await(reason) => {
                     self.explained = view.now;
-                    return Ok(Decision::AwaitPromotion(reason));
+                    return Next::Apply(Decision::AwaitPromotion(reason));
                 }
             }
         }
@@ -441,9 +459,9 @@ impl RunningDeploy {
             let steady = view.now - self.last_incomplete;
             self.progress.hold_left = hold.min(LATE_HOLD_MAX).saturating_sub(steady);
             return if self.progress.hold_left.is_zero() {
-                Ok(Decision::Advance)
+                Next::Apply(Decision::Advance)
             } else {
-                Err(String::new())
+                Next::Hold
             };
         };
         self.last_unblocked = blocked_since;
@@ -451,20 +469,15 @@ impl RunningDeploy {
     }
 
     /// Returns the next transition of a decided deploy, or what it waits for.
-    fn wind_down(
-        &mut self,
-        rows: &ServiceDeploys,
-        deploy: &Deploy,
-        view: &DeployView<'_>,
-    ) -> Result<Decision, String> {
+    fn wind_down(&mut self, rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>) -> Next {
         let lasted = view.now - self.began;
         match self.confirm(deploy, view) {
-            Err(waiting) if lasted < BARRIER_MAX => return Err(waiting),
-            Err(waiting) => {
+            Shares::Awaited(waiting) if lasted < BARRIER_MAX => return Next::WaitFor(waiting),
+            Shares::Awaited(waiting) => {
                 self.note(format!("the balancers did not confirm the last shares: {waiting}"));
                 self.confirmed = Some(view.now);
             }
-            Ok(_) => {}
+            Shares::Confirmed { .. } => {}
         }
         finish::next(rows, deploy, view, view.now - self.ordered.1)
     }

@@ -7,7 +7,7 @@ use flux_records::follow::{CopyState, TaskKind};
 use flux_records::released_texts::VanishedHost;
 use registry_catalog::deploys::{DeployOutcome, StartStep};
 
-use super::view::{BARRIER_MAX, Decision, DeployView, name_hosts, with_detail};
+use super::view::{BARRIER_MAX, Decision, DeployView, Next, name_hosts, with_detail};
 use crate::{
     barriers::Readiness,
     engine::{
@@ -19,32 +19,30 @@ use crate::{
 };
 
 /// Returns the next transition, or what the deploy waits for. `waited` is the time since the hosts' last order.
-pub(super) fn next(
-    rows: &ServiceDeploys,
-    deploy: &Deploy,
-    view: &DeployView<'_>,
-    waited: Duration,
-) -> Result<Decision, String> {
+pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, waited: Duration) -> Next {
     let (fleet, orders, timeout) = (view.fleet, &rows.versions.orders, deploy.plan.start_timeout());
     let (winner, loser) = deploy.winner_and_loser().expect("the deploy is decided");
     if rows.versions.has_candidate {
-        if orders.paused && waited < BARRIER_MAX {
-            fleet.confirm_pause(view.instant)?;
+        if orders.paused
+            && waited < BARRIER_MAX
+            && let Some(what) = fleet.awaited_pause(view.instant)
+        {
+            return Next::WaitFor(what);
         }
-        return Ok(Decision::StopCopies);
+        return Next::Apply(Decision::StopCopies);
     }
     if let Some(host) = fleet.unheard_since(Duration::ZERO).filter(|_| !failpoints::is(Bug::DeployEndsEarly))
     {
-        return Err(format!("{host} to report"));
+        return Next::WaitFor(format!("{host} to report"));
     }
     let may_wait = waited < timeout + fleet.catalog.settings().min_drain(&rows.service) + BARRIER_MAX;
     if let Some(hosts) = stopping(deploy, view).filter(|_| !failpoints::is(Bug::DeployEndsEarly))
         && may_wait
     {
-        return Err(format!("{} to stop on {hosts}", deploy.name(loser)));
+        return Next::WaitFor(format!("{} to stop on {hosts}", deploy.name(loser)));
     }
     if orders.stops_old {
-        return Ok(Decision::order("start_old", rows, |it| it.stops_old = false));
+        return Next::Apply(Decision::order("start_old", rows, |it| it.stops_old = false));
     }
     if winner == Side::Old && has_stopped_old(rows, deploy) {
         let from = deploy.name(Side::Old);
@@ -54,7 +52,7 @@ pub(super) fn next(
             && orders.deploy_owns_pause()
             && serving.any(|host| host.follower.is_some_and(|it| has(it, CopyState::Ready)))
         {
-            return Ok(Decision::order("resume", rows, |it| it.paused = false));
+            return Next::Apply(Decision::order("resume", rows, |it| it.paused = false));
         }
         let starting = view.followers().filter(|it| {
             !has(it, CopyState::Ready)
@@ -62,14 +60,14 @@ pub(super) fn next(
                 && !it.awaits_first_start()
         });
         if let Some(hosts) = name_hosts(starting.map(|it| &*it.report.host)).filter(|_| waited < timeout) {
-            return Err(format!("{from} to start again on {hosts}"));
+            return Next::WaitFor(format!("{from} to start again on {hosts}"));
         }
     }
     // Held requests must not wait for a lease.
     if let Some(id) = left_behind(deploy, view).filter(|_| may_wait && !orders.paused) {
-        return Err(format!("the lease of {id}, which has stopped, to expire"));
+        return Next::WaitFor(format!("the lease of {id}, which has stopped, to expire"));
     }
-    Ok(Decision::End)
+    Next::Apply(Decision::End)
 }
 
 /// Returns whether a host may have stopped its old copies before the verdict.

@@ -7,7 +7,7 @@ use flux_records::follow::{TaskKind, TaskState};
 
 use super::{
     renewal,
-    view::{Decision, DeployView, with_detail},
+    view::{Decision, DeployView, Next, with_detail},
 };
 use crate::{
     barriers::State,
@@ -19,32 +19,31 @@ use crate::{
 };
 
 /// Returns the next transition, or what the deploy waits for. `began` is when the leader first saw it.
-pub(super) fn next(
-    rows: &ServiceDeploys,
-    deploy: &Deploy,
-    view: &DeployView<'_>,
-    began: Duration,
-) -> Result<Decision, String> {
+pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began: Duration) -> Next {
     let (fleet, orders) = (view.fleet, &rows.versions.orders);
     if let Some(assigned) = &orders.assigned {
         let host = &assigned.host;
         return match fleet.progress(assigned).map_or((TaskState::Running, ""), |it| (it.state, &*it.detail)) {
-            _ if assigned.deploy_id != deploy.id => Err(format!("--before-deploy on {host}")),
-            (TaskState::Done, _) => Ok(Decision::Replaced),
-            (TaskState::Unchanged, _) => Ok(Decision::order("end_task", rows, |it| it.assigned = None)),
+            _ if assigned.deploy_id != deploy.id => Next::WaitFor(format!("--before-deploy on {host}")),
+            (TaskState::Done, _) => Next::Apply(Decision::Replaced),
+            (TaskState::Unchanged, _) => {
+                Next::Apply(Decision::order("end_task", rows, |it| it.assigned = None))
+            }
             // A rollback goes ahead on the other hosts.
             (TaskState::Failed, _) if deploy.undoes > 0 => {
-                Ok(Decision::order("end_task", rows, |it| it.assigned = None))
+                Next::Apply(Decision::order("end_task", rows, |it| it.assigned = None))
             }
-            (TaskState::Failed, detail) => Ok(Decision::RollBack(format!("{host}: {detail}"))),
+            (TaskState::Failed, detail) => Next::Apply(Decision::RollBack(format!("{host}: {detail}"))),
             (TaskState::Running, _) if fleet.is_abandoned(assigned) => {
-                Ok(Decision::RollBack(format!("{host} vanished, so the outcome there is unknown")))
+                Next::Apply(Decision::RollBack(format!("{host} vanished, so the outcome there is unknown")))
             }
-            (TaskState::Running, detail) => Err(with_detail(format!("the new copies on {host}"), detail)),
+            (TaskState::Running, detail) => {
+                Next::WaitFor(with_detail(format!("the new copies on {host}"), detail))
+            }
         };
     }
     if let Some(host) = fleet.unheard_since(began) {
-        return Err(format!("{host} to report"));
+        return Next::WaitFor(format!("{host} to report"));
     }
     let members = || {
         view.followers().filter(|it| it.has(|profile| deploy.kind == DeployKind::Restart || profile.image))
@@ -56,15 +55,15 @@ pub(super) fn next(
             Some(format!("{}: {}", it.report.host, task.detail))
         };
         return if let Some(failure) = members().filter(|_| deploy.undoes > 0).find_map(failure) {
-            Ok(Decision::RollBack(failure))
+            Next::Apply(Decision::RollBack(failure))
         } else if deploy.replaced > 0 {
-            Ok(Decision::Advance)
+            Next::Apply(Decision::Advance)
         } else {
             renewal::without_change(deploy, view, began)
         };
     };
     if let Some(reason) = fleet.objection(deploy, &[State::Lost]) {
-        return Ok(Decision::RollBack(reason));
+        return Next::Apply(Decision::RollBack(reason));
     }
     let kind = match deploy.kind {
         DeployKind::Refresh if deploy.replaced == 0 && deploy.undoes == 0 => TaskKind::RefreshFirst,
@@ -72,7 +71,7 @@ pub(super) fn next(
         _ => TaskKind::Refresh,
     };
     let assigned = fleet.assign_task(kind, &rows.versions.current, Some(follower), deploy.id);
-    Ok(Decision::order("restart_host", rows, |it| {
+    Next::Apply(Decision::order("restart_host", rows, |it| {
         (it.turn, it.assigned) = (Some(follower.turn()), Some(assigned))
     }))
 }

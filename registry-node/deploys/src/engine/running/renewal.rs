@@ -6,7 +6,7 @@ use std::time::Duration;
 use flux_records::follow::{CopyState, TaskKind, TaskState};
 use registry_catalog::deploys::{AssignedTask, Phase, StartStep};
 
-use super::view::{Decision, DeployView, name_hosts};
+use super::view::{Decision, DeployView, Next, name_hosts};
 use crate::engine::{
     followers::Follower,
     record::{Deploy, DeployKind},
@@ -23,20 +23,19 @@ fn has_image(follower: &Follower) -> bool {
 }
 
 /// Returns the first transition of a renewal, or what it waits for.
-pub(super) fn begin(
-    rows: &ServiceDeploys,
-    deploy: &Deploy,
-    view: &DeployView<'_>,
-    began: Duration,
-) -> Result<Decision, String> {
+pub(super) fn begin(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began: Duration) -> Next {
     // It has first reported to this leader after the request.
     if let Some(why) = view.fleet.too_old_to_renew() {
-        Ok(Decision::RollBack(format!("{why}, which the leader did not know yet: repeat the command")))
+        Next::Apply(Decision::RollBack(format!(
+            "{why}, which the leader did not know yet: repeat the command"
+        )))
     } else if view.followers().any(has_image) {
         let assigned = view.fleet.assign_task(TaskKind::Load, &rows.versions.current, None, deploy.id);
-        Ok(Decision::order("load", rows, |it| (it.step, it.assigned) = (StartStep::Load, Some(assigned))))
+        Next::Apply(Decision::order("load", rows, |it| {
+            (it.step, it.assigned) = (StartStep::Load, Some(assigned))
+        }))
     } else if deploy.kind == DeployKind::Restart && view.followers().next().is_some() {
-        Ok(Decision::Loaded { has_new_image: false })
+        Next::Apply(Decision::Loaded { has_new_image: false })
     } else {
         without_change(deploy, view, began)
     }
@@ -63,21 +62,17 @@ pub(super) fn after_load(deploy: &Deploy, view: &DeployView<'_>, assigned: &Assi
 }
 
 /// Decides a deploy that no host has anything to replace for. One of the running version succeeds if that serves.
-pub(super) fn without_change(
-    deploy: &Deploy,
-    view: &DeployView<'_>,
-    began: Duration,
-) -> Result<Decision, String> {
+pub(super) fn without_change(deploy: &Deploy, view: &DeployView<'_>, began: Duration) -> Next {
     let (fleet, to) = (view.fleet, &deploy.to);
     if deploy.undoes > 0 {
-        return Ok(Decision::RollBack(NO_EARLIER_IMAGE.to_owned()));
+        return Next::Apply(Decision::RollBack(NO_EARLIER_IMAGE.to_owned()));
     }
     if deploy.kind == DeployKind::Refresh && fleet.serves(to) {
-        return Ok(Decision::Unchanged);
+        return Next::Apply(Decision::Unchanged);
     }
     if fleet.present().next().is_none() {
         let hosts = name_hosts(fleet.missing().into_iter().map(|it| it.0));
-        return Ok(Decision::RollBack(format!(
+        return Next::Apply(Decision::RollBack(format!(
             "no supervisor reports from {}",
             hosts.as_deref().unwrap_or("any host")
         )));
@@ -85,7 +80,7 @@ pub(super) fn without_change(
     let is_starting =
         fleet.present().any(|it| it.copy(to, CopyState::Starting).is_some() && !it.awaits_first_start());
     if is_starting || fleet.now < began + RECOVERY_MAX {
-        return Err(format!("a ready copy of {to}"));
+        return Next::WaitFor(format!("a ready copy of {to}"));
     }
     let failure = fleet.present().find_map(|it| {
         let task = it.report.state.task.as_ref().filter(|task| task.state == TaskState::Failed);
@@ -93,7 +88,7 @@ pub(super) fn without_change(
             it.copy(to, CopyState::Failed).map(|copy| &copy.detail).or(task.map(|task| &task.detail))?;
         Some(format!("{}: {detail}", it.report.host))
     });
-    Ok(Decision::RollBack(failure.unwrap_or_else(|| "no host has a ready copy".to_owned())))
+    Next::Apply(Decision::RollBack(failure.unwrap_or_else(|| "no host has a ready copy".to_owned())))
 }
 
 /// Returns why the trial has no verdict, if its supervisor has ended. A successor reads the new variables for its old copies

@@ -1,6 +1,4 @@
 //! The start phase: `--before-deploy`, the steps of `--stop-first`, the first host, and then the others.
-//!
-//! Each function returns the next transition, or what the deploy waits for.
 
 use std::time::Duration;
 
@@ -9,7 +7,7 @@ use registry_catalog::deploys::{AssignedTask, StartStep};
 
 use super::{
     renewal,
-    view::{Decision, DeployView, name_hosts, with_detail},
+    view::{Decision, DeployView, Next, name_hosts, with_detail},
 };
 use crate::{
     barriers::Readiness,
@@ -26,32 +24,43 @@ use crate::{
 /// How long a rollback waits for slow hosts if the other hosts have enough ready copies.
 const STRAGGLERS_MAX: Duration = Duration::from_secs(60);
 
+/// The state of the task that the hosts have been assigned.
+enum TaskProgress {
+    /// The text names what the deploy waits for.
+    Awaited(String),
+    /// The text is the reason for the rollback.
+    Failed(String),
+    Done,
+}
+
 /// `began` is when the leader first saw the phase, and `waited` the time since the hosts' last order.
 pub(super) fn next(
     rows: &ServiceDeploys,
     deploy: &Deploy,
     view: &DeployView<'_>,
     (began, waited): (Duration, Duration),
-) -> Result<Decision, String> {
+) -> Next {
     let (fleet, orders, to) = (view.fleet, &rows.versions.orders, deploy.name(Side::New));
     if let Some(host) = fleet.unheard_since(began).filter(|_| fleet.has_orders()) {
-        return Err(format!("{host} to report"));
+        return Next::WaitFor(format!("{host} to report"));
     }
     if !rows.versions.has_candidate {
         return if fleet.has_orders() {
             prepare(rows, deploy, view, began)
         } else {
-            Ok(Decision::StartCopies(None))
+            Next::Apply(Decision::StartCopies(None))
         };
     }
     if let Some(first) = &orders.first {
         let host = view.hosts.get(&HostKey::Follower(first.clone())).filter(|host| !host.is_absent());
-        let Some(status) = host.map(|host| host.status(deploy)) else { return Ok(Decision::StopCopies) };
+        let Some(status) = host.map(|host| host.status(deploy)) else {
+            return Next::Apply(Decision::StopCopies);
+        };
         return match status.state {
             // The trial of a renewal is on this host alone.
-            HostState::Ready if deploy.is_renewal() && !deploy.is_direct() => Ok(Decision::Advance),
-            HostState::Ready => Ok(Decision::StartCopies(None)),
-            _ => Err(with_detail(format!("{to} on {}", status.name), &status.detail)),
+            HostState::Ready if deploy.is_renewal() && !deploy.is_direct() => Next::Apply(Decision::Advance),
+            HostState::Ready => Next::Apply(Decision::StartCopies(None)),
+            _ => Next::WaitFor(with_detail(format!("{to} on {}", status.name), &status.detail)),
         };
     }
     // A return goes ahead without the hosts that cannot run the earlier version.
@@ -62,53 +71,53 @@ pub(super) fn next(
     if let Some(hosts) = name_hosts(awaited.iter().map(|host| host.name)) {
         let patience = STRAGGLERS_MAX.min(deploy.plan.start_timeout());
         if deploy.undoes == 0 || shortage.is_some() || waited < patience {
-            return Err(with_detail(format!("{to} on {hosts}"), &awaited[0].status(deploy).detail));
+            return Next::WaitFor(with_detail(format!("{to} on {hosts}"), &awaited[0].status(deploy).detail));
         }
     }
-    let Some(shortage) = shortage else { return Ok(Decision::Advance) };
+    let Some(shortage) = shortage else { return Next::Apply(Decision::Advance) };
     let is_unsure = view.present().flat_map(|host| &host.new).any(|it| matches!(it, Readiness::Unsure(_)));
     match view.present().find_map(|host| host.failure(deploy)).filter(|_| !is_unsure) {
-        Some(failure) if view.present().all(|host| host.new.is_empty()) => Ok(Decision::RollBack(failure)),
-        Some(failure) => Ok(Decision::RollBack(format!("{failure}; it needs {shortage}"))),
-        None => Err(shortage),
+        Some(failure) if view.present().all(|host| host.new.is_empty()) => {
+            Next::Apply(Decision::RollBack(failure))
+        }
+        Some(failure) => Next::Apply(Decision::RollBack(format!("{failure}; it needs {shortage}"))),
+        None => Next::WaitFor(shortage),
     }
 }
 
 /// Takes the steps that come before any copy starts.
-fn prepare(
-    rows: &ServiceDeploys,
-    deploy: &Deploy,
-    view: &DeployView<'_>,
-    began: Duration,
-) -> Result<Decision, String> {
+fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began: Duration) -> Next {
     let (fleet, orders) = (view.fleet, &rows.versions.orders);
     if let Some(assigned) = &orders.assigned {
-        let failure = match assigned.task.kind {
-            _ if assigned.deploy_id != deploy.id => {
-                return Err(format!("--before-deploy on {}", assigned.host));
-            }
-            TaskKind::Load | TaskKind::Prepare => await_preparation(deploy, view, assigned)?,
-            _ => await_command(fleet, assigned)?,
+        if assigned.deploy_id != deploy.id {
+            return Next::WaitFor(format!("--before-deploy on {}", assigned.host));
+        }
+        let progress = match assigned.task.kind {
+            TaskKind::Load | TaskKind::Prepare => preparation_progress(deploy, view, assigned),
+            _ => command_progress(fleet, assigned),
         };
-        return Ok(match failure {
-            Some(reason) => Decision::RollBack(reason),
-            None if assigned.task.kind == TaskKind::Load => renewal::after_load(deploy, view, assigned),
-            None => Decision::order("end_task", rows, |it| it.assigned = None),
-        });
+        return match progress {
+            TaskProgress::Awaited(what) => Next::WaitFor(what),
+            TaskProgress::Failed(reason) => Next::Apply(Decision::RollBack(reason)),
+            TaskProgress::Done if assigned.task.kind == TaskKind::Load => {
+                Next::Apply(renewal::after_load(deploy, view, assigned))
+            }
+            TaskProgress::Done => Next::Apply(Decision::order("end_task", rows, |it| it.assigned = None)),
+        };
     }
     if deploy.is_renewal() && orders.step == StartStep::None {
         return renewal::begin(rows, deploy, view, began);
     }
     let assign = |name, step, kind, follower: Option<&Follower>| {
         let assigned = fleet.assign_task(kind, &deploy.to, follower, deploy.id);
-        Ok(Decision::order(name, rows, |it| (it.step, it.assigned) = (step, Some(assigned))))
+        Next::Apply(Decision::order(name, rows, |it| (it.step, it.assigned) = (step, Some(assigned))))
     };
     if orders.step <= StartStep::Load && deploy.undoes == 0 && deploy.changes_code() {
         if let Some(follower) = choose(deploy, view, |it| it.has(|profile| profile.before_deploy)) {
             return assign("before_deploy", StartStep::BeforeDeploy, TaskKind::BeforeDeploy, Some(follower));
         }
         if let Some((host, _)) = fleet.missing().into_iter().find(|it| it.1.before_deploy && !it.1.fixed) {
-            return Err(format!(
+            return Next::WaitFor(format!(
                 "{host}, which has --before-deploy: start it, or run `registryctl uninstall {} --host {host}`",
                 rows.service
             ));
@@ -116,7 +125,7 @@ fn prepare(
     }
     let Some(first) = choose(deploy, view, |_| true) else {
         // Other tools start the instances, or a host has yet to return.
-        return shortage(deploy, view).map_or(Ok(Decision::StartCopies(None)), Err);
+        return shortage(deploy, view).map_or(Next::Apply(Decision::StartCopies(None)), Next::WaitFor);
     };
     match orders.step {
         _ if !deploy.stops_all_first() => {}
@@ -124,15 +133,17 @@ fn prepare(
             return assign("prepare", StartStep::Prepare, TaskKind::Prepare, None);
         }
         StartStep::Prepare => {
-            return Ok(Decision::order("pause", rows, |it| {
+            return Next::Apply(Decision::order("pause", rows, |it| {
                 (it.step, it.paused) = (StartStep::Pause, !deploy.workers)
             }));
         }
         StartStep::Pause => {
-            if orders.paused {
-                fleet.confirm_pause(view.instant)?;
+            if orders.paused
+                && let Some(what) = fleet.awaited_pause(view.instant)
+            {
+                return Next::WaitFor(what);
             }
-            return Ok(Decision::order("stop_old", rows, |it| {
+            return Next::Apply(Decision::order("stop_old", rows, |it| {
                 (it.step, it.stops_old) = (StartStep::Stop, true)
             }));
         }
@@ -143,11 +154,11 @@ fn prepare(
             };
             let running = view.present().filter(|host| host.is_behind || host.follower.is_some_and(has_copy));
             if let Some(hosts) = name_hosts(running.map(|host| host.name)) {
-                return Err(format!("{} to stop on {hosts}", deploy.name(Side::Old)));
+                return Next::WaitFor(format!("{} to stop on {hosts}", deploy.name(Side::Old)));
             }
         }
     }
-    Ok(Decision::StartCopies((deploy.undoes == 0).then(|| first.report.id.clone())))
+    Next::Apply(Decision::StartCopies((deploy.undoes == 0).then(|| first.report.id.clone())))
 }
 
 /// Chooses a follower to go first. It can compare the releases if it has a working old copy, or has noted that copy's
@@ -174,31 +185,29 @@ fn choose<'a>(
     fitting.min_by_key(|(host, follower)| rank(host, follower)).map(|it| it.1)
 }
 
-/// Waits for `--before-deploy`, and returns its failure.
-fn await_command(fleet: Fleet<'_>, assigned: &AssignedTask) -> Result<Option<String>, String> {
+/// Returns the state of `--before-deploy`.
+fn command_progress(fleet: Fleet<'_>, assigned: &AssignedTask) -> TaskProgress {
     let host = &assigned.host;
     match fleet.progress(assigned).map_or((TaskState::Running, ""), |it| (it.state, &*it.detail)) {
-        (TaskState::Done | TaskState::Unchanged, _) => Ok(None),
-        (TaskState::Failed, detail) => Ok(Some(format!("{host}: {detail}"))),
+        (TaskState::Done | TaskState::Unchanged, _) => TaskProgress::Done,
+        (TaskState::Failed, detail) => TaskProgress::Failed(format!("{host}: {detail}")),
         (TaskState::Running, _) if fleet.is_abandoned(assigned) => {
             let follower = assigned.follower.as_ref().and_then(|id| fleet.followers.get(id));
-            Ok(Some(match follower.is_some_and(|it| it.report.leaving) {
+            TaskProgress::Failed(match follower.is_some_and(|it| it.report.leaving) {
                 true => format!(
                     "the supervisor on {host} was stopped during --before-deploy; its log says how the command ended"
                 ),
                 false => format!("{host} vanished during --before-deploy, whose outcome is unknown"),
-            }))
+            })
         }
-        (TaskState::Running, detail) => Err(with_detail(format!("--before-deploy on {host}"), detail)),
+        (TaskState::Running, detail) => {
+            TaskProgress::Awaited(with_detail(format!("--before-deploy on {host}"), detail))
+        }
     }
 }
 
-/// Waits until every host has done a task that they all have, and returns a failure that ends the deploy.
-fn await_preparation(
-    deploy: &Deploy,
-    view: &DeployView<'_>,
-    assigned: &AssignedTask,
-) -> Result<Option<String>, String> {
+/// Returns the state of a task that all hosts have.
+fn preparation_progress(deploy: &Deploy, view: &DeployView<'_>, assigned: &AssignedTask) -> TaskProgress {
     let (mut failure, mut pending, mut able) = (None, Vec::new(), 0_u32);
     let fleet = view.fleet;
     for follower in view.followers().filter(|it| it.report.seq > 0) {
@@ -211,10 +220,15 @@ fn await_preparation(
             None => pending.push(host),
         }
     }
+    // A return to an earlier version goes ahead if enough hosts can.
+    let is_fatal = deploy.undoes == 0
+        || pending.is_empty() && able < fleet.catalog.settings().min_ready(fleet.service).max(1);
+    if is_fatal && let Some(failure) = failure {
+        return TaskProgress::Failed(failure);
+    }
     match name_hosts(pending) {
-        _ if deploy.undoes == 0 && failure.is_some() => Ok(failure),
-        Some(hosts) => Err(format!("{hosts} to prepare {}", deploy.name(Side::New))),
-        None => Ok(failure.filter(|_| able < fleet.catalog.settings().min_ready(fleet.service).max(1))),
+        Some(hosts) => TaskProgress::Awaited(format!("{hosts} to prepare {}", deploy.name(Side::New))),
+        None => TaskProgress::Done,
     }
 }
 

@@ -37,6 +37,25 @@ impl<'a> DeployView<'a> {
     }
 }
 
+/// What a running deploy does next.
+pub(super) enum Next {
+    Apply(Decision),
+    /// It waits for what the text names.
+    WaitFor(String),
+    /// It waits for the end of a hold.
+    Hold,
+}
+
+impl Next {
+    /// Turns a wait that has lasted for the start timeout into a rollback.
+    pub fn or_time_out(self, deploy: &Deploy, waited: Duration) -> Next {
+        match self {
+            Next::WaitFor(what) => time_out(deploy, waited, what),
+            other => other,
+        }
+    }
+}
+
 /// The next transition.
 pub(super) enum Decision {
     /// Tell this follower, or all, to start the new version.
@@ -73,12 +92,12 @@ impl Decision {
 }
 
 /// Waits for `what` until the start timeout, and then rolls back.
-pub(super) fn time_out(deploy: &Deploy, waited: Duration, what: String) -> Result<Decision, String> {
+pub(super) fn time_out(deploy: &Deploy, waited: Duration, what: String) -> Next {
     let limit = deploy.plan.start_timeout();
     if waited < limit {
-        Err(what)
+        Next::WaitFor(what)
     } else {
-        Ok(Decision::RollBack(format!("waited {} s for {what}", limit.as_secs())))
+        Next::Apply(Decision::RollBack(format!("waited {} s for {what}", limit.as_secs())))
     }
 }
 
