@@ -233,7 +233,7 @@ impl State {
             }
             self.occupancy.note_refusal(member);
             member.probe_due = now + jittered(member.probe_interval(policy, now), rng);
-            member.routine_due = member.is_settled().then_some(member.probe_due);
+            member.connections.set_routine_due(member.is_settled().then_some(member.probe_due));
             let changed = before != member.verdict;
             if changed {
                 // Start the slow-start ramp now. Otherwise the endpoint would get its full share until the next tick.
@@ -325,7 +325,11 @@ impl State {
             self.next_ticket += 1;
             let routes = self.pools.routes();
             self.endpoints.change(&id, |member| {
-                let connection = if keeps_alive { member.next_connection() } else { ProbeConnection::Single };
+                let connection = if keeps_alive {
+                    member.connections.choose(member.probe_due, member.endpoint.key)
+                } else {
+                    ProbeConnection::Single
+                };
                 member.probe_running = Some(number);
                 self.slow_tickets.extend(member.is_probe_slow.then_some(number));
                 member.probe_due = now;

@@ -1,3 +1,5 @@
+use super::inputs::Input;
+use super::probing::catch_panic;
 use super::*;
 
 /// Returns a control task whose registry is unreachable.

@@ -1,0 +1,83 @@
+//! Applies the registry's changes of the catalog, the settings and the tables.
+
+use std::time::Instant;
+
+use flux_client::internal::Feed;
+use tracing::info;
+
+use super::record::Change;
+use super::{Control, discovery, notes};
+
+impl Control {
+    pub(super) fn apply_update(&mut self, update: flux_client::Update, now: Instant) {
+        self.internal.note_update(&update, |service| !self.state.records_of(&service.into()).is_empty());
+        let change = discovery::change(update);
+        match &change {
+            Change::Reset { revision, records } => {
+                info!(revision, instances = records.len(), "catalog replaced");
+            }
+            Change::Events { revision, events } => info!(revision, events = events.len(), "catalog changed"),
+            Change::Progress { .. } => {}
+        }
+        self.unsaved |= !matches!(change, Change::Progress { .. });
+        let is_reset = matches!(change, Change::Reset { .. });
+        self.apply_change(change, now);
+        if is_reset {
+            self.resets.notify_one();
+            let ids =
+                self.state.expired().take(notes::NOTES_MAX).map(|(it, _)| (it.id.clone(), it.incarnation));
+            self.withdrawn.abort_all();
+            self.withdrawn
+                .spawn(Box::pin(flux_client::internal::withdrawn(self.client.clone(), ids.collect())));
+        }
+        self.unacknowledged = Some(self.state.revision());
+        self.announce_catalog(now);
+    }
+
+    pub(super) fn apply_change(&mut self, mut change: Change, now: Instant) {
+        self.sources.prepare(&mut change);
+        self.state.apply(change, now);
+        self.merge_routes(now);
+    }
+
+    pub(super) fn apply_settings(&mut self, settings: flux_client::Settings) {
+        if self.participant.has_lost_history(Feed::Settings) {
+            self.internal.note_rollback(self.settings.cluster_id());
+        }
+        self.internal.note_settings(self.settings.cluster_id(), &settings);
+        self.report_kept_internal();
+        self.merge_routes(Instant::now());
+        let (revision, deploys) = (settings.revision, discovery::deploys(&settings));
+        if deploys != *self.state.deploys() {
+            info!(revision, running = deploys.len(), "deploys changed");
+            self.unsaved = true;
+            self.state.set_deploys(deploys);
+            self.report_tcp_deploys();
+        }
+        let limits = discovery::request_limits(&settings);
+        self.unsaved |= limits != *self.state.request_limits();
+        self.state.set_request_limits(limits);
+        let (previous, traffic) = (discovery::previous_traffic(&settings), discovery::traffic(settings));
+        if traffic != *self.state.traffic() || previous != *self.state.previous_traffic() {
+            info!(revision, services = traffic.len(), "traffic shares changed");
+            self.unsaved = true;
+        }
+        self.state.set_traffic(traffic, revision);
+        self.state.set_previous_traffic(previous);
+    }
+
+    /// Passes the changes of a table of the registry to the feature that follows it.
+    pub(super) fn apply_table(&mut self, update: flux_client::tables::TableUpdate, now: Instant) {
+        use flux_client::tables::Table::{Certificates, Claims, Deploys, Hosts, Pauses, Placements, Routes};
+        match update.position.table {
+            Routes => self.apply_routes(update, now),
+            Pauses => {
+                let history_lost = self.participant.has_lost_history(Feed::Table(Pauses));
+                if self.pauses.apply(update, history_lost, &mut self.state, &mut self.tables) {
+                    self.save_before_acknowledging(now);
+                }
+            }
+            Certificates | Claims | Deploys | Hosts | Placements => {}
+        }
+    }
+}
