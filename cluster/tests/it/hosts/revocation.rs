@@ -4,8 +4,8 @@ use std::fs;
 
 use serde_json::json;
 
-use super::machine::{Machine, Outcome, text};
-use crate::support::run;
+use super::machine::{Machine, Outcome, get, text};
+use crate::support::{TIMEOUT, eventually, run};
 
 /// Creates an administrator's token, and returns the flag that uses it.
 async fn admin(machine: &Machine, name: &str, flags: &str) -> String {
@@ -102,6 +102,56 @@ fn removed_host_loses_its_invitations_and_instances() {
         gone.join(&text(&fleet["invitation"])).await.ok();
         first.ctl("hosts remove gone --keep-invitations").await.ok();
         gone.join(&text(&fleet["invitation"])).await.ok();
+    });
+}
+
+/// Returns a host with a node and a balancer, and the only host of its service, whose tokens have just been revoked.
+async fn site_with_a_revoked_host(test: &str) -> (Machine, Machine) {
+    let (mut first, invitation) = Machine::first(test, "").await;
+    first.start_balancer();
+    let mut gone = Machine::new(test, "gone");
+    gone.join(&invitation).await.ok();
+    gone.install().await;
+    gone.start_service();
+    eventually("the balancer serves the route", TIMEOUT, async || get(first.address).await).await;
+    let token = text(&gone.json("whoami").await["name"]);
+    first.ctl(&format!("token revoke {token} --cascade")).await.ok();
+    (first, gone)
+}
+
+/// Removes the host `gone`, and waits until the balancer has no instance left.
+async fn remove_and_await_no_instance(first: &Machine) {
+    first.ctl("hosts remove gone").await.ok();
+    eventually("the removed host gets no requests", TIMEOUT, async || {
+        get(first.address).await.is_err_and(|error| error.contains("503"))
+    })
+    .await;
+}
+
+#[test]
+fn removed_host_loses_the_expired_instances_that_balancers_serve() {
+    run(async {
+        let (first, _gone) = site_with_a_revoked_host("removal_expired").await;
+        eventually("the balancer keeps the expired instance", 2 * TIMEOUT, async || {
+            first.ctl("instances").await.out.contains("expired, serving")
+        })
+        .await;
+        get(first.address).await.expect("the expired instance serves");
+        remove_and_await_no_instance(&first).await;
+    });
+}
+
+/// Neither the record nor a token names the host any more, so the instance would expire and then be kept.
+#[test]
+fn removed_host_loses_an_instance_that_an_operator_changed_after_the_revocation() {
+    run(async {
+        let (first, _gone) = site_with_a_revoked_host("removal_revoked").await;
+        let id = text(&first.json("instances web").await["instances"][0]["id"]);
+        for command in ["maintenance", "up"] {
+            first.ctl(&format!("{command} {id}")).await.ok();
+        }
+        eventually("the instance serves again", TIMEOUT, async || get(first.address).await).await;
+        remove_and_await_no_instance(&first).await;
     });
 }
 

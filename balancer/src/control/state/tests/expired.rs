@@ -56,6 +56,7 @@ fn instances_are_kept_if_most_of_them_expire_together() {
         ("a", "10 gone a", ""),
         // Another program may have taken the address of a crashed instance.
         ("a", "10 fail a refused, 300 tick, 400 ok a, 800 tick, 900 ok a, 2000 expire a", ""),
+        ("a", "6000 tick, 6010 refused a, 7000 tick, 7010 ok a, 8000 tick, 8010 ok a, 9000 expire a", ""),
         ("a", "10 fail a refused, 300 tick, 400 ok a, 800 tick, 900 ok a, 200000 expire a", "a*"),
         // The count is repeated at every change.
         ("a b", "10 expire a b, 20 put c, 30 ok c", "a* b* c"),

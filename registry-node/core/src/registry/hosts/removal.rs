@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flux_records::{KEY_SEPARATOR, PlacementRow};
+use flux_records::{ExpiredInstance, KEY_SEPARATOR, PlacementRow};
 use proto::registry::v1 as pb;
 use registry_catalog::{
     Catalog, Command,
@@ -70,7 +70,17 @@ impl Registry {
         };
         let (owned, installed) = core.read_fresh(owned).await?.value;
         revoked.extend(self.revoke_all(core, owned, &repeating).await?);
-        for command in core.read_fresh(|catalog| withdrawals(catalog, &row.host, &installed)).await?.value {
+        let mut places = core.read_fresh(|catalog| placed(catalog, &row.host)).await?.value;
+        places.extend(installed.into_iter().map(|service| (service, row.host.address.clone())));
+        // A balancer does not know which token registered an expired instance, so the host's address is enough. This comes
+        // before the removal of the placements, which a repetition would need.
+        let is_there = |expired: &ExpiredInstance| {
+            host_of(&expired.url).is_some_and(|address| {
+                address == row.host.address || places.contains(&(expired.service.clone(), address))
+            })
+        };
+        Box::pin(self.deregister_expired(core, "deregister", is_there, &repeating)).await?;
+        for command in core.read_fresh(|catalog| withdrawals(catalog, &row.host, &places)).await?.value {
             self.propose(core, command, repeating.clone()).await?;
         }
         let key = format!("{HOST}{}", row.host.name);
@@ -94,18 +104,41 @@ impl Registry {
     }
 }
 
+/// Services, each with an address at which a host runs it.
+type Places = BTreeSet<(String, String)>;
+
+/// Returns whether `name` is that of a revoked token which `host` had for `purpose`.
+fn was_token_of(catalog: &Catalog, host: &pb::Host, name: &str, purpose: &str) -> bool {
+    let suffix = name.rsplit('.').next().unwrap_or_default();
+    name == tokens::token_name(purpose, &host.name, suffix) && catalog.tokens().get(name).is_none()
+}
+
+/// Returns the placements that the revoked tokens of `host` have made. They outlast a token that was revoked earlier.
+fn placed(catalog: &Catalog, host: &pb::Host) -> Places {
+    let mut places = Places::new();
+    for (key, row) in catalog.table(Table::Placements).with_prefix("") {
+        if let Some((service, address)) = key.split_once(KEY_SEPARATOR)
+            && was_token_of(catalog, host, &PlacementRow::decode(&row.value).owner, service)
+        {
+            places.insert((service.to_owned(), address.to_owned()));
+        }
+    }
+    places
+}
+
+/// Returns the host name or the address in `url`.
+fn host_of(url: &str) -> Option<String> {
+    Some(url.parse::<http::Uri>().ok()?.host()?.trim_matches(['[', ']']).to_owned())
+}
+
 /// Returns the commands that remove the instances, participants and placements of a host whose tokens are revoked.
-fn withdrawals(catalog: &Catalog, host: &pb::Host, installed: &BTreeSet<String>) -> Vec<Command> {
-    // The name also identifies a token that was revoked earlier.
-    let is_its_token = |name: &str, purpose: &str| {
-        let suffix = name.rsplit('.').next().unwrap_or_default();
-        name == tokens::token_name(purpose, &host.name, suffix) && catalog.tokens().get(name).is_none()
-    };
+fn withdrawals(catalog: &Catalog, host: &pb::Host, places: &Places) -> Vec<Command> {
+    let is_its_token = |name: &str, purpose: &str| was_token_of(catalog, host, name, purpose);
     let instances = catalog.records().filter(|record| {
         let service = record.spec.service.as_str();
         // The last change may be an operator's.
         is_its_token(&record.changed.identity, service)
-            || (record.spec.host == host.address && installed.contains(service))
+            || places.contains(&(service.to_owned(), record.spec.host.to_string()))
     });
     let instances = instances
         .map(|record| Command::Deregister { id: record.spec.id.clone(), reg_rev: Some(record.reg_rev) });

@@ -1,16 +1,18 @@
-//! Lets a drain, a maintenance or a deregistration reach an instance that balancers serve although its lease has expired.
+//! Lets a drain, a maintenance, a deregistration or a host's removal reach an instance that balancers serve although its
+//! lease has expired.
 //!
 //! The catalog has no record of such an instance. It is therefore registered once more, out of rotation, from what a
 //! balancer reports. Every balancer then drops it as it does any other instance, and the call proceeds as usual.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use flux_records::{ExpiredInstance, Notice, Topic};
 use registry_catalog::{Command, InstanceId, LEVEL_8, Outcome, Role, ServiceName, Spec, Status};
 
 use crate::{
     access::Need,
     leader::{RolloutCall, RolloutResponse},
-    registry::{Caller, Error, Registry, unexpected},
+    registry::{Caller, Core, Error, Registry, unexpected},
 };
 
 /// The lease of the new record, which nothing renews. It outlasts a drain with the default deadline.
@@ -47,23 +49,72 @@ impl Registry {
         };
         let service = ServiceName::new(&expired.service)?;
         self.require(operation, Need::OneOf(roles, Some(&service)))?;
-        let limits = core.limits.spec();
-        let spec = Spec {
-            status,
-            ttl_ms: TTL.min(limits.ttl_max).max(limits.ttl_min).as_millis() as u32,
-            weight: expired.weight,
-            version: expired.version.into(),
-            ..Spec::new(id.clone(), service, expired.url)
-        };
-        spec.validate(&limits)?;
-        let why = format!("{operation} of an expired instance that balancers still served");
-        let caller = Caller { by: caller.by.clone(), why, origin: None, repeats: true };
-        let command = Command::Register { spec: Arc::new(spec), expected: Some(0) };
-        // A refusal means that the instance has registered again.
-        if let Outcome::Registered(record) = Box::pin(self.propose(core, command, caller)).await?.outcome {
+        let spec = spec_of(core, expired, status)?;
+        if let Some(new) = self.register_expired(core, operation, spec, caller).await? {
             // A retry finds no expired instance, and must still build the same command.
-            *reg_rev = reg_rev.and(Some(record.reg_rev));
+            *reg_rev = reg_rev.and(Some(new));
         }
         Ok(())
     }
+
+    /// Deregisters the expired instances that balancers serve and that `is_due` selects. The caller has been authorized.
+    pub(in crate::registry) async fn deregister_expired(
+        &self,
+        core: &Core,
+        operation: &'static str,
+        is_due: impl Fn(&ExpiredInstance) -> bool,
+        caller: &Caller,
+    ) -> Result<(), Error> {
+        let topic = Topic::Traffic;
+        let reports = core.reports(Some(topic.table()), &topic.prefix()).await?.value;
+        let mut due = BTreeMap::new();
+        for (table, key, problem) in reports.iter().flat_map(|report| &report.problems) {
+            if let Some(Notice::Expired(expired)) = Notice::decode(*table, key, &problem.reason)
+                && is_due(&expired)
+            {
+                due.insert(expired.id.clone(), expired);
+            }
+        }
+        for expired in due.into_values() {
+            // One balancer's invalid report must not block the operation.
+            let Ok(spec) = spec_of(core, expired, Status::Draining) else { continue };
+            let id = spec.id.clone();
+            if let Some(reg_rev) = self.register_expired(core, operation, spec, caller).await? {
+                let command = Command::Deregister { id, reg_rev: Some(reg_rev) };
+                Box::pin(self.propose(core, command, caller.clone())).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the `reg_rev` of the new record, or `None` if the instance has registered again by itself.
+    async fn register_expired(
+        &self,
+        core: &Core,
+        operation: &'static str,
+        spec: Spec,
+        caller: &Caller,
+    ) -> Result<Option<u64>, Error> {
+        let why = format!("{operation} of an expired instance that balancers still served");
+        let caller = Caller { by: caller.by.clone(), why, origin: None, repeats: true };
+        let command = Command::Register { spec: Arc::new(spec), expected: Some(0) };
+        match Box::pin(self.propose(core, command, caller)).await?.outcome {
+            Outcome::Registered(record) => Ok(Some(record.reg_rev)),
+            _ => Ok(None),
+        }
+    }
+}
+
+/// Returns the record that stands in for an expired instance.
+fn spec_of(core: &Core, expired: ExpiredInstance, status: Status) -> Result<Spec, Error> {
+    let limits = core.limits.spec();
+    let spec = Spec {
+        status,
+        ttl_ms: TTL.min(limits.ttl_max).max(limits.ttl_min).as_millis() as u32,
+        weight: expired.weight,
+        version: expired.version.into(),
+        ..Spec::new(InstanceId::new(&expired.id)?, ServiceName::new(&expired.service)?, expired.url)
+    };
+    spec.validate(&limits)?;
+    Ok(spec)
 }
