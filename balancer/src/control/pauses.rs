@@ -26,7 +26,7 @@ const RECOUNT_INTERVAL: Duration = Duration::from_millis(25);
 /// How often a drained balancer looks for visitors.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The longest that a pause outlasts a rollback of the registry, while its service has no healthy instance.
+/// The longest that requests are held after a rollback of the registry, while their service has no healthy instance.
 const LOST_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The rows of the table as JSON text, by service.
@@ -40,7 +40,8 @@ pub struct PauseTracker {
     readiness: Arc<Readiness>,
     /// The services that may still have requests from before their last change.
     busy: BTreeSet<String>,
-    /// The pauses that the registry has lost, each with its latest end. Their services may be between two copies.
+    /// The pauses that the registry does not know since a rollback, each with its latest end. Their services may be between
+    /// two copies.
     lost: BTreeMap<String, Instant>,
     /// Whether the registry has sent the table.
     pub has_arrived: bool,
@@ -134,6 +135,21 @@ impl PauseTracker {
             );
         }
         self.readiness.set_drained(is_drained, Instant::now());
+    }
+
+    /// Holds the requests of the services with a version on standby, after a rollback of the registry. That version may have
+    /// been the only one that ran, and the recorded one has yet to start.
+    pub fn hold_for_standby(&mut self, state: &mut State, now: Instant) {
+        let standbys = state.deploys().iter().filter(|(_, deploy)| deploy.is_standby);
+        let services: Vec<String> = standbys.map(|(service, _)| service.clone()).collect();
+        for service in services {
+            if !self.rows.contains_key(&service) && !state.has_healthy_endpoint(&service) {
+                warn!(service, "only the version on standby may be running; holding the requests");
+                let mode = Mode::Paused { max_hold_ms: LOST_PAUSE_MAX.as_millis() as u32 };
+                state.set_pause(&service, Some((mode, PauseOwner::Deploy)));
+                self.lost.insert(service, now + LOST_PAUSE_MAX);
+            }
+        }
     }
 
     /// Ends the lost pauses that are no longer needed, or have lasted long enough.

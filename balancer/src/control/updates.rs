@@ -41,7 +41,8 @@ impl Control {
     }
 
     pub(super) fn apply_settings(&mut self, settings: flux_client::Settings) {
-        if self.participant.has_lost_history(Feed::Settings) {
+        let history_lost = self.participant.has_lost_history(Feed::Settings);
+        if history_lost {
             self.internal.note_rollback(self.settings.cluster_id());
         }
         self.internal.note_settings(self.settings.cluster_id(), &settings);
@@ -53,6 +54,9 @@ impl Control {
             self.unsaved = true;
             self.state.set_deploys(deploys);
             self.report_tcp_deploys();
+        }
+        if history_lost {
+            self.pauses.hold_for_standby(&mut self.state, Instant::now());
         }
         let limits = discovery::request_limits(&settings);
         self.unsaved |= limits != *self.state.request_limits();

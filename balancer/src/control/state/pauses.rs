@@ -25,9 +25,13 @@ impl State {
         self.pools.pauses().contains_key(service)
     }
 
-    /// Whether an endpoint of `service` has passed its last check, and is in service.
+    /// Whether an endpoint of `service` has passed its last check, is in service, and is not on standby.
     pub fn has_healthy_endpoint(&self, service: &str) -> bool {
-        self.endpoints.matching(&Selector::of(service)).any(|member| member.is_up())
+        let standby =
+            self.deploys().get(service).filter(|deploy| deploy.is_standby).map(|deploy| &deploy.new);
+        self.endpoints
+            .matching(&Selector::of(service))
+            .any(|it| it.is_up() && Some(&it.record.version) != standby)
     }
 
     /// Marks the endpoints of a paused `service`, and counts its requests, also at instances that have left the catalog.
