@@ -22,7 +22,7 @@ pub(super) struct Goal {
 
 impl HostPlan {
     pub(super) fn reconcile(&mut self, now: Instant) {
-        if self.awaits_pause_for_wanted() {
+        if self.awaits_pause() {
             return;
         }
         self.choose_candidate();

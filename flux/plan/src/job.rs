@@ -45,7 +45,7 @@ pub(super) enum Origin {
     Deploy,
     /// The candidate of a restart, on a host whose copies cannot overlap.
     Candidate,
-    /// The wanted release has changed outside a deploy, and cannot run beside the copies that serve.
+    /// The wanted release, or the candidate of a deploy that stops first, cannot run beside the copies that serve.
     Changeover,
 }
 
@@ -68,9 +68,9 @@ pub(super) enum Step {
     AwaitVerdict,
     /// Make it the wanted one.
     Commit,
-    /// Have the balancers hold the requests, because the wanted release must start in place of other copies.
+    /// Have the balancers hold the requests, because the wanted release or the candidate must start in place of other copies.
     PauseForWanted,
-    /// Wait until the wanted release serves again.
+    /// Wait until that release serves.
     Restore,
     /// Wait until the copies that have lost have ended, or are kept.
     Settle,
@@ -288,7 +288,7 @@ impl HostPlan {
                 self.reject_candidate(release, &Failure::new(&reason));
                 job.fail(&reason);
             }
-            Step::PauseForWanted if self.serving().is_some() => {}
+            Step::PauseForWanted if self.serving().is_some() && !self.deploy_stops_old() => {}
             // Without a copy to stop, the wanted ones start at once.
             Step::PauseForWanted if !self.copies.iter().any(PlannedCopy::is_healthy) => {
                 job.wants_pause = true
@@ -305,6 +305,10 @@ impl HostPlan {
             }
             Step::Restore => {
                 let is_late = now >= *job.deadline.get_or_insert(now + RESTORE_WAIT);
+                if self.deploy_stops_old() {
+                    let is_ready = self.candidate.is_none_or(|id| self.is_ready(id, self.profile()));
+                    return is_late || is_ready || self.rejected.is_some();
+                }
                 return is_late || self.wanted.is_none() || self.serving().or(self.failure()).is_some();
             }
             Step::Settle => {

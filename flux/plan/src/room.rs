@@ -1,4 +1,4 @@
-//! Has the requests held while copies that cannot overlap change places, unless the running deploy does that for all hosts.
+//! Has the requests held while copies that cannot overlap change places.
 
 use super::job::{Origin, Step};
 use super::{HostPlan, PlannedCopy};
@@ -29,24 +29,38 @@ impl HostPlan {
         }
     }
 
-    /// Returns whether the copies must stay as they are, until the requests are held for the wanted release. Outside a job, that
-    /// happens after a rollback of the registry, and on a host that has missed a deploy.
-    pub(super) fn awaits_pause_for_wanted(&mut self) -> bool {
+    /// Returns whether the running deploy has told this host to run nothing but its candidate.
+    pub(super) fn deploy_stops_old(&self) -> bool {
+        self.orders.stops_old && self.assignment.deploy_id != 0
+    }
+
+    /// Returns whether the copies must stay as they are, until the requests are held for the release that takes their place.
+    ///
+    /// The host also asks during a deploy that stops first. That deploy may have ended its own pause, if the host is late or
+    /// the registry was rolled back.
+    pub(super) fn awaits_pause(&mut self) -> bool {
         if let Some(job) = &self.job {
             return job.is_at(Step::PauseForWanted);
         }
-        let Some(release) = self.wanted.filter(|_| self.serving().is_none()) else { return false };
+        let Some(wanted) = self.wanted else { return false };
+        let successor = if self.deploy_stops_old() {
+            self.choose_candidate();
+            self.candidate
+        } else if self.serving().is_none() && (self.orders.stops_old || self.wanted_needs_room()) {
+            Some(wanted)
+        } else {
+            return false;
+        };
+        // The running deploy has its own pause for the end of its trial.
         let deploy_id = self.assignment.deploy_id;
-        let makes_room = if self.orders.stops_old { deploy_id == 0 } else { self.wanted_needs_room() };
-        // The running deploy has its own pause for its candidate.
-        let is_candidate = |copy: &PlannedCopy| {
+        let is_on_trial = |copy: &PlannedCopy| {
             copy.is_on_trial && self.releases[&copy.release].needed_in == Some(deploy_id)
         };
-        let is_due = makes_room
-            && self.copies.iter().any(|it| it.release != release && it.is_healthy() && !is_candidate(it));
+        let is_due =
+            self.copies.iter().any(|it| Some(it.release) != successor && it.is_healthy() && !is_on_trial(it));
         if is_due {
             let steps = vec![Step::PauseForWanted, Step::Restore];
-            self.begin(Origin::Changeover, release, steps, self.settings.clone(), None);
+            self.begin(Origin::Changeover, wanted, steps, self.settings.clone(), None);
         }
         is_due
     }

@@ -364,6 +364,22 @@ fn requests_are_held_before_copies_make_room_outside_a_deploy() {
     assert_eq!(host.wait(Duration::from_secs(20)), "force 1");
 }
 
+/// The registry was rolled back into a deploy that stops first, and that has ended its own pause.
+#[test]
+fn requests_are_held_before_copies_make_room_for_a_candidate() {
+    let orders = |may_stop| Orders { stops_old: true, may_stop, ..Orders::default() };
+    for recorded in ["v0", "v1"] {
+        let mut host = Host::serving(|_| {});
+        assert_eq!(host.order(recorded, Some("v2"), 7, orders(false)), "");
+        assert!(host.plan.report().wants_pause);
+        assert_eq!(host.order(recorded, Some("v2"), 7, orders(true)), "force 1");
+        assert_eq!(host.end(1), "start 2 v2");
+        assert!(host.plan.report().wants_pause);
+        host.ready(2);
+        assert!(!host.plan.report().wants_pause);
+    }
+}
+
 #[test]
 fn deploy_that_the_registry_repeats_keeps_its_copies() {
     let mut host = Host::deploying();

@@ -11,6 +11,7 @@ mod mixed_versions;
 mod operators;
 mod programs;
 mod releases;
+mod snapshots;
 
 use std::{
     fs::{self, File},

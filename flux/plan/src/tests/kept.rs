@@ -77,7 +77,9 @@ fn copy_is_released_if_it_was_on_trial_or_cannot_stay() {
     let mut host = Host::serving(|_| {});
     host.promote(2);
     host.keep(1);
-    assert_eq!(host.order("v2", None, 3, Orders { stops_old: true, ..keeping() }), "force 2, release 1");
+    let stop = |may_stop| Orders { stops_old: true, may_stop, ..keeping() };
+    assert_eq!(host.order("v2", None, 3, stop(false)), "");
+    assert_eq!(host.order("v2", None, 3, stop(true)), "force 2, release 1");
 }
 
 #[test]

@@ -335,6 +335,11 @@ impl RunningDeploy {
             return start::next(rows, deploy, view, (self.began, waited)).or_time_out(deploy, waited);
         }
         if rows.versions.orders.paused && rows.versions.orders.deploy_owns_pause() {
+            // After a rollback of the registry, the hosts may have to start the new version once more.
+            if view.fleet.needs_pause() {
+                self.last_healthy = view.now;
+                return Next::WaitFor(format!("a ready instance of {}", deploy.name(Side::New)));
+            }
             return Next::Apply(Decision::order("resume", rows, |it| it.paused = false));
         }
         // A new leader knows nothing about a worker, or about the hosts of a renewal, until they report.

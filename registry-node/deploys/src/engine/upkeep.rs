@@ -19,7 +19,8 @@ pub(super) fn step(
     let orders = &mut next.versions.orders;
     // A new leader keeps a pause until it knows that no host needs it.
     let needs_pause = fleet.needs_pause() || (orders.paused && fleet.unheard_since(Duration::ZERO).is_some());
-    if !orders.deploy_owns_pause() && orders.paused != needs_pause {
+    // A deploy that stops first ends its pause by itself.
+    if orders.paused != needs_pause && (!orders.paused || !orders.deploy_owns_pause()) {
         orders.paused = needs_pause;
         return Some((if needs_pause { "pause" } else { "resume" }, next));
     }

@@ -50,6 +50,7 @@ pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>
         let mut serving = view.present().filter(|host| host.old.contains(&Readiness::Ready));
         if orders.paused
             && orders.deploy_owns_pause()
+            && !fleet.needs_pause()
             && serving.any(|host| host.follower.is_some_and(|it| has(it, CopyState::Ready)))
         {
             return Next::Apply(Decision::order("resume", rows, |it| it.paused = false));

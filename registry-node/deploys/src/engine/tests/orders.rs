@@ -50,6 +50,24 @@ impl World {
 }
 
 #[test]
+fn registry_that_returns_into_a_deploy_that_stops_first_holds_the_requests_again() {
+    let mut world = World::supervised(&["a"], &profile());
+    world.request(deploy("v2", DeployPlan { stop_first: true, steps: vec![100], ..plan() })).unwrap();
+    world.reach(Phase::Steps, 100);
+    world.pass(3 * TICK);
+    assert_eq!(world.events.last().unwrap(), "resume");
+    let snapshot = world.catalog.clone();
+    world.reach(Phase::Done, 100);
+    world.succeeds(deploy("v3", plan()));
+
+    world.events.clear();
+    world.catalog = snapshot;
+    world.change_leader();
+    world.pass(2 * SECOND);
+    assert_eq!(world.events.join(", "), "pause, a stop v3, a start v2, resume");
+}
+
+#[test]
 fn the_command_runs_once_and_one_host_starts_first() {
     let (mut world, profile) = (World::new(&[]), Profile { before_deploy: true, ..profile() });
     ["a", "b"].into_iter().for_each(|name| world.boot(name, &profile));
