@@ -420,6 +420,23 @@ Placements.ListUnservedRoutes:
   rest:
     GET /v1/unserved-routes: { id: listUnservedRoutes, summary: List the routes without an instance, errors: [409] }
 
+Availability.ListLosses:
+  label: list_losses
+  grant: visible
+  limit: none
+  sdk: { label: routes, retry: read }
+  rest:
+    POST /v1/losses: { id: listLosses, summary: List what would have no ready instance without some hosts, errors: [409] }
+
+Availability.ListAbsentBalancers:
+  label: list_absent_balancers
+  grant: visible
+  limit: none
+  reads: nothing
+  sdk: { label: deploys, retry: read }
+  rest:
+    GET /v1/absent-balancers: { id: listAbsentBalancers, summary: List the lost and stopped balancers, errors: [409] }
+
 Logs.ListLogSources:
   label: list_log_sources
   grant: logs

@@ -29,6 +29,7 @@ document:
     - { name: Rollouts, description: Deploys of a version. }
     - { name: DeployCommands, description: The commands that run before a deploy. }
     - { name: Placements, description: The hosts that should run each service. }
+    - { name: Availability, description: "What depends on a host, and which balancers are absent." }
     - { name: Logs, description: The output of programs. }
     - { name: Pauses, description: Holding or refusing the requests of a service. }
     - { name: Alarms, description: The alarm about a rollback of the registry. }
@@ -176,6 +177,7 @@ fields:
   FollowerCopy.version: *label
   FollowerProfile.version: *label
   ListPlacementsRequest.service: *label
+  ListLossesRequest.service: *label
   RestartServiceRequest.request_id: *label
   ListInstancesRequest.service: *label
   WatchOpen.service: *label

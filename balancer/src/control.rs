@@ -40,7 +40,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -101,7 +101,6 @@ pub struct Control {
     probes: JoinSet<(ProbeTicket, ProbeResult)>,
     /// Finds out which of the instances that a reset has removed were withdrawn, and must not be kept as expired.
     withdrawn: JoinSet<Vec<String>>,
-    resets: Arc<Notify>,
     store: Option<Store>,
     /// The running save. It returns its duration, or `None` if it failed.
     saving: JoinSet<Option<Duration>>,
@@ -214,7 +213,6 @@ impl Control {
             prober: Arc::new(parts.prober),
             probes: JoinSet::new(),
             withdrawn: JoinSet::new(),
-            resets: Arc::default(),
             store: parts.store,
             saving: JoinSet::new(),
             unsaved: false,
@@ -259,11 +257,6 @@ impl Control {
     /// Returns this balancer's handle on the roster, with which it leaves.
     pub fn participant(&self) -> flux_client::Participant {
         self.participant.clone()
-    }
-
-    /// Returns a signal for one task, which is notified at each reset of the catalog.
-    pub fn resets(&self) -> Arc<Notify> {
-        self.resets.clone()
     }
 
     /// Returns the routes that the workers have, from all sources. A change arrives before it is acknowledged.

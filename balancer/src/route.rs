@@ -59,6 +59,9 @@ const SESSION: &str = "LBSESSION";
 /// The upgrade protocol that routes allow by default.
 const UPGRADE: &str = "websocket";
 
+/// What a target asks of an instance besides its service.
+type VersionAndTag<'a> = (Option<&'a str>, Option<&'a str>);
+
 /// All routes, and the selectors of the instances that they use. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Routes {
@@ -465,6 +468,20 @@ impl Routes {
     /// Returns the selector with the index that a target or mirror has.
     pub fn selector(&self, index: usize) -> &Selector {
         self.subset(index).map_or_else(|| &self.selectors[index], |subset| &subset.selector)
+    }
+
+    /// Iterates over the routes of the file that forward to only some instances of one service. Each has its name, that
+    /// service, and the version and the tag of each target.
+    pub fn selective(&self) -> impl Iterator<Item = (&str, &str, Vec<VersionAndTag<'_>>)> {
+        self.routes.iter().filter_map(|route| {
+            let selectors = Vec::from_iter(route.targets(0).map(|target| self.selector(target.selector)));
+            let service = selectors.first()?.service.as_deref()?;
+            let is_selective = |it: &&Selector| {
+                it.service.as_deref() == Some(service) && (it.version.is_some() || it.tag.is_some())
+            };
+            let targets = selectors.iter().map(|it| (it.version.as_deref(), it.tag.as_deref()));
+            selectors.iter().all(is_selective).then(|| (&*route.name, service, targets.collect()))
+        })
     }
 
     /// Iterates over all routes with their indexes.

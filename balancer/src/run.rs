@@ -16,7 +16,6 @@ mod certificates;
 mod inherited;
 mod listeners;
 mod pid_file;
-mod roster;
 mod shutdown;
 mod signals;
 mod sockets;

@@ -300,5 +300,6 @@ impl Control {
             }
             false => report.set_selectors(all),
         });
+        self.participant.report(|report| report.set_selective_routes(routes.selective()));
     }
 }

@@ -23,7 +23,6 @@ impl Control {
         let is_reset = matches!(change, Change::Reset { .. });
         self.apply_change(change, now);
         if is_reset {
-            self.resets.notify_one();
             let ids =
                 self.state.expired().take(notes::NOTES_MAX).map(|(it, _)| (it.id.clone(), it.incarnation));
             self.withdrawn.abort_all();

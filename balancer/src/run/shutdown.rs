@@ -76,6 +76,8 @@ impl Running {
         }
         self.upgrader.cancel().await;
         let mut trigger = trigger?;
+        // An orchestrator may kill this process before it has left the roster.
+        self.participant.report(flux_client::Report::close);
         match trigger {
             Trigger::Upgrade => trigger = self.retire().await,
             _ => self.admin.draining.store(true, Ordering::Relaxed),

@@ -21,7 +21,7 @@ use super::signals::on_hangup;
 use super::telemetry::Exporters;
 use super::upgrade::{self, Upgrader};
 use super::workers::Workers;
-use super::{certificates, roster, sockets, systemd};
+use super::{certificates, sockets, systemd};
 use crate::acme::{self, Acme};
 use crate::admin::{self, Admin};
 use crate::admin_tokens::AdminTokens;
@@ -118,7 +118,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     let upstream_tls = UpstreamTls::load(&config.upstream_tls).context("upstreamTls")?;
     let tls_clients = upstream_tls.clients().chain(registry_tls(config)?).collect();
     let open_ports = listeners::port_opener(listeners.clone(), reloads.clone(), stop.accepting.clone());
-    let (control, reporter) = build_control(config, routes, upstream_tls, open_ports, &common, &tasks)?;
+    let (control, reporter) = build_control(config, routes, upstream_tls, open_ports, &common)?;
     let acme = Acme::new(acme::Parts {
         config,
         participant: control.participant(),
@@ -235,7 +235,6 @@ fn build_control(
     tls: UpstreamTls,
     open_ports: OpenPorts,
     common: &Common,
-    tasks: &Tasks,
 ) -> anyhow::Result<(Control, Reporter)> {
     let (mut reporter, reports) = report::channel(common.metrics.reports_dropped.clone());
     let client = config
@@ -250,7 +249,7 @@ fn build_control(
         policy: config.health.clone(),
         participant: client.participate(&config.name, None),
         settings: client.watch_settings(),
-        client: client.clone(),
+        client,
         reports,
         resolver: Resolver::new(ResolverSettings::system(config.name_servers.clone())),
         networks: config.upstream_networks.clone().without(common.internal.clone()),
@@ -270,14 +269,6 @@ fn build_control(
         open_ports,
         metrics: common.metrics.clone(),
     });
-    if let Some(dir) = &config.state_dir {
-        tasks.spawn(Box::pin(roster::remove_predecessors(
-            dir.join("roster"),
-            client,
-            control.participant(),
-            control.resets(),
-        )));
-    }
     reporter.refusals = control.refusals();
     Ok((control, reporter))
 }

@@ -66,7 +66,13 @@ fn new_process_removes_the_entry_of_one_that_could_not_leave_the_roster() {
         // A rollback of the registry brings the entry back in the same way.
         cluster.stop("lb-1").await.expect("it is running");
         let url = format!("{}/v1/balancers/{}", rest_urls(cluster)["node-1"], entries[0]);
-        assert!(request(Method::PUT, &url, None).await.expect("the registry runs").0 < 300);
+        assert!(
+            request(Method::PUT, &url, Some(serde_json::json!({ "name": "lb-1" })))
+                .await
+                .expect("the registry runs")
+                .0
+                < 300
+        );
         cluster.start("lb-1").await.expect("it is stopped");
         let is_removed = async || ids().await.filter(|ids| !ids.contains(&entries[0]));
         eventually("the old entry is removed again", TIMEOUT, is_removed).await;

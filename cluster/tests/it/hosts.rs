@@ -19,6 +19,7 @@ mod replacements;
 mod restores;
 mod revocation;
 mod services;
+mod serving;
 mod upkeep;
 mod warnings;
 

@@ -17,7 +17,7 @@ use crate::failover::Dispatcher;
 use crate::{Code, Error};
 
 /// The metadata key under which each instance of a follower has [`Follower::id`].
-pub const FOLLOWER_KEY: &str = "flux-follower";
+pub const FOLLOWER_KEY: &str = flux_records::FOLLOWER_KEY;
 
 /// The timeout of a call, beyond the time that the leader holds it. The leader waits for several such calls.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use flux_records::drain::{MAINTENANCE_KEY, MaintenanceOwner};
 
 pub use crate::backoff::retry_pause;
 pub use crate::client::SLOW_CALL_TIMEOUT;
@@ -14,10 +15,11 @@ use crate::leader_hint::Node;
 pub use crate::leader_hint::is_loopback;
 pub use crate::participant::{Following, OtherClusters};
 pub use crate::positions::Feed;
+pub use crate::registration::own_drain::{OWN_DRAIN_REASON, is_operators_drain};
 pub use crate::transport::call::Call;
 pub use crate::transport::connector::resolve;
 pub use crate::withdrawn::withdrawn;
-use crate::{Answer, Builder, Client, Error};
+use crate::{Answer, Builder, Client, Error, Instance, Status};
 
 /// Configures a client that makes one write at a time, and so can number its writes and repeat them. While a node is slow,
 /// its timeouts grow up to `slow_timeout`.
@@ -31,6 +33,17 @@ pub fn for_operator(mut builder: Builder, credentials: Sources, slow_timeout: Du
 /// Returns whether `url` is a valid endpoint.
 pub fn is_endpoint(url: &str) -> bool {
     Node::parse_with_default(url, "http").is_ok()
+}
+
+/// Returns whether only the drain of its host keeps `instance` in maintenance.
+pub fn is_drained_with_host(instance: &Instance) -> bool {
+    let owner = instance.metadata.get(MAINTENANCE_KEY).and_then(|label| MaintenanceOwner::from_label(label));
+    instance.status == Status::Maintenance && owner == Some(MaintenanceOwner::Host)
+}
+
+/// Returns the status that `instance` would have if its host were not drained.
+pub fn own_status(instance: &Instance) -> Status {
+    if is_drained_with_host(instance) { Status::Up } else { instance.status }
 }
 
 /// Sends any call with failover, within the client's timeout.

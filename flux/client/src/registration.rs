@@ -3,6 +3,7 @@
 mod barriers;
 pub(crate) mod deadline;
 mod lease;
+pub(crate) mod own_drain;
 mod task;
 
 use std::sync::Arc;
@@ -116,7 +117,7 @@ impl Registration {
         self.request(|answer| Command::SetStatus(status, answer)).await
     }
 
-    /// Notes the status and the weight that an operator has given the record, for later re-registrations. These then also
+    /// Sets the status and the weight of later re-registrations, as an operator has given them. These then also
     /// keep the weight of a record that they replace. Writes nothing. It is not part of the stable API.
     #[doc(hidden)]
     pub async fn adopt(&self, status: Status, weight: u32) {

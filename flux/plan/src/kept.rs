@@ -37,7 +37,6 @@ impl HostPlan {
         for at in 0..self.copies.len() {
             // The copies are in the order of their starts.
             let (older, copy) = (&self.copies[..at], &self.copies[at]);
-            // A balancer may have seen more than it has acknowledged, so even a copy that started after its loss is kept.
             let Some(balancers) = copy.kept_for() else { continue };
             // A balancer still knows the copies that one on trial was to replace, and returns to them once that has stopped.
             let has_served = copy.can_resume && !copy.is_on_trial;

@@ -14,6 +14,14 @@ pub const PORT_HEADER: &str = "x-flux-tcp-port";
 /// The most services with a TCP port. In an upgrade, a balancer lists all of its sockets in one environment variable.
 pub const TCP_PORTS_MAX: usize = 128;
 
+/// The limits of a balancer's report on its routes that select a version or a tag: their number, the targets of each, and
+/// the length of a name, a version or a tag.
+pub const SELECTIVE_ROUTES_MAX: usize = 128;
+/// See [`SELECTIVE_ROUTES_MAX`].
+pub const SELECTIVE_TARGETS_MAX: usize = 16;
+/// See [`SELECTIVE_ROUTES_MAX`].
+pub const SELECTIVE_BYTES_MAX: usize = 256;
+
 /// The longest response timeout, which is one day.
 pub const RESPONSE_TIMEOUT_MS_MAX: u32 = 86_400_000;
 

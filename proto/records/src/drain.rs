@@ -1,5 +1,8 @@
 //! The hosts that `registryctl hosts drain` has taken out of service. Their rows are in [`Table::Pauses`](crate::Table),
 //! which every balancer follows and keeps on disk. They need feature level 8.
+//!
+//! From level 9, a drain leaves the instances' own statuses alone. The catalog shows those that are up as in maintenance,
+//! and marks them with [`MAINTENANCE_KEY`].
 
 use std::collections::BTreeSet;
 
@@ -14,7 +17,34 @@ pub const FEATURE: &str = "drains";
 /// The service whose instances are the turns of `registryctl upgrade`. They are always in maintenance.
 pub const TURN_SERVICE: &str = "flux-upgrade";
 
-/// The value of a row, which is stored as JSON.
+/// The metadata key that names the [`MaintenanceOwner`].
+pub const MAINTENANCE_KEY: &str = "flux.maintenance";
+
+/// What keeps an instance in maintenance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MaintenanceOwner {
+    /// The drain of its host. The instance's own status is up.
+    Host,
+    /// An operator. Only a supervisor's registration says so, and the catalog does not store it.
+    Operator,
+}
+
+impl MaintenanceOwner {
+    /// Returns the value of [`MAINTENANCE_KEY`].
+    pub fn label(self) -> &'static str {
+        match self {
+            MaintenanceOwner::Host => "host",
+            MaintenanceOwner::Operator => "operator",
+        }
+    }
+
+    /// Reads the value of [`MAINTENANCE_KEY`].
+    pub fn from_label(label: &str) -> Option<MaintenanceOwner> {
+        [MaintenanceOwner::Host, MaintenanceOwner::Operator].into_iter().find(|owner| owner.label() == label)
+    }
+}
+
+/// The value of a row, which is stored as JSON. The catalog acts on it, so a change needs a new feature level.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct HostDrain {
@@ -22,7 +52,7 @@ pub struct HostDrain {
     pub state: DrainState,
     /// The addresses of the host's instances.
     pub addresses: BTreeSet<String>,
-    /// The instances that were in maintenance before the drain, and stay so after it.
+    /// Only at feature level 8: the instances that were in maintenance before the drain, and stay so after it.
     pub spared: BTreeSet<String>,
     /// Who has drained the host.
     pub by: String,
@@ -34,13 +64,13 @@ pub struct HostDrain {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum DrainState {
-    /// The leader keeps the host's instances in maintenance, and its balancer is not ready.
+    /// The host's instances are in maintenance, and its balancer is not ready.
     #[default]
     Drained,
-    /// The leader has yet to end the maintenance of the instances.
+    /// The host is in service, and the leader has yet to look for services that have not registered.
     Resuming,
-    /// The host is in service, but these services have yet to register. They will do so in maintenance, which the leader
-    /// then ends.
+    /// The host is in service, but these services have yet to register. A supervisor of 0.1.4 or earlier does so in the
+    /// maintenance that it remembers from the drain.
     Awaiting(BTreeSet<String>),
 }
 

@@ -65,6 +65,9 @@ pub struct Placement {
     /// Whether it still runs the `--before-deploy` of a deploy that was rolled back, which keeps the next from starting.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocks_deploys: bool,
+    /// Whether it runs a `--before-deploy`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub runs_command: bool,
     /// How its supervisor was set up, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digests: Option<Digests>,
@@ -80,4 +83,15 @@ pub struct Digests {
     pub flags: u32,
     /// Covers the names and values of the variables.
     pub variables: u32,
+}
+
+/// Returns the host of an instance's URL, which stands for its address if the instance names none. An IPv6 address
+/// has no brackets.
+pub fn host_of_url(url: &str) -> &str {
+    let authority = url.split('/').nth(2).unwrap_or(url);
+    let host = match authority.rsplit_once(':') {
+        Some((host, port)) if !port.contains(']') => host,
+        _ => authority,
+    };
+    host.trim_matches(['[', ']'])
 }

@@ -52,3 +52,9 @@ impl PinnedImage {
         self.name == other.name && self.digest != other.digest
     }
 }
+
+/// The metadata key that marks the instances of `registryctl run`.
+pub const SUPERVISOR_KEY: &str = "flux-supervisor";
+
+/// The metadata key under which an instance has the id of the supervisor that follows deploys for it.
+pub const FOLLOWER_KEY: &str = "flux-follower";

@@ -187,6 +187,28 @@ pub static AUTH_WHO_AM_I: Call = Call {
     compresses: false,
 };
 
+/// `Availability.ListAbsentBalancers`.
+pub static AVAILABILITY_LIST_ABSENT_BALANCERS: Call = Call {
+    grpc: Some("/registry.v1.Availability/ListAbsentBalancers"),
+    rest: &[Route { method: "GET", path: "/v1/absent-balancers" }],
+    label: Some("list_absent_balancers"),
+    is_legacy: false,
+    grant: Grant::Visible,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Availability.ListLosses`.
+pub static AVAILABILITY_LIST_LOSSES: Call = Call {
+    grpc: Some("/registry.v1.Availability/ListLosses"),
+    rest: &[Route { method: "POST", path: "/v1/losses" }],
+    label: Some("list_losses"),
+    is_legacy: false,
+    grant: Grant::Visible,
+    limit: Limit::None,
+    compresses: false,
+};
+
 /// `Backups.ReportBackup`.
 pub static BACKUPS_REPORT_BACKUP: Call = Call {
     grpc: Some("/registry.v1.Backups/ReportBackup"),
@@ -1152,6 +1174,8 @@ pub static ALL: &[&Call] = &[
     &AUTH_RESTORE_TOKENS,
     &AUTH_REVOKE_TOKEN,
     &AUTH_WHO_AM_I,
+    &AVAILABILITY_LIST_ABSENT_BALANCERS,
+    &AVAILABILITY_LIST_LOSSES,
     &BACKUPS_REPORT_BACKUP,
     &CATALOG_INSTANCE_HISTORY,
     &CATALOG_LIST_INSTANCES,
@@ -1246,6 +1270,7 @@ pub static SERVICES: &[&str] = &[
     "registry.v1.Admission",
     "registry.v1.Alarms",
     "registry.v1.Auth",
+    "registry.v1.Availability",
     "registry.v1.Backups",
     "registry.v1.Catalog",
     "registry.v1.DeployCommands",

@@ -6620,6 +6620,511 @@ pub mod overview_server {
     }
 }
 #[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListLossesRequest {
+    /// Empty means all readable services.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The addresses of the instances and workers that would stop. At most 256.
+    #[prost(string, repeated, tag = "2")]
+    pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListLossesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The readable ones among the first 5,000.
+    #[prost(message, repeated, tag = "2")]
+    pub losses: ::prost::alloc::vec::Vec<Loss>,
+}
+/// A need that those hosts serve, and that the ready instances elsewhere do not meet.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Loss {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(enumeration = "loss::Need", tag = "2")]
+    pub need: i32,
+    /// Whether an instance elsewhere may serve it, although the balancers do not all confirm that.
+    #[prost(bool, tag = "3")]
+    pub uncertain: bool,
+    /// Names the need and the cause, as in `the TCP port 5432 would have no ready instance with the tag primary`.
+    #[prost(string, tag = "4")]
+    pub problem: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Loss`.
+pub mod loss {
+    #[non_exhaustive]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Need {
+        Unspecified = 0,
+        /// The service as a whole.
+        Service = 1,
+        /// A route, an internal name or a TCP port.
+        Route = 2,
+        /// The setting `min_ready`.
+        MinReady = 3,
+    }
+    impl Need {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "NEED_UNSPECIFIED",
+                Self::Service => "SERVICE",
+                Self::Route => "ROUTE",
+                Self::MinReady => "MIN_READY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "NEED_UNSPECIFIED" => Some(Self::Unspecified),
+                "SERVICE" => Some(Self::Service),
+                "ROUTE" => Some(Self::Route),
+                "MIN_READY" => Some(Self::MinReady),
+                _ => None,
+            }
+        }
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAbsentBalancersRequest {}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAbsentBalancersResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// By id.
+    #[prost(message, repeated, tag = "2")]
+    pub balancers: ::prost::alloc::vec::Vec<AbsentBalancer>,
+}
+/// A balancer that may serve, or start, with an outdated catalog.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AbsentBalancer {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Whether it is a host's balancer that has stopped gracefully. `ListParticipants` omits those. Otherwise it is lost.
+    #[prost(bool, tag = "3")]
+    pub stopped: bool,
+    /// The catalog revision at which that was recorded. It knows no instance that has first registered later.
+    #[prost(uint64, tag = "4")]
+    pub revision: u64,
+    /// The time since then.
+    #[prost(uint64, tag = "5")]
+    pub absent_ms: u64,
+    /// Whether supervisors keep the old copies that it knows. That ends after a day, and once its host is drained if it
+    /// has stopped.
+    #[prost(bool, tag = "6")]
+    pub keeps_copies: bool,
+}
+/// Generated client implementations.
+pub mod availability_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// These calls change nothing. Until the cluster is at feature level 9, they fail with FAILED_PRECONDITION, reason
+    /// UNSUPPORTED.
+    #[derive(Debug, Clone)]
+    pub struct AvailabilityClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl AvailabilityClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> AvailabilityClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AvailabilityClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            AvailabilityClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the services, routes and TCP ports that would lose their last ready instance without some hosts.
+        pub async fn list_losses(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListLossesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListLossesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Availability/ListLosses",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Availability", "ListLosses"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the balancers that the registry has recorded as lost or stopped.
+        pub async fn list_absent_balancers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAbsentBalancersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAbsentBalancersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Availability/ListAbsentBalancers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("registry.v1.Availability", "ListAbsentBalancers"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod availability_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with AvailabilityServer.
+    #[async_trait]
+    pub trait Availability: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the services, routes and TCP ports that would lose their last ready instance without some hosts.
+        async fn list_losses(
+            &self,
+            request: tonic::Request<super::ListLossesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListLossesResponse>,
+            tonic::Status,
+        >;
+        /// Lists the balancers that the registry has recorded as lost or stopped.
+        async fn list_absent_balancers(
+            &self,
+            request: tonic::Request<super::ListAbsentBalancersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAbsentBalancersResponse>,
+            tonic::Status,
+        >;
+    }
+    /// These calls change nothing. Until the cluster is at feature level 9, they fail with FAILED_PRECONDITION, reason
+    /// UNSUPPORTED.
+    #[derive(Debug)]
+    pub struct AvailabilityServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> AvailabilityServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for AvailabilityServer<T>
+    where
+        T: Availability,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/registry.v1.Availability/ListLosses" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListLossesSvc<T: Availability>(pub Arc<T>);
+                    impl<
+                        T: Availability,
+                    > tonic::server::UnaryService<super::ListLossesRequest>
+                    for ListLossesSvc<T> {
+                        type Response = super::ListLossesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListLossesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Availability>::list_losses(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListLossesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/registry.v1.Availability/ListAbsentBalancers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListAbsentBalancersSvc<T: Availability>(pub Arc<T>);
+                    impl<
+                        T: Availability,
+                    > tonic::server::UnaryService<super::ListAbsentBalancersRequest>
+                    for ListAbsentBalancersSvc<T> {
+                        type Response = super::ListAbsentBalancersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAbsentBalancersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Availability>::list_absent_balancers(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAbsentBalancersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for AvailabilityServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "registry.v1.Availability";
+    impl<T> tonic::server::NamedService for AvailabilityServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClearAlarmRequest {}
 #[non_exhaustive]
@@ -14203,6 +14708,9 @@ pub struct Placement {
     /// What its supervisor has reported, if anything.
     #[prost(message, optional, tag = "13")]
     pub digests: ::core::option::Option<SetupDigests>,
+    /// Whether it runs the command that precedes a deploy or a first start.
+    #[prost(bool, tag = "14")]
+    pub runs_command: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -14271,7 +14779,7 @@ pub struct ListUnservedRoutesResponse {
 pub struct UnservedRoutes {
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
-    /// Their number. Those from outside the registry count as one, and only if no stored route is unserved.
+    /// Their number. Those that are not stored in the registry count as one if they select the same instances.
     #[prost(uint32, tag = "2")]
     pub count: u32,
     /// Names the first route and the cause, as in `the route shop.example.com has no instance`.
@@ -16211,6 +16719,35 @@ pub struct ReportRequest {
     /// The attempts that the participant has made at instances.
     #[prost(message, optional, tag = "10")]
     pub traffic: ::core::option::Option<TrafficBatch>,
+    /// Whether it is shutting down, or a successor has taken over. If it then falls silent, it does not count as lost.
+    #[prost(bool, tag = "14")]
+    pub closing: bool,
+    /// The routes and TCP listeners of its own configuration that select a version or a tag. At most 128.
+    #[prost(message, repeated, tag = "15")]
+    pub selective_routes: ::prost::alloc::vec::Vec<SelectiveRoute>,
+}
+/// A route that sends its requests to only some instances of one service.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SelectiveRoute {
+    /// At most 256 bytes, like the other texts.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// The route is served while any of these has an instance. At most 16.
+    #[prost(message, repeated, tag = "3")]
+    pub targets: ::prost::alloc::vec::Vec<SelectiveTarget>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SelectiveTarget {
+    /// Empty means any version.
+    #[prost(string, tag = "1")]
+    pub version: ::prost::alloc::string::String,
+    /// Empty means any tags.
+    #[prost(string, tag = "2")]
+    pub tag: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -281,6 +281,196 @@ impl<'de> serde::Deserialize<'de> for AbortCommandResponse {
         deserializer.deserialize_struct("registry.v1.AbortCommandResponse", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for AbsentBalancer {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.id.is_empty() {
+            len += 1;
+        }
+        if !self.name.is_empty() {
+            len += 1;
+        }
+        if self.stopped {
+            len += 1;
+        }
+        if self.revision != 0 {
+            len += 1;
+        }
+        if self.absent_ms != 0 {
+            len += 1;
+        }
+        if self.keeps_copies {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.AbsentBalancer", len)?;
+        if !self.id.is_empty() {
+            struct_ser.serialize_field("id", &self.id)?;
+        }
+        if !self.name.is_empty() {
+            struct_ser.serialize_field("name", &self.name)?;
+        }
+        if self.stopped {
+            struct_ser.serialize_field("stopped", &self.stopped)?;
+        }
+        if self.revision != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("revision", ToString::to_string(&self.revision).as_str())?;
+        }
+        if self.absent_ms != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("absentMs", ToString::to_string(&self.absent_ms).as_str())?;
+        }
+        if self.keeps_copies {
+            struct_ser.serialize_field("keepsCopies", &self.keeps_copies)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for AbsentBalancer {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "id",
+            "name",
+            "stopped",
+            "revision",
+            "absent_ms",
+            "absentMs",
+            "keeps_copies",
+            "keepsCopies",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Id,
+            Name,
+            Stopped,
+            Revision,
+            AbsentMs,
+            KeepsCopies,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "id" => Ok(GeneratedField::Id),
+                            "name" => Ok(GeneratedField::Name),
+                            "stopped" => Ok(GeneratedField::Stopped),
+                            "revision" => Ok(GeneratedField::Revision),
+                            "absentMs" | "absent_ms" => Ok(GeneratedField::AbsentMs),
+                            "keepsCopies" | "keeps_copies" => Ok(GeneratedField::KeepsCopies),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = AbsentBalancer;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.AbsentBalancer")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<AbsentBalancer, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut id__ = None;
+                let mut name__ = None;
+                let mut stopped__ = None;
+                let mut revision__ = None;
+                let mut absent_ms__ = None;
+                let mut keeps_copies__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Name => {
+                            if name__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("name"));
+                            }
+                            name__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Stopped => {
+                            if stopped__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("stopped"));
+                            }
+                            stopped__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Revision => {
+                            if revision__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("revision"));
+                            }
+                            revision__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::AbsentMs => {
+                            if absent_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("absentMs"));
+                            }
+                            absent_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::KeepsCopies => {
+                            if keeps_copies__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("keepsCopies"));
+                            }
+                            keeps_copies__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(AbsentBalancer {
+                    id: id__.unwrap_or_default(),
+                    name: name__.unwrap_or_default(),
+                    stopped: stopped__.unwrap_or_default(),
+                    revision: revision__.unwrap_or_default(),
+                    absent_ms: absent_ms__.unwrap_or_default(),
+                    keeps_copies: keeps_copies__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.AbsentBalancer", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for AcknowledgeRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -16989,6 +17179,190 @@ impl<'de> serde::Deserialize<'de> for LeaveResponse {
         deserializer.deserialize_struct("registry.v1.LeaveResponse", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for ListAbsentBalancersRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let len = 0;
+        let struct_ser = serializer.serialize_struct("registry.v1.ListAbsentBalancersRequest", len)?;
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ListAbsentBalancersRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                            Ok(GeneratedField::__SkipField__)
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ListAbsentBalancersRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ListAbsentBalancersRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ListAbsentBalancersRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                while map_.next_key::<GeneratedField>()?.is_some() {
+                    let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                }
+                Ok(ListAbsentBalancersRequest {
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ListAbsentBalancersRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ListAbsentBalancersResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.header.is_some() {
+            len += 1;
+        }
+        if !self.balancers.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ListAbsentBalancersResponse", len)?;
+        if let Some(v) = self.header.as_ref() {
+            struct_ser.serialize_field("header", v)?;
+        }
+        if !self.balancers.is_empty() {
+            struct_ser.serialize_field("balancers", &self.balancers)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ListAbsentBalancersResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "header",
+            "balancers",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Header,
+            Balancers,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "header" => Ok(GeneratedField::Header),
+                            "balancers" => Ok(GeneratedField::Balancers),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ListAbsentBalancersResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ListAbsentBalancersResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ListAbsentBalancersResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut header__ = None;
+                let mut balancers__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Header => {
+                            if header__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("header"));
+                            }
+                            header__ = map_.next_value()?;
+                        }
+                        GeneratedField::Balancers => {
+                            if balancers__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("balancers"));
+                            }
+                            balancers__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(ListAbsentBalancersResponse {
+                    header: header__,
+                    balancers: balancers__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ListAbsentBalancersResponse", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for ListBarriersRequest {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -18915,6 +19289,230 @@ impl<'de> serde::Deserialize<'de> for ListLogSourcesResponse {
             }
         }
         deserializer.deserialize_struct("registry.v1.ListLogSourcesResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ListLossesRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.service.is_empty() {
+            len += 1;
+        }
+        if !self.hosts.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ListLossesRequest", len)?;
+        if !self.service.is_empty() {
+            struct_ser.serialize_field("service", &self.service)?;
+        }
+        if !self.hosts.is_empty() {
+            struct_ser.serialize_field("hosts", &self.hosts)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ListLossesRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "service",
+            "hosts",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Service,
+            Hosts,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "service" => Ok(GeneratedField::Service),
+                            "hosts" => Ok(GeneratedField::Hosts),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ListLossesRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ListLossesRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ListLossesRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut service__ = None;
+                let mut hosts__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Service => {
+                            if service__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("service"));
+                            }
+                            service__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Hosts => {
+                            if hosts__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("hosts"));
+                            }
+                            hosts__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(ListLossesRequest {
+                    service: service__.unwrap_or_default(),
+                    hosts: hosts__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ListLossesRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ListLossesResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.header.is_some() {
+            len += 1;
+        }
+        if !self.losses.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ListLossesResponse", len)?;
+        if let Some(v) = self.header.as_ref() {
+            struct_ser.serialize_field("header", v)?;
+        }
+        if !self.losses.is_empty() {
+            struct_ser.serialize_field("losses", &self.losses)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ListLossesResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "header",
+            "losses",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Header,
+            Losses,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "header" => Ok(GeneratedField::Header),
+                            "losses" => Ok(GeneratedField::Losses),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ListLossesResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ListLossesResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ListLossesResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut header__ = None;
+                let mut losses__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Header => {
+                            if header__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("header"));
+                            }
+                            header__ = map_.next_value()?;
+                        }
+                        GeneratedField::Losses => {
+                            if losses__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("losses"));
+                            }
+                            losses__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(ListLossesResponse {
+                    header: header__,
+                    losses: losses__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ListLossesResponse", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for ListNodesRequest {
@@ -22725,6 +23323,231 @@ impl<'de> serde::Deserialize<'de> for LogSource {
         deserializer.deserialize_struct("registry.v1.LogSource", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for Loss {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.service.is_empty() {
+            len += 1;
+        }
+        if self.need != 0 {
+            len += 1;
+        }
+        if self.uncertain {
+            len += 1;
+        }
+        if !self.problem.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.Loss", len)?;
+        if !self.service.is_empty() {
+            struct_ser.serialize_field("service", &self.service)?;
+        }
+        if self.need != 0 {
+            let v = loss::Need::try_from(self.need)
+                .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.need)))?;
+            struct_ser.serialize_field("need", &v)?;
+        }
+        if self.uncertain {
+            struct_ser.serialize_field("uncertain", &self.uncertain)?;
+        }
+        if !self.problem.is_empty() {
+            struct_ser.serialize_field("problem", &self.problem)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for Loss {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "service",
+            "need",
+            "uncertain",
+            "problem",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Service,
+            Need,
+            Uncertain,
+            Problem,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "service" => Ok(GeneratedField::Service),
+                            "need" => Ok(GeneratedField::Need),
+                            "uncertain" => Ok(GeneratedField::Uncertain),
+                            "problem" => Ok(GeneratedField::Problem),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = Loss;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.Loss")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<Loss, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut service__ = None;
+                let mut need__ = None;
+                let mut uncertain__ = None;
+                let mut problem__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Service => {
+                            if service__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("service"));
+                            }
+                            service__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Need => {
+                            if need__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("need"));
+                            }
+                            need__ = Some(map_.next_value::<loss::Need>()? as i32);
+                        }
+                        GeneratedField::Uncertain => {
+                            if uncertain__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("uncertain"));
+                            }
+                            uncertain__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Problem => {
+                            if problem__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("problem"));
+                            }
+                            problem__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(Loss {
+                    service: service__.unwrap_or_default(),
+                    need: need__.unwrap_or_default(),
+                    uncertain: uncertain__.unwrap_or_default(),
+                    problem: problem__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.Loss", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for loss::Need {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        let variant = match self {
+            Self::Unspecified => "NEED_UNSPECIFIED",
+            Self::Service => "SERVICE",
+            Self::Route => "ROUTE",
+            Self::MinReady => "MIN_READY",
+        };
+        serializer.serialize_str(variant)
+    }
+}
+impl<'de> serde::Deserialize<'de> for loss::Need {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "NEED_UNSPECIFIED",
+            "SERVICE",
+            "ROUTE",
+            "MIN_READY",
+        ];
+
+        struct GeneratedVisitor;
+
+        impl serde::de::Visitor<'_> for GeneratedVisitor {
+            type Value = loss::Need;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                write!(formatter, "expected one of: {:?}", &FIELDS)
+            }
+
+            fn visit_i64<E>(self, v: i64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Signed(v), &self)
+                    })
+            }
+
+            fn visit_u64<E>(self, v: u64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Unsigned(v), &self)
+                    })
+            }
+
+            fn visit_str<E>(self, value: &str) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                match value {
+                    "NEED_UNSPECIFIED" => Ok(loss::Need::Unspecified),
+                    "SERVICE" => Ok(loss::Need::Service),
+                    "ROUTE" => Ok(loss::Need::Route),
+                    "MIN_READY" => Ok(loss::Need::MinReady),
+                    _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
+                }
+            }
+        }
+        deserializer.deserialize_any(GeneratedVisitor)
+    }
+}
 impl serde::Serialize for Member {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -25132,6 +25955,9 @@ impl serde::Serialize for Placement {
         if self.digests.is_some() {
             len += 1;
         }
+        if self.runs_command {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.Placement", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -25172,6 +25998,9 @@ impl serde::Serialize for Placement {
         if let Some(v) = self.digests.as_ref() {
             struct_ser.serialize_field("digests", v)?;
         }
+        if self.runs_command {
+            struct_ser.serialize_field("runsCommand", &self.runs_command)?;
+        }
         struct_ser.end()
     }
 }
@@ -25196,6 +26025,8 @@ impl<'de> serde::Deserialize<'de> for Placement {
             "blocks_deploys",
             "blocksDeploys",
             "digests",
+            "runs_command",
+            "runsCommand",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -25213,6 +26044,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
             Restarts,
             BlocksDeploys,
             Digests,
+            RunsCommand,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -25248,6 +26080,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             "restarts" => Ok(GeneratedField::Restarts),
                             "blocksDeploys" | "blocks_deploys" => Ok(GeneratedField::BlocksDeploys),
                             "digests" => Ok(GeneratedField::Digests),
+                            "runsCommand" | "runs_command" => Ok(GeneratedField::RunsCommand),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -25280,6 +26113,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                 let mut restarts__ = None;
                 let mut blocks_deploys__ = None;
                 let mut digests__ = None;
+                let mut runs_command__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -25366,6 +26200,12 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             }
                             digests__ = map_.next_value()?;
                         }
+                        GeneratedField::RunsCommand => {
+                            if runs_command__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("runsCommand"));
+                            }
+                            runs_command__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -25385,6 +26225,7 @@ impl<'de> serde::Deserialize<'de> for Placement {
                     restarts: restarts__.unwrap_or_default(),
                     blocks_deploys: blocks_deploys__.unwrap_or_default(),
                     digests: digests__,
+                    runs_command: runs_command__.unwrap_or_default(),
                 })
             }
         }
@@ -28753,6 +29594,12 @@ impl serde::Serialize for ReportRequest {
         if self.traffic.is_some() {
             len += 1;
         }
+        if self.closing {
+            len += 1;
+        }
+        if !self.selective_routes.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ReportRequest", len)?;
         if let Some(v) = self.acknowledgement.as_ref() {
             struct_ser.serialize_field("acknowledgement", v)?;
@@ -28781,6 +29628,12 @@ impl serde::Serialize for ReportRequest {
         if let Some(v) = self.traffic.as_ref() {
             struct_ser.serialize_field("traffic", v)?;
         }
+        if self.closing {
+            struct_ser.serialize_field("closing", &self.closing)?;
+        }
+        if !self.selective_routes.is_empty() {
+            struct_ser.serialize_field("selectiveRoutes", &self.selective_routes)?;
+        }
         struct_ser.end()
     }
 }
@@ -28802,6 +29655,9 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
             "earlier_histories",
             "earlierHistories",
             "traffic",
+            "closing",
+            "selective_routes",
+            "selectiveRoutes",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -28815,6 +29671,8 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
             SettingsHistory,
             EarlierHistories,
             Traffic,
+            Closing,
+            SelectiveRoutes,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -28846,6 +29704,8 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                             "settingsHistory" | "settings_history" => Ok(GeneratedField::SettingsHistory),
                             "earlierHistories" | "earlier_histories" => Ok(GeneratedField::EarlierHistories),
                             "traffic" => Ok(GeneratedField::Traffic),
+                            "closing" => Ok(GeneratedField::Closing),
+                            "selectiveRoutes" | "selective_routes" => Ok(GeneratedField::SelectiveRoutes),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -28874,6 +29734,8 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                 let mut settings_history__ = None;
                 let mut earlier_histories__ = None;
                 let mut traffic__ = None;
+                let mut closing__ = None;
+                let mut selective_routes__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Acknowledgement => {
@@ -28930,6 +29792,18 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                             }
                             traffic__ = map_.next_value()?;
                         }
+                        GeneratedField::Closing => {
+                            if closing__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("closing"));
+                            }
+                            closing__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::SelectiveRoutes => {
+                            if selective_routes__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("selectiveRoutes"));
+                            }
+                            selective_routes__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -28945,6 +29819,8 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                     settings_history: settings_history__.unwrap_or_default(),
                     earlier_histories: earlier_histories__.unwrap_or_default(),
                     traffic: traffic__,
+                    closing: closing__.unwrap_or_default(),
+                    selective_routes: selective_routes__.unwrap_or_default(),
                 })
             }
         }
@@ -32269,6 +33145,247 @@ impl<'de> serde::Deserialize<'de> for RowWrite {
             }
         }
         deserializer.deserialize_struct("registry.v1.RowWrite", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for SelectiveRoute {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.name.is_empty() {
+            len += 1;
+        }
+        if !self.service.is_empty() {
+            len += 1;
+        }
+        if !self.targets.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.SelectiveRoute", len)?;
+        if !self.name.is_empty() {
+            struct_ser.serialize_field("name", &self.name)?;
+        }
+        if !self.service.is_empty() {
+            struct_ser.serialize_field("service", &self.service)?;
+        }
+        if !self.targets.is_empty() {
+            struct_ser.serialize_field("targets", &self.targets)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SelectiveRoute {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "name",
+            "service",
+            "targets",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Name,
+            Service,
+            Targets,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "name" => Ok(GeneratedField::Name),
+                            "service" => Ok(GeneratedField::Service),
+                            "targets" => Ok(GeneratedField::Targets),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SelectiveRoute;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.SelectiveRoute")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SelectiveRoute, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut name__ = None;
+                let mut service__ = None;
+                let mut targets__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Name => {
+                            if name__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("name"));
+                            }
+                            name__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Service => {
+                            if service__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("service"));
+                            }
+                            service__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Targets => {
+                            if targets__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("targets"));
+                            }
+                            targets__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(SelectiveRoute {
+                    name: name__.unwrap_or_default(),
+                    service: service__.unwrap_or_default(),
+                    targets: targets__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.SelectiveRoute", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for SelectiveTarget {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.version.is_empty() {
+            len += 1;
+        }
+        if !self.tag.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.SelectiveTarget", len)?;
+        if !self.version.is_empty() {
+            struct_ser.serialize_field("version", &self.version)?;
+        }
+        if !self.tag.is_empty() {
+            struct_ser.serialize_field("tag", &self.tag)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SelectiveTarget {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "version",
+            "tag",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Version,
+            Tag,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "version" => Ok(GeneratedField::Version),
+                            "tag" => Ok(GeneratedField::Tag),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SelectiveTarget;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.SelectiveTarget")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SelectiveTarget, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut version__ = None;
+                let mut tag__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Version => {
+                            if version__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("version"));
+                            }
+                            version__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Tag => {
+                            if tag__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tag"));
+                            }
+                            tag__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(SelectiveTarget {
+                    version: version__.unwrap_or_default(),
+                    tag: tag__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.SelectiveTarget", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for Selector {

@@ -25,6 +25,7 @@ use super::{
     metadata::Metadata,
     types::keys::{commands::KeyCommand, outcomes::KeyOutcome},
     types::lineage::LineageCommand,
+    types::presence::{Phase, Place},
     types::rows::Table,
     types::{Command, Foreign, Health, Invalid, Outcome, Proposal, Refusal, Status, Traffic},
 };
@@ -32,8 +33,8 @@ use super::{
 /// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1. Version 3
 /// adds those of level 2, and appends the identity to both and the guard to a proposal. Version 4 adds the
 /// variant of level 3, and appends the foreign part of the spec to both. Version 5 adds the variants of level 4, and
-/// versions 6 to 9 those of levels 5 to 8.
-const VERSION: u16 = 9;
+/// versions 6 to 10 those of levels 5 to 9.
+const VERSION: u16 = 10;
 
 /// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
 /// differently, needs the next level. It must not be replicated until
@@ -69,13 +70,15 @@ pub const LEVEL_7: u32 = 7;
 /// internal calls and the grant `tcp-port`.
 pub const LEVEL_8: u32 = 8;
 
-/// The feature level that adds the key `bufferRequests` to stored routes.
+/// The feature level that adds the key `bufferRequests` to stored routes, the places and phases of balancers, and drains
+/// of hosts that leave the instances' own statuses alone.
 pub const LEVEL_9: u32 = 9;
 
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let (identity, foreign) = (proposal.cause.identity.as_str(), proposal.command.foreign());
     let version = match proposal.command {
+        Command::JoinAt { .. } | Command::SetPhase { .. } => 10,
         Command::Keys(ref command) if matches!(**command, KeyCommand::SetRemaining { .. }) => 9,
         Command::Lineage(_) => 9,
         Command::SetSettings { ref change, .. } if !change.calls.is_empty() => 9,
@@ -331,6 +334,17 @@ pub enum CommandV1<'a> {
         service: Cow<'a, str>,
         change: ChangeV7<'a>,
         calls: Cow<'a, CallsChange>,
+    },
+    /// Since version 10, like the variant below.
+    JoinAt {
+        id: Cow<'a, str>,
+        name: Cow<'a, str>,
+        place: Cow<'a, Place>,
+    },
+    SetPhase {
+        id: Cow<'a, str>,
+        version: u64,
+        phase: Phase,
     },
 }
 

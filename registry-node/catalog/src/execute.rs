@@ -3,10 +3,12 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use failpoints::Bug;
+use flux_records::drain::HostDrain;
 
 use super::{
-    Catalog, Command, DEPLOYS_LEVEL, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, Outcome,
-    Provenance, Record, Refusal, Spec, Status, clip_output, hash::SpecHash, keys::KeyBatch, tables::Table,
+    Catalog, Command, DEPLOYS_LEVEL, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, LEVEL_9,
+    Moment, Outcome, Participant, Phase, Place, Presence, Provenance, Record, Refusal, ServiceName, Spec,
+    Status, clip_output, hash::SpecHash, keys::KeyBatch, tables::Table,
 };
 
 impl Catalog {
@@ -38,13 +40,18 @@ impl Catalog {
                 if self.feature_level < HEALTH_LEVEL && *level >= HEALTH_LEVEL {
                     self.start_service_revisions();
                 }
+                let reaches_9 = self.feature_level < LEVEL_9 && *level >= LEVEL_9;
                 self.feature_level = self.feature_level.max(*level);
-                (Outcome::FeatureLevel(self.feature_level), Vec::new())
+                let events = if reaches_9 { self.convert_host_drains(cause) } else { Vec::new() };
+                (Outcome::FeatureLevel(self.feature_level), events)
             }
-            Command::Join { id, name, service } => {
-                match self.roster.join(id, name, service.clone(), &cause.identity, self.revision) {
+            Command::Join { id, name, service } => self.join_roster(id, name, service.clone(), None, cause),
+            Command::JoinAt { id, name, place } => self.join_roster(id, name, None, Some(place), cause),
+            Command::SetPhase { id, version, phase } => {
+                let since = Moment { revision: self.revision, at_ms: cause.at_ms };
+                match self.roster.set_phase(id, *version, *phase, since) {
                     true => (Outcome::Joined, Vec::new()),
-                    false => refused(Refusal::Full),
+                    false => refused(Refusal::NotFound),
                 }
             }
             Command::Leave { id } => (Outcome::Left { found: self.roster.leave(id) }, Vec::new()),
@@ -70,7 +77,11 @@ impl Catalog {
                 (self.set_routes(change).map_or_else(Outcome::Refused, Outcome::RowsWritten), Vec::new())
             }
             Command::WriteRows { table: Table::Deploys, writes } => self.write_deploys(writes, cause),
-            Command::WriteRows { table: Table::Pauses, writes } => (self.write_pauses(writes), Vec::new()),
+            Command::WriteRows { table: Table::Pauses, writes } => {
+                let outcome = self.write_pauses(writes);
+                let has_host = writes.iter().any(|write| HostDrain::host_of(&write.key).is_some());
+                (outcome, if has_host { self.follow_host_drains(cause) } else { Vec::new() })
+            }
             Command::WriteRows { table, writes } => (
                 self.write_rows(*table, writes).map_or_else(Outcome::Refused, Outcome::RowsWritten),
                 Vec::new(),
@@ -87,6 +98,26 @@ impl Catalog {
         (outcome, events, batch)
     }
 
+    fn join_roster(
+        &mut self,
+        id: &str,
+        name: &str,
+        service: Option<ServiceName>,
+        place: Option<&Place>,
+        cause: &Provenance,
+    ) -> (Outcome, Vec<Event>) {
+        let since = Moment { revision: self.revision, at_ms: cause.at_ms };
+        let participant = Participant {
+            name: name.to_owned(),
+            service,
+            revision: self.revision,
+            version: self.roster.version() + 1,
+            owner: cause.identity.clone(),
+            presence: place.map(|place| Presence { place: place.clone(), phase: Phase::Serving, since }),
+        };
+        if self.roster.join(id, participant) { (Outcome::Joined, Vec::new()) } else { refused(Refusal::Full) }
+    }
+
     /// Returns the stored record if `spec` is foreign and registering it would change nothing.
     pub fn unchanged(&self, spec: &Spec) -> Option<&Arc<Record>> {
         spec.foreign.as_ref()?;
@@ -94,12 +125,10 @@ impl Catalog {
             .filter(|record| *record.spec == self.merged(spec, self.stays_in_maintenance(record)))
     }
 
-    /// Returns `spec` with the state that outlasts a registration: maintenance and the results of checks.
+    /// Returns `spec` with the state that outlasts a registration: maintenance, the host's drain and the results of checks.
     fn merged(&self, spec: &Spec, in_maintenance: bool) -> Spec {
         let mut spec = spec.clone();
-        if in_maintenance {
-            spec.status = Status::Maintenance;
-        }
+        self.set_registered_status(&mut spec, in_maintenance);
         if let Some(stored) = self.get(&spec.id) {
             spec.keep_results(&stored.spec);
         }
@@ -132,7 +161,9 @@ impl Catalog {
             Some(stored) if spec.foreign.is_some() => stored.changed.clone(),
             _ => cause.clone(),
         };
-        let (spec, hash) = match in_maintenance.is_some() || !spec.checks().is_empty() {
+        let is_merged =
+            in_maintenance.is_some() || !spec.checks().is_empty() || self.drains_may_concern(spec);
+        let (spec, hash) = match is_merged {
             true => (Arc::new(self.merged(spec, in_maintenance.is_some())), None),
             false => (spec.clone(), hash),
         };
@@ -182,11 +213,13 @@ impl Catalog {
             Ok(record) if status == Status::Draining && self.stays_in_maintenance(&record) => {
                 return (Outcome::StatusSet(record), Vec::new());
             }
-            Ok(record) if record.spec.status == status => return (Outcome::StatusSet(record), Vec::new()),
+            Ok(record) if self.own_status(&record.spec) == status => {
+                return (Outcome::StatusSet(record), Vec::new());
+            }
             Ok(record) => record,
         };
         let mut changed = Record::clone(&record);
-        Arc::make_mut(&mut changed.spec).status = status;
+        self.set_own_status(Arc::make_mut(&mut changed.spec), status);
         changed.changed = cause.clone();
         self.modify(changed, cause)
     }
@@ -226,6 +259,25 @@ impl Catalog {
         (Outcome::StatusSet(record), vec![event])
     }
 
+    /// Stores `records` again at one new revision, which wakes blocking queries and ends cached responses. `change` may edit
+    /// each record, and returns the cause of its event.
+    pub(crate) fn store_again(
+        &mut self,
+        records: Vec<Arc<Record>>,
+        change: impl Fn(&mut Record) -> Arc<Provenance>,
+    ) -> Vec<Event> {
+        self.revision += u64::from(!records.is_empty());
+        let revision = self.revision;
+        let store = |previous: Arc<Record>| {
+            let mut record = Record { mod_rev: revision, ..Record::clone(&previous) };
+            let cause = change(&mut record);
+            let record = Arc::new(record);
+            self.put(record.clone(), None);
+            Event { revision, kind: EventKind::Put, record, previous: Some(previous), cause }
+        };
+        records.into_iter().map(store).collect()
+    }
+
     /// Sets an instance that expired in maintenance to up. It stays unregistered, and the outcome has its last record.
     fn end_maintenance(
         &mut self,
@@ -242,7 +294,7 @@ impl Catalog {
     }
 
     fn stays_in_maintenance(&self, record: &Record) -> bool {
-        record.spec.status == Status::Maintenance && self.feature_level >= DEPLOYS_LEVEL
+        self.own_status(&record.spec) == Status::Maintenance && self.feature_level >= DEPLOYS_LEVEL
     }
 
     /// Drains an instance if enough of the `ready` records are unchanged. Counting here, in log order, keeps concurrent
@@ -256,7 +308,7 @@ impl Catalog {
     ) -> (Outcome, Vec<Event>) {
         let record = match self.incarnation(id, Some(reg_rev)) {
             Err(refusal) => return refused(refusal),
-            Ok(record) if record.spec.status != Status::Up => {
+            Ok(record) if self.own_status(&record.spec) != Status::Up => {
                 return (Outcome::StatusSet(record), Vec::new());
             }
             Ok(record) => record,

@@ -29,8 +29,10 @@ impl Catalog {
             | Command::SetHealth { id, .. } => may_change(id),
             Command::SetSettings { service, .. } => guard.allows(service),
             Command::Join { id, service: Some(service), .. } => guard.allows(service) && owns(id),
-            Command::Join { id, service: None, .. } => guard.scopes().contains(&Scope::All) && owns(id),
-            Command::Leave { id } => owns(id),
+            Command::Join { id, service: None, .. } | Command::JoinAt { id, .. } => {
+                guard.scopes().contains(&Scope::All) && owns(id)
+            }
+            Command::Leave { id } | Command::SetPhase { id, .. } => owns(id),
             Command::SetRoutes(change) => guard.allows(&change.service),
             Command::WriteRows { table, writes } => writes.iter().all(|write| {
                 let service = table.service_of(&write.key).and_then(|name| ServiceName::new(name).ok());

@@ -128,6 +128,7 @@ pub mod tag {
     pub const KEY_SESSION: u64 = 22;
     pub const KEY_LOCK: u64 = 23;
     pub const LINEAGE: u64 = 30;
+    pub const PRESENCE: u64 = 31;
 }
 
 /// Hashes the encoding of an item of the kind `tag`.

@@ -13,7 +13,7 @@
 //! is the map that makes a catalog cheap to clone. [`keys`] is the store of keys, sessions and locks. [`lineage`] tells
 //! this catalog's history from one that a rollback has lost.
 //!
-//! [`deploys`] has the recorded versions of the services.
+//! [`deploys`] has the recorded versions of the services, and `host_drains` applies the drains of hosts.
 //!
 //! [`history`] (recent events) and [`lessor`] (lease deadlines) are pure too, but are not replicated.
 
@@ -26,6 +26,7 @@ mod grants;
 mod guard;
 mod hash;
 pub mod history;
+mod host_drains;
 pub mod keys;
 pub mod lessor;
 pub mod lineage;
@@ -75,6 +76,7 @@ pub use tokens::{
     ANONYMOUS, REVOKED_MAX, ROOT, TOKEN_NAME_BYTES_MAX, TOKENS_BYTES_MAX, Token, TokenHash, TokenTable,
     check_token_name,
 };
+pub use types::presence::{Moment, Phase, Place, Presence};
 pub use types::{
     ATTRIBUTES_MAX, Applied, CHECK_HEADERS_MAX, CHECK_NAME_BYTES_MAX, CHECK_OUTPUT_BYTES_MAX, CHECKS_MAX,
     Check, CheckKind, Command, Effect, Event, EventKind, Foreign, Health, InstanceId, Invalid,

@@ -1,4 +1,6 @@
 //! The replicated list of the participants in deploy barriers: balancers, and clients that balance for themselves.
+//!
+//! An entry is a process. A balancer's entry also has a place, so that a later process can take over from it.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +8,10 @@ use compact_str::CompactString;
 
 use super::{
     hash::{chain, item_hash, tag, with_identity},
-    types::ServiceName,
+    types::{
+        ServiceName,
+        presence::{Moment, Phase, Place, Presence},
+    },
 };
 
 /// Maximum number of participants. The leader looks at each of them to evaluate a barrier.
@@ -25,12 +30,36 @@ pub struct Participant {
     pub version: u64,
     /// The authenticated identity of its latest join. Empty if there was none.
     pub owner: CompactString,
+    /// `None` for a client, and for a balancer that joined below feature level 9.
+    pub presence: Option<Presence>,
 }
 
 impl Participant {
     /// Returns whether `identity` may act for the participant. One that joined without authentication has no owner.
     pub fn belongs_to(&self, identity: &str) -> bool {
         self.owner.is_empty() || self.owner == identity
+    }
+
+    /// Returns the recorded phase. Without a record, it is [`Phase::Serving`].
+    pub fn phase(&self) -> Phase {
+        self.presence.as_ref().map_or(Phase::Serving, |presence| presence.phase)
+    }
+
+    /// Returns whether it is the balancer of the host with its name.
+    pub fn is_of_host(&self) -> bool {
+        self.presence.as_ref().is_some_and(|presence| presence.place == Place::Host)
+    }
+
+    /// Returns whether `other` is a balancer at the place of this one.
+    pub fn has_place_of(&self, other: &Participant) -> bool {
+        if self.name != other.name || other.service.is_some() {
+            return false;
+        }
+        match (&self.presence, &other.presence) {
+            (Some(own), Some(theirs)) => own.place == theirs.place,
+            (_, None) => self.is_of_host(),
+            (None, _) => false,
+        }
     }
 }
 
@@ -59,21 +88,42 @@ impl Roster {
         self.participants.iter()
     }
 
-    /// Adds or replaces a participant at catalog revision `revision`. Returns false if the roster is full.
-    pub(crate) fn join(
-        &mut self,
-        id: &str,
-        name: &str,
-        service: Option<ServiceName>,
-        owner: &str,
-        revision: u64,
-    ) -> bool {
+    /// Adds or replaces a participant, which has the next version. Returns false if the roster is full.
+    pub(crate) fn join(&mut self, id: &str, participant: Participant) -> bool {
         if self.participants.len() >= PARTICIPANTS_MAX && self.get(id).is_none() {
             return false;
         }
         self.version += 1;
-        let (name, owner) = (name.to_owned(), owner.into());
-        self.insert(id, Participant { name, service, revision, version: self.version, owner });
+        let is_replaced =
+            |other: &Participant| other.phase() == Phase::Stopped && participant.has_place_of(other);
+        let replaced =
+            Vec::from_iter(self.iter().filter(|(_, other)| is_replaced(other)).map(|it| it.0.clone()));
+        for id in replaced {
+            self.remove(&id);
+        }
+        self.insert(id, participant);
+        true
+    }
+
+    /// Records the phase of a balancer. Returns false if it has left, or has joined again since `version`.
+    pub(crate) fn set_phase(&mut self, id: &str, version: u64, phase: Phase, since: Moment) -> bool {
+        let Some(mut participant) = self.get(id).filter(|it| it.version == version).cloned() else {
+            return false;
+        };
+        // A stop is final, although the leader may not have seen it yet.
+        if participant.phase() == phase || participant.phase() == Phase::Stopped {
+            return true;
+        }
+        let Some(presence) = &mut participant.presence else { return false };
+        presence.phase = phase;
+        presence.since = since;
+        self.version += 1;
+        self.remove(id);
+        // After an upgrade in place, the other process stands for the place.
+        if phase != Phase::Stopped || !self.participants.values().any(|other| participant.has_place_of(other))
+        {
+            self.insert(id, participant);
+        }
         true
     }
 
@@ -112,7 +162,8 @@ impl Roster {
 }
 
 fn participant_hash(id: &str, participant: &Participant) -> u64 {
-    let Participant { name, service, revision, version, owner } = participant;
+    let Participant { name, service, revision, version, owner, presence } = participant;
     let fields = (id, name, service.as_ref().map(ServiceName::as_str), revision, version);
-    with_identity(item_hash(tag::PARTICIPANT, &fields), owner)
+    let presence = presence.as_ref().map_or(0, |presence| item_hash(tag::PRESENCE, &(id, presence)));
+    with_identity(item_hash(tag::PARTICIPANT, &fields), owner).wrapping_add(presence)
 }

@@ -24,9 +24,9 @@ use super::{
 };
 
 /// The newest snapshot version. Version 2 adds removed nodes, and its hash covers the whole catalog. The hash of version
-/// 1 covers only the revision and records. Versions 3 to 10 add the items of feature levels 1 to 8.
+/// 1 covers only the revision and records. Versions 3 to 11 add the items of feature levels 1 to 9.
 /// A catalog is written with the lowest version from 2 that has all of its items.
-const VERSION: u16 = 10;
+const VERSION: u16 = 11;
 
 /// An error in restoring a catalog from snapshot chunks.
 #[derive(Debug, thiserror::Error)]
@@ -136,7 +136,15 @@ impl Restoring {
                 ItemV1::Participant { id, name, service, revision, version } => {
                     let service = service.map(ServiceName::new).transpose().map_err(invalid)?;
                     let (name, owner) = (name.into(), identity);
-                    catalog.roster.insert(&id, Participant { name, service, revision, version, owner });
+                    let participant = Participant { name, service, revision, version, owner, presence: None };
+                    catalog.roster.insert(&id, participant);
+                }
+                ItemV1::Presence { id, presence } => {
+                    // Without the participant, the hash does not match.
+                    if let Some(participant) = catalog.roster.get(id).cloned() {
+                        let presence = Some(presence.into_owned());
+                        catalog.roster.insert(id, Participant { presence, ..participant });
+                    }
                 }
                 ItemV1::Settings { service, min_ready, traffic } => {
                     let service = ServiceName::new(service).map_err(invalid)?;

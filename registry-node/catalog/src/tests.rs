@@ -6,6 +6,7 @@ mod level_4;
 mod level_5;
 mod level_6;
 mod level_7;
+mod level_9;
 
 use std::collections::{BTreeMap, BTreeSet};
 

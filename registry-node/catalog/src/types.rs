@@ -6,12 +6,14 @@ mod commands;
 mod foreign;
 pub(crate) mod keys;
 pub(crate) mod lineage;
+pub(crate) mod presence;
 pub(crate) mod routes;
 pub(crate) mod rows;
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
+use flux_records::drain::MAINTENANCE_KEY;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -217,6 +219,11 @@ impl Spec {
         }
     }
 
+    /// Returns `host`, or else the host of the URL.
+    pub fn address(&self) -> &str {
+        if self.host.is_empty() { flux_records::host_of_url(&self.url) } else { &self.host }
+    }
+
     /// Checks the constraints that the types do not enforce, and reports the first invalid field by its API name.
     pub fn validate(&self, limits: &SpecLimits) -> Result<(), Invalid> {
         check_host("host", &self.host)?;
@@ -228,9 +235,10 @@ impl Spec {
         check_range("weight", self.weight, 1, WEIGHT_MAX.into())?;
         check_printable("zone", &self.zone)?;
         check_printable("version", &self.version)?;
-        if self.metadata.len() > limits.metadata_keys_max {
-            let why =
-                format!("has {} keys; at most {} are allowed", self.metadata.len(), limits.metadata_keys_max);
+        // A client may send back a record with the key that the catalog has added.
+        let keys = self.metadata.len() - usize::from(self.metadata.get(MAINTENANCE_KEY).is_some());
+        if keys > limits.metadata_keys_max {
+            let why = format!("has {keys} keys; at most {} are allowed", limits.metadata_keys_max);
             return Err(Invalid::new("metadata", why));
         }
         if let Some(foreign) = &self.foreign {

@@ -223,6 +223,6 @@ impl Access {
 }
 
 /// Returns the Unix time in milliseconds. The expiry of a token is a date, so it follows the wall clock.
-pub(crate) fn now_ms() -> u64 {
+pub fn now_ms() -> u64 {
     crate::sim_context::wall_ms()
 }

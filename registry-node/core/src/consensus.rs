@@ -115,6 +115,11 @@ impl Consensus {
         self.0.node.leader_state()
     }
 
+    /// Returns the id of this node.
+    pub fn node_id(&self) -> u64 {
+        self.0.node.id()
+    }
+
     /// The members, in order of their ids.
     pub fn members(&self) -> Vec<Member> {
         self.0.node.members()

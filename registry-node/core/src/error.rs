@@ -100,11 +100,13 @@ pub enum Error {
          remove those that are stopped"
     )]
     TablesUnsupported,
-    /// The cluster has not reached feature level 5.
+    /// The cluster has not reached the feature level that a call needs.
     #[error(
-        "the cluster needs feature level 5 for {feature}: upgrade all nodes, and start or remove those that are stopped"
+        "the cluster needs feature level {level} for {feature}: upgrade all nodes, and start or remove those that are stopped"
     )]
-    NeedsLevel5 {
+    NeedsLevel {
+        /// The feature level.
+        level: u32,
         /// What the call asks for.
         feature: &'static str,
     },
@@ -148,7 +150,7 @@ impl Error {
             | Self::UpgradeIncomplete
             | Self::TokensUnsupported
             | Self::KeysUnsupported
-            | Self::NeedsLevel5 { .. }
+            | Self::NeedsLevel { .. }
             | Self::TablesUnsupported => "UNSUPPORTED",
             Self::Unauthenticated { .. } => "UNAUTHENTICATED",
             Self::PermissionDenied { .. } => "PERMISSION_DENIED",

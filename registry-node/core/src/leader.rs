@@ -14,6 +14,7 @@ mod nodes;
 mod readers;
 mod relay;
 mod rollouts;
+mod roster;
 mod tables;
 mod traffic;
 
@@ -23,8 +24,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::future::join_all;
-use registry_catalog::{Catalog, Command, Proposal};
+use registry_catalog::Catalog;
 use registry_deploys::{
     barriers::{
         Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, Extension, Failure, Goal, State,
@@ -34,9 +34,7 @@ use registry_deploys::{
     traffic::TrafficLog,
 };
 use registry_envelope as envelope;
-use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
-use tracing::{info, warn};
 
 use self::{latency::Observed, readers::Readers, relay::Relay};
 pub(crate) use self::{
@@ -52,7 +50,7 @@ pub use self::{
 use crate::{
     audit::AuditLog,
     cause::Cause,
-    consensus::{self, Consensus, Error, LeaderState},
+    consensus::{Consensus, Error, LeaderState},
     health::CheckKeeper,
     metrics::Metrics,
     ordered_watch,
@@ -66,8 +64,6 @@ pub(crate) const HOLD_MAX: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(200);
 /// The timeout for confirming leadership, which takes one round trip.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of participants removed per second.
-const REMOVALS_MAX: usize = 64;
 
 /// Serves deploy calls while this node is the leader. Cheap to clone.
 #[derive(Clone)]
@@ -147,7 +143,7 @@ impl Coordinator {
         }))
     }
 
-    /// Sets the log that records the removal of lost participants and the expiry of sessions.
+    /// Sets the log that records its own changes to the roster and the expiry of sessions.
     pub fn set_audit_log(&self, audit: AuditLog) {
         self.0.audit.get_or_init(|| audit);
     }
@@ -176,9 +172,13 @@ impl Coordinator {
         let result = match call {
             Call::Acknowledge(ack) => inner.acknowledge(term()?, ack, None).await?,
             Call::Report(ack, extension) => inner.acknowledge(term()?, ack, Some(extension)).await?,
-            Call::ObservedReport(ack, extension, observations) => {
+            Call::ObservedReport(ack, extension, observations)
+            | Call::DetailedReport(ack, extension, observations, _) => {
                 let mut extension = extension.clone();
                 extension.traffic.iter_mut().for_each(|batch| batch.set_observations(observations));
+                if let Call::DetailedReport(.., details) = call {
+                    extension.details.clone_from(details);
+                }
                 inner.acknowledge(term()?, ack, Some(&extension)).await?
             }
             Call::WaitTable { barrier, hold } => inner.wait_table(term()?, barrier, until(hold)).await?,
@@ -222,6 +222,9 @@ impl Coordinator {
             }
             Call::Json(call) => Ok(Response::Json(Box::pin(inner.serve_json(term()?, call)).await?)),
             Call::UnservedRoutes => Ok(Response::UnservedRoutes(Box::pin(inner.unserved_routes()).await?)),
+            Call::Losses { service, hosts } => {
+                Ok(Response::Losses(Box::pin(inner.losses(service.as_ref(), hosts)).await?))
+            }
             Call::Logs(service, call) => Ok(Box::pin(inner.serve_logs(term()?, service, call)).await?),
             Call::Check(call) => Ok(Response::Checked { found: inner.checks.serve(term()?, call).await? }),
             Call::RenewSession(id) => {
@@ -236,7 +239,7 @@ impl Coordinator {
         Ok(Reply { revision: inner.watchable.revision(), result })
     }
 
-    /// Tracks silent participants, removes those that are overdue, advances deploys, expires sessions and keeps the
+    /// Tracks silent participants, keeps the roster, advances deploys, expires sessions and keeps the
     /// lineage. Never returns.
     pub async fn run(self) {
         let inner = &*self.0;
@@ -247,13 +250,13 @@ impl Coordinator {
             }
         };
         // A slow commit must not delay the ticks, because that would look like a stall.
-        let remove = async {
+        let roster = async {
             loop {
                 sleep(5 * TICK).await;
-                inner.remove_overdue().await;
+                inner.keep_roster().await;
             }
         };
-        tokio::join!(biased; watch, remove, Box::pin(inner.drive_deploys()), Box::pin(inner.sessions.run(&inner.audit)), Box::pin(inner.keep_lineage()));
+        tokio::join!(biased; watch, roster, Box::pin(inner.drive_deploys()), Box::pin(inner.sessions.run(&inner.audit)), Box::pin(inner.keep_lineage()));
     }
 }
 
@@ -281,7 +284,7 @@ impl Inner {
         let (value, changed) = self.watchable.read(|catalog| {
             let term = memory.get_or_insert_with(|| Term {
                 number,
-                tracker: Tracker::new(catalog, self.lost_after, now),
+                tracker: Tracker::new(catalog, self.lost_after, now, Cause::default().now().at_ms),
                 log: BarrierLog::new(Cause::default().now().at_ms),
                 observed: Observed::default(),
                 engine: Engine::default(),
@@ -448,29 +451,6 @@ impl Inner {
         }
         // The waiting calls fail and are sent to the next leader.
         self.changed.send_replace(());
-    }
-
-    async fn remove_overdue(&self) {
-        let Some(term) = self.consensus.confirmed_term() else { return };
-        let overdue = self.look(term, |term, _| term.tracker.overdue(Instant::now().into_std()));
-        let remove = async |id: String| {
-            let why = "the participant is lost";
-            let cause = consensus::provenance("registry".into(), why.into());
-            let proposal = Proposal::new(Command::Leave { id: id.clone() }, cause);
-            match self.consensus.propose_here(proposal).await {
-                Ok(_) => {
-                    info!(participant = id, "removed a lost participant from the roster");
-                    let line = || json!({ "operation": "leave", "identity": "registry", "participant": id, "why": why });
-                    if let Some(audit) = self.audit.get() {
-                        audit.change(line).finish_as("ok");
-                    }
-                }
-                Err(error) => {
-                    warn!(participant = id, %error, "failed to remove a lost participant, will retry")
-                }
-            }
-        };
-        join_all(overdue.into_iter().flatten().take(REMOVALS_MAX).map(remove)).await;
     }
 }
 

@@ -1,19 +1,21 @@
 //! The leader's record of what each participant has acknowledged. It is not replicated: a new leader starts with the
 //! roster and waits for fresh acknowledgements.
 //!
-//! `verdict` decides whether a barrier holds, and `budget` decides whether a guarded drain may proceed. `rotation` and
-//! `log` describe instances and barriers for operators, and `tables` has the barrier on a table's revision. Time is an argument. The serializable types travel between
-//! nodes, so a change to one needs a new feature level.
+//! `verdict` decides whether a barrier holds, `shortages` who serves, and `budget` whether a guarded drain may proceed.
+//! `roster` decides when an entry ends. `rotation` and `log` describe instances and barriers for operators, and `tables` has
+//! the barrier on a table's revision. Time is an argument. The serializable types travel between nodes, so a change to one
+//! needs a new feature level.
 
 mod budget;
 mod deploys;
 mod log;
+mod roster;
 mod rotation;
 mod selectors;
+mod shortages;
 mod tables;
 #[cfg(test)]
 mod tests;
-mod unserved;
 mod verdict;
 
 use std::{
@@ -21,7 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use registry_catalog::{Catalog, InstanceId, PARTICIPANTS_MAX, Participant, Refusal, ServiceName};
+use registry_catalog::{Catalog, InstanceId, LEVEL_9, Participant, Phase, Refusal, ServiceName};
 use serde::{Deserialize, Serialize};
 
 use self::{budget::ReadySets, tables::Served};
@@ -29,10 +31,11 @@ pub use self::{
     budget::{Budget, DrainPlan},
     deploys::Readiness,
     log::{BarrierFilter, BarrierList, BarrierLog, BarrierRecord, BarrierState, Confirmation, LISTED_MAX},
+    roster::{AbsentBalancer, absent_balancers},
     rotation::{Rotation, RotationList, RotationState, RotationSummary},
     selectors::{SELECTOR_BYTES_MAX, Selectors},
-    tables::{Extension, ParticipantReport, Problem, ProblemKind, TableBarrier, TableVerdict},
-    unserved::UnservedRoutes,
+    shortages::{FileRoute, Need, Shortage, Target, UnservedRoutes, worker_shortages},
+    tables::{Details, Extension, ParticipantReport, Problem, ProblemKind, TableBarrier, TableVerdict},
     verdict::{Barrier, BarrierKind, Goal, Unconfirmed, Verdict},
 };
 
@@ -41,10 +44,6 @@ pub use self::{
 pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// A balancer is removed from the roster after this much silence. Until then, supervisors keep the copies that it knows.
 pub const REMOVE_AFTER: Duration = Duration::from_hours(24);
-/// The same for a client that balances for one service. No copy is kept for it.
-const REMOVE_CLIENT_AFTER: Duration = Duration::from_mins(1);
-/// Above this roster size, lost participants are removed early, so that a crash loop cannot fill the roster.
-const CROWDED: usize = PARTICIPANTS_MAX / 8 * 7;
 /// How long a participant that has just connected may take to catch up and to finish its first health checks.
 const WARM_UP: Duration = Duration::from_secs(5);
 /// A longer gap between two ticks means that the leader could not receive acknowledgements.
@@ -184,7 +183,12 @@ pub struct Tracker {
 struct Entry {
     participant: Participant,
     state: State,
+    /// When this leader learned of its join.
+    joined: Instant,
+    /// When this leader last heard from it, or else `joined`.
     heard: Instant,
+    /// For how long it had been silent when this leader took office, if an earlier one had recorded it as lost.
+    silent_before: Duration,
     /// The last two intervals between its acknowledgements.
     intervals: [Duration; 2],
     /// Set while the participant is catching up: when it connected, and the catalog revision at that time.
@@ -209,14 +213,23 @@ struct Report {
 }
 
 impl Tracker {
-    /// Creates the tracker of a leader that takes office at `now`.
-    pub fn new(catalog: &Catalog, lost_after: Duration, now: Instant) -> Tracker {
-        let (roster, revision) = (catalog.roster(), catalog.revision());
-        let entries = roster.iter().map(|(id, joined)| (id.clone(), Entry::new(joined, revision, now)));
+    /// Creates the tracker of a leader that takes office at `now`, which is the Unix time `now_ms`.
+    pub fn new(catalog: &Catalog, lost_after: Duration, now: Instant, now_ms: u64) -> Tracker {
+        let mut entries = BTreeMap::new();
+        for (id, joined) in catalog.roster().iter().filter(|(_, joined)| joined.phase() != Phase::Stopped) {
+            let mut entry = Entry::new(joined, catalog.revision(), now);
+            if let Some(presence) = joined.presence.as_ref().filter(|presence| presence.phase == Phase::Lost)
+            {
+                entry.state = State::Lost;
+                entry.silent_before =
+                    lost_after + Duration::from_millis(now_ms.saturating_sub(presence.since.at_ms));
+            }
+            entries.insert(id.clone(), entry);
+        }
         Tracker {
             lost_after,
-            entries: entries.collect(),
-            roster_version: roster.version(),
+            entries,
+            roster_version: catalog.roster().version(),
             ticked: now,
             version: 0,
             ready_sets: ReadySets::default(),
@@ -228,7 +241,8 @@ impl Tracker {
         self.version
     }
 
-    /// Follows the catalog. A participant that has joined again starts without a report.
+    /// Follows the catalog. A participant that has joined again starts without a report. A stopped balancer has no entry,
+    /// so it delays and refuses nothing.
     pub fn sync(&mut self, catalog: &Catalog, now: Instant) {
         let roster = catalog.roster();
         if roster.version() == self.roster_version {
@@ -236,11 +250,15 @@ impl Tracker {
         }
         self.roster_version = roster.version();
         self.version += 1;
-        self.entries.retain(|id, entry| roster.get(id) == Some(&entry.participant));
-        for (id, joined) in roster.iter() {
-            if !self.entries.contains_key(id) {
-                self.entries.insert(id.clone(), Entry::new(joined, joined.revision, now));
-            }
+        let mut earlier = std::mem::take(&mut self.entries);
+        for (id, joined) in roster.iter().filter(|(_, joined)| joined.phase() != Phase::Stopped) {
+            let entry = match earlier.remove(id) {
+                Some(entry) if entry.participant.version == joined.version => {
+                    Entry { participant: joined.clone(), ..entry }
+                }
+                _ => Entry::new(joined, joined.revision, now),
+            };
+            self.entries.insert(id.clone(), entry);
         }
     }
 
@@ -251,9 +269,11 @@ impl Tracker {
         for entry in self.entries.values_mut() {
             if gap > STALL {
                 entry.heard = now.min(entry.heard + gap);
+                entry.joined = now.min(entry.joined + gap);
             }
-            let state = match now.saturating_duration_since(entry.heard) {
-                silent if silent >= self.lost_after => State::Lost,
+            let state = match entry.silence(now) {
+                // One that was closing is about to be removed instead.
+                silent if silent >= self.lost_after && !entry.is_closing() => State::Lost,
                 silent if silent >= entry.unreachable_after() => State::Unreachable,
                 _ => State::Connected,
             };
@@ -281,11 +301,16 @@ impl Tracker {
         }
         let fits = self.has_room_for(ack);
         let Some(entry) = self.entries.get_mut(&ack.id) else { return Ok((Receipt::NotJoined, None)) };
+        // A balancer that has joined below feature level 9 joins again, which records its place.
+        if entry.is_balancer() && entry.participant.presence.is_none() && catalog.feature_level() >= LEVEL_9 {
+            return Ok((Receipt::NotJoined, None));
+        }
         if ack.seq < entry.seen {
             return Ok((Receipt::SendAll, None));
         }
         entry.intervals = [entry.intervals[1], now.saturating_duration_since(entry.heard)];
         (entry.seen, entry.heard) = (ack.seq, now);
+        entry.silent_before = Duration::ZERO;
         if std::mem::replace(&mut entry.state, State::Connected) != State::Connected {
             entry.warming = Some((now, catalog.revision()));
             self.version += 1;
@@ -316,7 +341,7 @@ impl Tracker {
             service: entry.participant.service.clone(),
             state: entry.state,
             revision: entry.report.as_ref().map_or(0, |report| report.revision),
-            silent: now.saturating_duration_since(entry.heard),
+            silent: entry.silence(now),
         };
         self.entries.iter().map(status).collect()
     }
@@ -325,17 +350,6 @@ impl Tracker {
     pub fn count(&self, state: State) -> usize {
         let counts = |entry: &&Entry| entry.is_balancer() || state != State::Lost;
         self.entries.values().filter(|entry| entry.state == state).filter(counts).count()
-    }
-
-    /// Returns the ids of the lost participants that are due for removal from the roster, most overdue first.
-    pub fn overdue(&self, now: Instant) -> Vec<String> {
-        let lost = self.entries.iter().filter(|(_, entry)| entry.state == State::Lost);
-        let limit = |entry: &Entry| if entry.is_balancer() { REMOVE_AFTER } else { REMOVE_CLIENT_AFTER };
-        let mut lost: Vec<_> = lost.map(|(id, entry)| (entry.heard + limit(entry), id)).collect();
-        lost.sort_unstable();
-        let old = lost.partition_point(|(due, _)| now >= *due);
-        let excess = self.entries.len().saturating_sub(CROWDED);
-        lost.into_iter().take(old.max(excess)).map(|(_, id)| id.clone()).collect()
     }
 
     fn has_room_for(&self, ack: &Acknowledgement) -> bool {
@@ -352,13 +366,23 @@ impl Entry {
         Entry {
             participant: participant.clone(),
             state: State::Connected,
+            joined: now,
             heard: now,
+            silent_before: Duration::ZERO,
             intervals: [Duration::ZERO; 2],
             warming: Some((now, revision)),
             seen: 0,
             report: None,
             served: None,
         }
+    }
+
+    fn silence(&self, now: Instant) -> Duration {
+        self.silent_before + now.saturating_duration_since(self.heard)
+    }
+
+    fn is_closing(&self) -> bool {
+        self.details().is_closing || self.participant.phase() == Phase::Closing
     }
 
     /// A single long interval is an outage. Two in a row are the participant's pace.

@@ -25,6 +25,7 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::ReadWithoutQuorum | Bug::NoGrace => 50,
         Bug::ExpireUnchecked | Bug::SilentInstall | Bug::CompactionOffByOne => 200,
         Bug::DrainIgnoresBudget => 100,
+        Bug::LeavingCopyCounts => 500,
         Bug::StopBeforeRecord | Bug::DeployEndsEarly => 100,
         Bug::VersionOnlyInDeploy => 500,
         Bug::KeptCopyStopped | Bug::LostBalancerIgnored => 500,

@@ -46,7 +46,7 @@ async fn run(world: &mut World) -> Result<(), String> {
     let mut ids = world.cluster.ids();
     ids.iter().for_each(|id| world.cluster.start(*id));
     let join = async |registry: Registry| {
-        registry.join(BALANCER.into(), BALANCER.into(), None, Caller::default()).await
+        registry.join(BALANCER.into(), BALANCER.into(), None, None, Caller::default()).await
     };
     call(world, "join", join).await?;
     write(world, 0..3).await?;

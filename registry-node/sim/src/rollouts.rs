@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! user       the requests, and the checks of their results (P4, P5, P8, P10)
-//! host       carries out the plan's actions and follows the registry (P3)
+//! host       carries out the plan's actions and follows the registry (P3, P12)
 //! replica    one copy's start, registration and drain
 //! balancer   sends requests by the shares, and reports their counts; a second one is often cut off
 //! site       what really runs, and the checks of each start (P6, P7) and release (P9)

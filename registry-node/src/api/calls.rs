@@ -14,6 +14,7 @@ mod admin;
 mod admission;
 mod alarms;
 mod auth;
+mod availability;
 mod backups;
 mod catalog;
 mod deploy_commands;

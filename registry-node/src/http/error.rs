@@ -62,7 +62,7 @@ pub fn wire(error: &Error) -> Wire {
         | Error::TokensUnsupported
         | Error::KeysUnsupported
         | Error::TablesUnsupported
-        | Error::NeedsLevel5 { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "not supported"),
+        | Error::NeedsLevel { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "not supported"),
         Error::Unauthenticated { .. } => {
             (Code::Unauthenticated, StatusCode::UNAUTHORIZED, "not authenticated")
         }

@@ -221,6 +221,10 @@ fn command(command: &Command) -> Value {
         Command::Join { id, name, service } => {
             json!({ "do": "join", "id": id, "name": name, "service": service })
         }
+        Command::JoinAt { id, name, place } => {
+            json!({ "do": "join", "id": id, "name": name, "place": place })
+        }
+        Command::SetPhase { id, phase, .. } => json!({ "do": "set_phase", "id": id, "phase": phase }),
         Command::Leave { id } => json!({ "do": "leave", "id": id }),
         Command::SetSettings { service, change } => {
             json!({

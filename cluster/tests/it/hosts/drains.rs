@@ -24,7 +24,7 @@ async fn readiness(address: Ipv4Addr) -> Option<u16> {
     response.split(' ').nth(1)?.parse().ok()
 }
 
-async fn statuses(operator: &Machine, of: &Machine) -> Vec<String> {
+pub(super) async fn statuses(operator: &Machine, of: &Machine) -> Vec<String> {
     let list = operator.json("instances").await;
     let own =
         list["instances"].as_array().into_iter().flatten().filter(|it| it["host"] == of.address.to_string());
@@ -89,7 +89,7 @@ fn drained_host_stays_out_of_service_through_a_reboot() {
         first.start_balancer();
         eventually("the balancer is back", TIMEOUT, async || readiness(first.address).await.is_some()).await;
         assert_eq!(readiness(first.address).await, Some(503));
-        // The service comes back after the resume, with the maintenance that it remembers.
+        // The service comes back after the resume.
         second.ctl(&format!("deregister {id}")).await;
         // The command first waits for the roster entry of the killed balancer, which lasts for some seconds.
         eventually("the resume waits for the service", TIMEOUT, async || {

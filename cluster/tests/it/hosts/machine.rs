@@ -8,6 +8,10 @@ use std::{
     time::Duration,
 };
 
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use serde_json::Value;
 use testkit::http::{self, Client};
 use tokio::process::{Child, Command};
@@ -144,8 +148,14 @@ impl Machine {
 
     /// Installs the service `web` with a route.
     pub async fn install(&self) {
-        let mut install = self
-            .command(&format!("install web --route {SITE} --version v1 --host {} -- python3", self.address));
+        self.install_with(&[]).await;
+    }
+
+    /// Like [`Machine::install`], with further flags.
+    pub async fn install_with(&self, flags: &[&str]) {
+        let mut install =
+            self.command(&format!("install web --route {SITE} --version v1 --host {}", self.address));
+        install.args(flags).args(["--", "python3"]);
         Outcome::of(install.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/server.py")))
             .await
             .ok();
@@ -190,6 +200,14 @@ impl Machine {
     /// Kills the process that was started last.
     pub async fn kill_last(&mut self) {
         self.processes.pop().expect("a process runs").kill().await.expect("the process is our child");
+    }
+
+    /// Sends SIGTERM to the process that was started last, and waits for its exit.
+    pub async fn stop_last(&mut self) {
+        let mut process = self.processes.pop().expect("a process runs");
+        let pid = process.id().expect("it is running").cast_signed();
+        kill(Pid::from_raw(pid), Signal::SIGTERM).expect("the process is our child");
+        process.wait().await.expect("the process is our child");
     }
 
     /// Returns the state of each host's node.

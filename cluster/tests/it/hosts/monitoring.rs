@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use testkit::http::{self, Client};
 use tokio::process::Command;
 
-use super::machine::{Machine, Outcome, files, text};
+use super::machine::{Machine, Outcome, text};
 use crate::scrape::{monitored_metrics, needs_hosts};
 use crate::support::{TIMEOUT, eventually, run};
 
@@ -68,9 +68,8 @@ fn balancer_is_listed_once_after_a_power_loss() {
     run(async {
         let (mut host, _) = Machine::first("power", "").await;
         host.start_balancer();
-        let old = eventually("the balancer has recorded its id", TIMEOUT, async || {
-            let (_, id) = files(&host.path("var/lib/flux-balancer/roster")).pop()?;
-            String::from_utf8(id).ok().filter(|id| !id.is_empty())
+        let old = eventually("the balancer has joined", TIMEOUT, async || {
+            host.json("balancers").await["balancers"][0]["id"].as_str().map(str::to_owned)
         })
         .await;
         host.kill().await;

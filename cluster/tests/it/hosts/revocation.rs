@@ -105,7 +105,7 @@ fn removed_host_loses_its_invitations_and_instances() {
     });
 }
 
-/// Returns a host with a node and a balancer, and the only host of its service, whose tokens have just been revoked.
+/// Returns a host with a node and a balancer, and the only host of its service, whose token has just been revoked.
 async fn site_with_a_revoked_host(test: &str) -> (Machine, Machine) {
     let (mut first, invitation) = Machine::first(test, "").await;
     first.start_balancer();
@@ -114,8 +114,8 @@ async fn site_with_a_revoked_host(test: &str) -> (Machine, Machine) {
     gone.install().await;
     gone.start_service();
     eventually("the balancer serves the route", TIMEOUT, async || get(first.address).await).await;
-    let token = text(&gone.json("whoami").await["name"]);
-    first.ctl(&format!("token revoke {token} --cascade")).await.ok();
+    let whoami = gone.json(&format!("whoami --token {}", gone.read("etc/flux/services/web.token"))).await;
+    first.ctl(&format!("token revoke {}", text(&whoami["name"]))).await.ok();
     (first, gone)
 }
 

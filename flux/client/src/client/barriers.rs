@@ -43,6 +43,8 @@ pub enum ParticipantState {
     Unreachable,
     /// It has been silent for so long that barriers no longer wait for it.
     Lost,
+    /// It is a host's balancer, and has stopped gracefully. [`Client::participants`] omits those.
+    Stopped,
 }
 
 impl ParticipantState {
@@ -52,6 +54,7 @@ impl ParticipantState {
             ParticipantState::Connected => "connected",
             ParticipantState::Unreachable => "unreachable",
             ParticipantState::Lost => "lost",
+            ParticipantState::Stopped => "stopped",
         }
     }
 }

@@ -239,5 +239,6 @@ fn placement(from: wire::Placement) -> Placement {
         variables: it.variables,
     });
     (to.kept, to.restarts, to.blocks_deploys) = (from.kept, from.restarts, from.blocks_deploys);
+    to.runs_command = from.runs_command;
     to
 }

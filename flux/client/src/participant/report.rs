@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use flux_records::calls::{SELECTIVE_BYTES_MAX, SELECTIVE_ROUTES_MAX, SELECTIVE_TARGETS_MAX};
 use flux_records::{Notice, Topic};
 use proto::registry::v1 as wire;
 use wire::obstacle::Kind;
@@ -23,6 +24,12 @@ const SELECTORS_BYTES_MAX: usize = 128 << 10;
 
 /// The registry's limit on the length of a reason, in bytes.
 const REASON_BYTES_MAX: usize = 256;
+
+/// The most bytes of the selective routes in one call.
+const SELECTIVE_ROUTES_BYTES_MAX: usize = 32 << 10;
+
+/// The version and the tag that a route's target asks for.
+type Selection<'a> = (Option<&'a str>, Option<&'a str>);
 
 /// What a participant has applied, and the instances for which it cannot confirm a barrier yet.
 ///
@@ -102,6 +109,45 @@ impl Report {
     /// Adds to the counts for the leader, and sends them without delay.
     pub fn add_attempts(&mut self, target: AttemptTarget, counts: &AttemptCounts) {
         self.attempts.add(target, counts, tokio::time::Instant::now());
+    }
+
+    /// Sets the routes that select a version or a tag: the name, the service and the targets of each. Those beyond the
+    /// registry's limits are omitted.
+    pub fn set_selective_routes<'a>(
+        &mut self,
+        routes: impl IntoIterator<Item = (&'a str, &'a str, Vec<Selection<'a>>)>,
+    ) {
+        let mut all = Vec::new();
+        // Every acknowledgement has them all.
+        let mut bytes = 0;
+        for (name, service, targets) in routes {
+            let texts = || targets.iter().flat_map(|it| [it.0, it.1]).flatten().chain([name, service]);
+            bytes += texts().map(|text| 16 + text.len()).sum::<usize>();
+            if all.len() == SELECTIVE_ROUTES_MAX || bytes > SELECTIVE_ROUTES_BYTES_MAX {
+                break;
+            }
+            if targets.len() > SELECTIVE_TARGETS_MAX || texts().any(|text| text.len() > SELECTIVE_BYTES_MAX) {
+                continue;
+            }
+            let mut route = wire::SelectiveRoute::default();
+            route.name = name.to_owned();
+            route.service = service.to_owned();
+            for (version, tag) in targets {
+                let mut target = wire::SelectiveTarget::default();
+                target.version = version.unwrap_or_default().to_owned();
+                target.tag = tag.unwrap_or_default().to_owned();
+                route.targets.push(target);
+            }
+            all.push(route);
+        }
+        self.tables.is_due |= self.tables.selective_routes != all;
+        self.tables.selective_routes = all;
+    }
+
+    /// Declares that this process will end. If it then falls silent, the registry does not take it for lost.
+    pub fn close(&mut self) {
+        self.tables.is_closing = true;
+        self.tables.is_due = true;
     }
 
     /// Declares that this process takes no new requests. From now on it reports only those that it still has.

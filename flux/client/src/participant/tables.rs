@@ -19,6 +19,8 @@ const REASON_BYTES_MAX: usize = 512;
 pub(super) struct TablesReport {
     features: BTreeSet<String>,
     pub(super) listeners: Vec<String>,
+    pub(super) is_closing: bool,
+    pub(super) selective_routes: Vec<wire::SelectiveRoute>,
     /// The followed tables. A position is `None` until the table is served.
     positions: BTreeMap<Table, Option<Position>>,
     /// The history positions of those revisions.
@@ -112,6 +114,10 @@ impl TablesReport {
         let mut request = wire::ReportRequest::default();
         request.features = self.features.iter().cloned().collect();
         request.listeners.clone_from(&self.listeners);
+        request.closing = self.is_closing;
+        if !self.is_retired {
+            request.selective_routes.clone_from(&self.selective_routes);
+        }
         for key in std::iter::from_fn(|| self.changed.pop_first()).take(PROBLEMS_PER_CALL) {
             let mut sent = wire::TableProblem::default();
             if let Some(problem) = self.problems.get(&key) {

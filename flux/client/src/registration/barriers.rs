@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::own_drain::OWN_DRAIN_REASON;
 use super::{Command, DRAIN_MIN, Registration};
 use crate::barrier::Subject;
 use crate::failover::cannot_serve;
@@ -66,7 +67,7 @@ impl Registration {
     ) -> Result<BarrierReport, Error> {
         self.request(Command::Retire).await?;
         let id = self.instance().id.clone();
-        let subject = Subject::Drained { id: id.clone(), why: "shutting down".to_owned() };
+        let subject = Subject::Drained { id: id.clone(), why: OWN_DRAIN_REASON.to_owned() };
         let barrier = self.barrier(subject, deadline);
         // The status changed no later than the first response that was not about the budget.
         let mut draining_since = None;

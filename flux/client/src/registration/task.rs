@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::lease::{Lease, REGISTER_RETRY, Step};
+use super::own_drain::OWN_DRAIN_REASON;
 use super::{Command, DRAIN_MIN, Registration, RegistrationState, ShutdownOptions, deadline, stopped};
 use crate::access_failures::AccessFailures;
 use crate::backoff::{retry_timeout, should_log};
@@ -155,8 +156,9 @@ impl RegistrationTask {
                     return self.stop(result);
                 }
                 Event::Command(Some(Command::Adopt(status, weight, answer))) => {
-                    (self.requested_status, self.keeps_weight) = (status, true);
-                    self.set_record(self.record.clone().status(status).weight(weight));
+                    self.requested_status = status;
+                    self.keeps_weight = true;
+                    self.set_record(self.record.clone().weight(weight));
                     let _ = answer.send(Ok(()));
                 }
                 Event::Command(Some(Command::Retire(answer))) => {
@@ -334,7 +336,7 @@ impl RegistrationTask {
         }
         let dispatcher = Arc::clone(&self.dispatcher);
         let deadline = deadline::of(&self.record);
-        let subject = Subject::Drained { id: id.clone(), why: String::new() };
+        let subject = Subject::Drained { id: id.clone(), why: OWN_DRAIN_REASON.to_owned() };
         let barrier = Barrier::new(Arc::clone(&dispatcher), subject).reg_rev(reg_rev).force();
         let confirmation = Box::pin(async {
             let wait = |time| barrier.clone().deadline(time).wait();

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use flux_client::{Answer, Code, ParticipantInfo, ParticipantState};
+use flux_client::internal::call;
+use flux_client::{Answer, Client, Code, Error, ParticipantInfo, ParticipantState};
 use flux_records::LostBalancers;
 use flux_session::output::{line, table};
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
+use proto::registry::v1 as wire;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -31,7 +33,7 @@ enum Command {
 }
 
 pub(crate) async fn run(session: &mut Session<'_>, what: &Balancers) -> Result<(), CliError> {
-    let roster = session.client.participants().await;
+    let roster = Box::pin(with_stopped(&session.client)).await;
     let roster = roster.map_err(|error| CliError::call("cannot list the balancers", error))?;
     match &what.command {
         None if session.output.json => {
@@ -43,6 +45,30 @@ pub(crate) async fn run(session: &mut Session<'_>, what: &Balancers) -> Result<(
         }
         Some(Command::Remove { id }) => remove(session, &roster, id).await,
     }
+}
+
+/// Lists the roster, including the hosts' balancers that have stopped.
+pub(crate) async fn with_stopped(client: &Client) -> Result<Answer<Vec<ParticipantInfo>>, Error> {
+    let mut roster = client.participants().await?;
+    let absent = match Box::pin(call(client, wire::ListAbsentBalancersRequest::default())).await {
+        Err(error) if error.code() == Code::Unimplemented => Vec::new(),
+        answer => answer?.value.balancers,
+    };
+    for balancer in absent.into_iter().filter(|it| it.stopped) {
+        // It may have stopped between the two calls.
+        roster.value.retain(|it| it.id != balancer.id);
+        let mut info = ParticipantInfo::from(wire::Participant {
+            id: balancer.id,
+            name: balancer.name,
+            revision: balancer.revision,
+            lag: roster.revision.saturating_sub(balancer.revision),
+            silent_ms: balancer.absent_ms,
+            ..wire::Participant::default()
+        });
+        info.state = ParticipantState::Stopped;
+        roster.value.push(info);
+    }
+    Ok(roster)
 }
 
 /// Lists the balancers, without the clients that balance for one service. If that fails, it warns and returns none.

@@ -6,6 +6,7 @@ mod checks;
 mod copies;
 mod entry;
 mod history;
+mod hosts;
 mod instances;
 mod key_store;
 mod policies;
@@ -93,6 +94,7 @@ pub fn run<'a>(
                 findings.extend(copies::judge(&services, &expired));
                 // Without a leader, which `quorum` reports, each further check would only wait for its timeout.
                 if services.is_ok() || cluster.responding().any(|(_, facts)| facts.status.ready) {
+                    findings.extend(Box::pin(hosts::examine(session)).await);
                     findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
                     // If the leader cannot be asked, the check of the balancers says so.
                     findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));

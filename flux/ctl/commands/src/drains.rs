@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use flux_client::tables::Table;
-use flux_client::{Client, Error};
+use flux_client::{Client, Error, Instance};
 use flux_records::drain::{HostDrain, KEY_PREFIX};
+use flux_records::host_of_url;
 use futures_util::future::LocalBoxFuture;
 
 /// The rows of all hosts with their `mod_rev`, by name, and the revision of their table.
@@ -33,6 +34,12 @@ impl Rows {
         let drained = self.by_host.iter().filter(|(_, (drain, _))| drain.is_drained());
         drained.map(|(name, (drain, _))| (name.clone(), drain.clone())).collect()
     }
+}
+
+/// Returns whether `instance` belongs to the host of `drain`.
+pub(super) fn covers(drain: &HostDrain, instance: &Instance) -> bool {
+    let address = if instance.host.is_empty() { host_of_url(&instance.url) } else { &instance.host };
+    drain.covers(&instance.service, address)
 }
 
 /// Returns the drained hosts by name, or none if they cannot be read.

@@ -1,6 +1,7 @@
 //! The `hosts` commands that need only the registry. `hosts` itself lists the hosts and the unused invitations.
 
 mod drain;
+mod level_8;
 mod resume;
 mod safety;
 

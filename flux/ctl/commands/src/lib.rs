@@ -14,6 +14,7 @@ pub mod hosts;
 mod kv;
 mod leases;
 mod logs;
+pub mod losses;
 pub mod mix_up;
 pub mod pause;
 mod peer_view;

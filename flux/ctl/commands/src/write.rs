@@ -183,10 +183,8 @@ pub(crate) async fn set_status(
     })?;
     if status == Status::Up {
         let (drained, instance) = (Box::pin(super::drains::drained(&session.client)).await, &answer.value);
-        if let Some((host, _)) =
-            drained.iter().find(|(_, drain)| drain.covers(&instance.service, &instance.host))
-        {
-            let what = format!("{id} returns to maintenance, because its host is drained");
+        if let Some((host, _)) = drained.iter().find(|(_, drain)| super::drains::covers(drain, instance)) {
+            let what = format!("{id} gets no requests, because its host is drained");
             return Err(CliError::Refused { what, hint: format!("run `registryctl hosts resume {host}`") });
         }
     }

@@ -28,6 +28,7 @@ pub(super) mod restore;
 mod routes;
 mod run_flags;
 mod sandbox;
+mod substitutes;
 mod tokens;
 mod trial;
 pub(super) mod uninstall;

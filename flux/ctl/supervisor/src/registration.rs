@@ -46,6 +46,8 @@ pub(super) struct CopyRegistration<'a, 's> {
     launch: Rc<Launch>,
     slot: Rc<Slot>,
     release: u64,
+    /// The first revision at which a balancer can have learned its address. It is 0 if an earlier process had that address.
+    known_since: u64,
     /// The status and the weight that were last taken from the slot.
     inherited: (Status, u32),
     state: State,
@@ -53,7 +55,9 @@ pub(super) struct CopyRegistration<'a, 's> {
 
 /// The result of a drain.
 pub(super) enum Drained {
-    /// Every balancer has confirmed it, or there is nothing to drain.
+    /// The copy has never been registered.
+    Unregistered,
+    /// Every balancer that runs has confirmed it.
     Everywhere,
     /// A balancer may still have requests for the copy.
     Partly(Option<Cut>),
@@ -76,6 +80,15 @@ pub(super) struct Drain {
     pub holds_requests: bool,
 }
 
+/// Returns the status with which a copy registers again after it has lost its lease. The registry keeps an id in maintenance
+/// by itself, and an operator may end that while the supervisor cannot see it.
+fn renewed_status(given: &Instance, inherited: Status) -> Status {
+    match (inherited, given.status) {
+        (Status::Maintenance, Status::Up | Status::Draining) => given.status,
+        _ => inherited,
+    }
+}
+
 enum State {
     Unregistered,
     Registering(AbortOnDropHandle<Result<Registration, Error>>),
@@ -91,6 +104,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         release: u64,
     ) -> CopyRegistration<'a, 's> {
         let inherited = (instance.status, instance.weight);
+        let known_since = if slot.saved.borrow().port == Some(instance.port) { 0 } else { u64::MAX };
         CopyRegistration {
             instance,
             record: Record::default(),
@@ -98,6 +112,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             launch,
             slot,
             release,
+            known_since,
             inherited,
             state: State::Unregistered,
         }
@@ -105,6 +120,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
 
     /// Continues the registration that the instance's `reg_rev` names. It writes nothing.
     pub fn adopt(&mut self) {
+        self.known_since = 0;
         self.inherited = self.slot.inherited(&self.instance);
         let record = self.instance.clone().status(self.inherited.0).weight(self.inherited.1);
         self.state = State::Registered(self.session.client.resume_registration(record));
@@ -114,13 +130,19 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     /// Returns whether the instance is registered, and makes later registrations keep what an operator has set.
     pub async fn confirm_adoption(&self) -> bool {
         let State::Registered(registration) = &self.state else { return false };
-        registration.adopt(self.inherited.0, self.inherited.1).await;
+        registration.adopt(renewed_status(&self.instance, self.inherited.0), self.inherited.1).await;
         true
     }
 
     pub fn reg_rev(&self) -> Option<u64> {
         let State::Registered(registration) = &self.state else { return None };
         Some(registration.reg_rev())
+    }
+
+    /// Returns whether a balancer that has been absent since `revision` may know the copy.
+    pub fn was_known_at(&self, revision: u64) -> bool {
+        // A registry that has lost writes uses their revisions again.
+        self.known_since.min(self.reg_rev().unwrap_or(u64::MAX)) <= revision
     }
 
     pub fn log(&self, text: &str) {
@@ -138,10 +160,12 @@ impl<'a, 's> CopyRegistration<'a, 's> {
                 Box::pin(self.become_internal()).await?;
             }
             while let Err(error) = Box::pin(self.slot.recall(&self.session.client, &self.instance)).await {
+                if !error.is_retryable() {
+                    return Err(CliError::call(format!("cannot register {:?}", self.instance.id), error));
+                }
                 self.progress(&format!("not registered yet, retrying: {error}"));
                 sleep(QUIET_TIME).await;
             }
-            self.slot.refresh(&self.session.client).await;
             self.begin_registration();
         }
         while let State::Registering(task) = &mut self.state {
@@ -156,7 +180,9 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             let result =
                 result.map_err(|error| CliError::Other(format!("the registration failed: {error}")))?;
             let failed = |error| CliError::call(format!("cannot register {:?}", self.instance.id), error);
-            self.state = State::Registered(result.map_err(failed)?);
+            let registration = result.map_err(failed)?;
+            self.known_since = self.known_since.min(registration.reg_rev());
+            self.state = State::Registered(registration);
             self.slot.offer(self.release, &self.instance);
             self.log("healthy and registered");
         }
@@ -224,10 +250,11 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         let (status, weight) = self.slot.inherited(&self.instance);
         self.note_inherited(status, weight);
         let client = self.launch.flags.instance.reason.apply(&self.session.client);
-        let instance = self.instance.clone().status(status).weight(weight);
+        let instance = self.slot.registration(&self.instance);
+        let renewed = renewed_status(&self.instance, status);
         let task = tokio::spawn(async move {
             let registration = client.register(instance).await?;
-            registration.adopt(registration.instance().status, weight).await;
+            registration.adopt(renewed, weight).await;
             Ok(registration)
         });
         self.state = State::Registering(AbortOnDropHandle::new(task));
@@ -246,7 +273,12 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     /// minimum drain time instead.
     pub async fn pass_ready_barrier(&self, deadline: Duration, reachable_only: bool) -> Result<(), String> {
         let State::Registered(registration) = &self.state else { return Err("not registered".to_owned()) };
-        let status = registration.instance().status;
+        // An operator or the drain of the host may have changed the status since the registration.
+        let client = &self.session.client;
+        let status = match within(client, QUIET_TIME, Box::pin(client.get(&self.instance.id))).await {
+            Some(Ok(record)) => record.value.status,
+            _ => registration.instance().status,
+        };
         // A replacement may be out of rotation only because its predecessor is, and not because of its own --status.
         if status != Status::Up && (!reachable_only || status != self.instance.status) {
             self.log(&format!("out of rotation, because its status is {}", status.as_str()));
@@ -316,13 +348,12 @@ impl<'a, 's> CopyRegistration<'a, 's> {
                     registration.set_status(status).await?;
                 }
                 if !is_holder && weight != self.inherited.1 {
-                    *registration =
-                        client.register(self.instance.clone().status(status).weight(weight)).await?;
+                    *registration = client.register(self.slot.registration(&self.instance)).await?;
                 }
                 Ok::<_, Error>(())
             };
             let Some(Ok(())) = within(client, CHANGE_TIMEOUT, Box::pin(write)).await else { return };
-            registration.adopt(status, weight).await;
+            registration.adopt(renewed_status(&self.instance, status), weight).await;
             self.note_inherited(status, weight);
         }
         self.slot.offer(self.release, &self.instance);
@@ -340,7 +371,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
 
     pub async fn drain(&mut self, Drain { force, holds_requests }: Drain) -> Drained {
         self.settle().await;
-        let State::Registered(registration) = &self.state else { return Drained::Everywhere };
+        let State::Registered(registration) = &self.state else { return Drained::Unregistered };
         let Run { grace, drain, .. } = self.launch.flags;
         self.log("draining");
         if force {

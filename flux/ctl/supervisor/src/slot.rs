@@ -7,8 +7,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use flux_client::internal::within;
-use flux_client::{Client, Error, EventKind, History, Instance, Status};
+use flux_client::internal::{is_operators_drain, own_status, within};
+use flux_client::{Answer, Client, Error, ErrorKind, EventKind, History, Instance, Status};
+use flux_records::drain::{MAINTENANCE_KEY, MaintenanceOwner};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -29,6 +30,9 @@ pub(super) struct Saved {
     /// Set if they differ from the flags.
     pub status: Option<String>,
     pub weight: Option<u32>,
+    /// Whether the status is known to be the instance's own. Release 0.1.4 also saved the maintenance of a drained host.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_own_status: bool,
     /// The instance from whose record they were read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
@@ -37,22 +41,28 @@ pub(super) struct Saved {
 impl Saved {
     /// Takes the status and the weight from the last record of the slot's instance, unless that was deregistered: its
     /// supervisor read the record before it did that.
-    fn correct(&mut self, History { instance, mut changes, .. }: History, given: &Instance) {
-        let expired =
-            changes.pop().filter(|change| change.kind == EventKind::Expire).map(|change| change.instance);
-        let has_expired = instance.is_none();
-        let Some(last) = instance.or(expired) else { return };
-        self.weight = self.weight.and(Some(last.weight)).filter(|weight| *weight != given.weight);
-        match last.status {
-            // The supervisor may have been draining the copy itself.
-            Status::Draining => {}
-            // The registry keeps an id in maintenance by itself, unless an operator has ended that since the expiry.
-            Status::Maintenance if has_expired && last.id == given.id => self.status = None,
-            status if self.status.is_some() => {
-                self.status = (status != given.status).then(|| status.as_str().to_owned())
-            }
-            _ => {}
+    fn correct(&mut self, History { instance, changes, .. }: History, given: &Instance) {
+        let newest = changes.iter().max_by_key(|change| change.revision);
+        let expired = newest.filter(|change| change.kind == EventKind::Expire).map(|change| &change.instance);
+        let Some(last) = instance.as_ref().or(expired) else { return };
+        if self.weight.is_some() {
+            self.weight = (last.weight != given.weight).then_some(last.weight);
         }
+        match own_status(last) {
+            // The supervisor may have been draining the copy itself.
+            Status::Draining
+                if !changes.iter().any(|it| it.revision == last.mod_rev && is_operators_drain(it)) => {}
+            // The registry keeps an id in maintenance by itself, unless an operator has ended that since the expiry.
+            Status::Maintenance if instance.is_none() && last.id == given.id => self.status = None,
+            // The flags may have changed since the record was registered.
+            Status::Up if self.status.is_none() => {}
+            status => self.set_status(status, given),
+        }
+    }
+
+    fn set_status(&mut self, status: Status, given: &Instance) {
+        self.status = (status != given.status).then(|| status.as_str().to_owned());
+        self.is_own_status = self.status.is_some();
     }
 }
 
@@ -63,7 +73,7 @@ pub(super) struct Slot {
     holder: RefCell<Option<Rc<Instance>>>,
     /// The release whose copy should hold the slot.
     wanted: Cell<Option<u64>>,
-    /// Whether `saved` has been compared with the registry since this process started.
+    /// Whether the last attempt of this process to compare `saved` with the registry has succeeded.
     is_current: Cell<bool>,
     /// Whether a copy of this process has been registered in the slot.
     pub was_registered: Cell<bool>,
@@ -109,35 +119,54 @@ impl Slot {
         }
     }
 
-    /// Corrects what the file of an earlier process had, before the first copy registers as `given`. The file lacks an
-    /// operator's changes from the last seconds of that process and from later. Fails if the registry is unavailable.
+    /// Brings the slot up to date before a copy registers as `given`. An operator may have changed the last copy's record
+    /// while no supervisor could read it. Fails if the registry is unavailable, or does not accept the token.
     pub async fn recall(&self, client: &Client, given: &Instance) -> Result<(), Error> {
+        self.refresh(client).await;
         let Saved { status, weight, id, .. } = self.saved.borrow().clone();
-        if self.is_current.get() || (status.is_none() && weight.is_none()) {
+        if self.is_current.get() || (id.is_none() && status.is_none() && weight.is_none()) {
             return Ok(());
         }
-        match client.history(id.as_ref().unwrap_or(&given.id), 1).await {
+        // The last two changes include the last record's, even if that has expired.
+        match client.history(id.as_ref().unwrap_or(&given.id), 2).await {
             Ok(history) if !self.is_current.get() => self.saved.borrow_mut().correct(history.value, given),
-            Err(error) if error.is_retryable() => return Err(error),
+            Err(error) if error.is_retryable() || error.kind() == ErrorKind::Unauthenticated => {
+                return Err(error);
+            }
             _ => {}
         }
         self.is_current.set(true);
         Ok(())
     }
 
+    /// Returns the registration of a copy whose flags describe `given`.
+    pub fn registration(&self, given: &Instance) -> Instance {
+        let (status, weight) = self.inherited(given);
+        let mut instance = given.clone().status(status).weight(weight);
+        // Without this key, a registry takes a supervisor's maintenance on a drained host for that of the drain.
+        if status == Status::Maintenance && (given.status == status || self.saved.borrow().is_own_status) {
+            instance
+                .metadata
+                .insert(MAINTENANCE_KEY.to_owned(), MaintenanceOwner::Operator.label().to_owned());
+        }
+        instance
+    }
+
     /// Reads the holder's record. Without a response, the last reading stands.
     pub async fn refresh(&self, client: &Client) {
         let Some(given) = self.holder.borrow().clone() else { return };
-        let Some(Ok(answer)) = within(client, READ_TIMEOUT, Box::pin(client.get(&given.id))).await else {
-            return;
-        };
+        let answer = within(client, READ_TIMEOUT, Box::pin(client.get(&given.id))).await;
         // A copy that has left meanwhile may be draining itself.
-        let is_current = self.holder.borrow().as_ref().is_some_and(|holder| Rc::ptr_eq(holder, &given));
-        let Instance { url, status, weight, .. } = answer.value;
-        if is_current && url == given.url && self.inherited(&given) != (status, weight) {
+        if !self.holder.borrow().as_ref().is_some_and(|holder| Rc::ptr_eq(holder, &given)) {
+            return;
+        }
+        self.is_current.set(matches!(answer, Some(Ok(_))));
+        let Some(Ok(Answer { value: record, .. })) = answer else { return };
+        let status = own_status(&record);
+        if record.url == given.url && self.inherited(&given) != (status, record.weight) {
             let mut saved = self.saved.borrow_mut();
-            saved.status = (status != given.status).then(|| status.as_str().to_owned());
-            saved.weight = (weight != given.weight).then_some(weight);
+            saved.set_status(status, &given);
+            saved.weight = (record.weight != given.weight).then_some(record.weight);
             self.changed.notify_waiters();
         }
     }
@@ -192,6 +221,29 @@ mod tests {
                 Saved { status: maintenance.map(str::to_owned), weight: light, ..Saved::default() };
             saved.correct(History { instance, changes, more: false, compact_revision: 0 }, &given);
             assert_eq!((saved.status.as_deref(), saved.weight), expected, "{kind:?} {port} {status:?}");
+        }
+    }
+
+    #[test]
+    fn only_an_operators_drain_is_taken_from_the_registry() {
+        let given = Instance::new("web", "h", 1);
+        for (why, expected) in [("", Some("draining")), ("shutting down", None), ("draining", None)] {
+            let mut drained = given.clone().status(Status::Draining);
+            drained.mod_rev = 2;
+            let change = |revision, kind, previous| Change {
+                revision,
+                kind,
+                instance: drained.clone(),
+                previous,
+                by: String::new(),
+                why: why.to_owned(),
+                at_ms: 0,
+            };
+            let changes =
+                vec![change(2, EventKind::Put, Some(given.clone())), change(3, EventKind::Expire, None)];
+            let mut saved = Saved::default();
+            saved.correct(History { instance: None, changes, more: false, compact_revision: 0 }, &given);
+            assert_eq!(saved.status.as_deref(), expected, "{why}");
         }
     }
 }

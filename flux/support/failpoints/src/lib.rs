@@ -88,6 +88,8 @@ bugs! {
     KeptCopyStopped = "kept-copy-stopped",
     /// A deploy that stops the old version first starts although a balancer is lost.
     LostBalancerIgnored = "lost-balancer-ignored",
+    /// A copy that is about to stop counts as one that will serve the requests.
+    LeavingCopyCounts = "leaving-copy-counts",
     /// The balancer keeps an expired instance after it has failed a health check.
     ExpiredOutlivesCheck = "expired-outlives-check",
     /// The balancer keeps an expired instance that a route selects by its tag.

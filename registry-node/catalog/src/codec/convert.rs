@@ -59,6 +59,12 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
                 name: name.into(),
                 service: service.as_ref().map(|service| service.as_str().into()),
             },
+            Command::JoinAt { id, name, place } => {
+                CommandV1::JoinAt { id: id.into(), name: name.into(), place: Cow::Borrowed(place) }
+            }
+            Command::SetPhase { id, version, phase } => {
+                CommandV1::SetPhase { id: id.into(), version: *version, phase: *phase }
+            }
             Command::Leave { id } => CommandV1::Leave { id: id.into() },
             Command::SetSettings { service, change } if !change.calls.is_empty() => {
                 CommandV1::SetSettingsV9 {
@@ -132,6 +138,10 @@ impl CommandV1<'_> {
                 let service = service.map(ServiceName::new).transpose()?;
                 Command::Join { id: id.into(), name: name.into(), service }
             }
+            CommandV1::JoinAt { id, name, place } => {
+                Command::JoinAt { id: id.into(), name: name.into(), place: place.into_owned() }
+            }
+            CommandV1::SetPhase { id, version, phase } => Command::SetPhase { id: id.into(), version, phase },
             CommandV1::Leave { id } => Command::Leave { id: id.into() },
             CommandV1::SetSettings { service, min_ready, traffic } => Command::SetSettings {
                 service: ServiceName::new(service)?,

@@ -10,8 +10,8 @@ use super::{
     versions::Versions,
 };
 use crate::{
-    Catalog, Event, EventKind, LEVEL_4, LEVEL_8, Outcome, Provenance, Record, Refusal, ServiceName,
-    SettingsChange, Status,
+    Catalog, Event, LEVEL_4, LEVEL_8, Outcome, Provenance, Record, Refusal, ServiceName, SettingsChange,
+    Status,
     tables::{KEY_SEPARATOR, RowChange, RowWrite, Table},
 };
 
@@ -137,7 +137,7 @@ impl Catalog {
             };
             revealed.extend(self.members(&service).filter(differs).cloned());
         }
-        (Outcome::RowsWritten(written), self.touch(revealed, cause))
+        (Outcome::RowsWritten(written), self.store_again(revealed, |_| cause.clone()))
     }
 
     /// Adds or removes a deploy's pause. An operator's pause or stop stays as it is.
@@ -172,17 +172,5 @@ impl Catalog {
             versions.running.iter().filter(|routing| is_split(&routing.new) && !routing.old.is_empty());
         settings.previous_traffic = fallback.map(|routing| [(routing.old.clone(), 100)].into()).collect();
         self.settings.replace(service, settings);
-    }
-
-    /// Stores `records` again at a new revision, which wakes blocking queries and ends cached responses.
-    fn touch(&mut self, records: Vec<Arc<Record>>, cause: &Arc<Provenance>) -> Vec<Event> {
-        self.revision += u64::from(!records.is_empty());
-        let revision = self.revision;
-        let store = |previous: Arc<Record>| {
-            let record = Arc::new(Record { mod_rev: revision, ..Record::clone(&previous) });
-            self.put(record.clone(), None);
-            Event { revision, kind: EventKind::Put, record, previous: Some(previous), cause: cause.clone() }
-        };
-        records.into_iter().map(store).collect()
     }
 }

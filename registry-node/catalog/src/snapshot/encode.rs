@@ -9,7 +9,8 @@ use super::{
     items::{HeaderV1, ItemV1},
 };
 use crate::{
-    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, Participant, Record,
+    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, Participant,
+    Record,
     codec::{self, RecordV1},
     tables::Table,
 };
@@ -65,6 +66,9 @@ impl Catalog {
     /// Returns the lowest version from 2 that has all items that this catalog can have.
     fn snapshot_version(&self) -> u16 {
         // From level 3, the level decides, which saves a pass over the items. A recovered catalog has a lineage at any level.
+        if self.feature_level >= LEVEL_9 {
+            return 11;
+        }
         if self.feature_level >= LEVEL_8 || self.lineage.parts().is_some() {
             return 10;
         }
@@ -142,7 +146,7 @@ impl Catalog {
         });
         let versions = ItemV1::Versions { roster: self.roster.version(), settings: self.settings.revision() };
         let roster = self.roster.iter().flat_map(|(id, participant)| {
-            let Participant { name, service, revision, version, owner } = participant;
+            let Participant { name, service, revision, version, owner, presence } = participant;
             let item = ItemV1::Participant {
                 id: id.into(),
                 name: name.into(),
@@ -150,7 +154,8 @@ impl Catalog {
                 revision: *revision,
                 version: *version,
             };
-            annotated(owner, None, item)
+            let presence = presence.iter().map(|it| ItemV1::Presence { id, presence: Cow::Borrowed(it) });
+            annotated(owner, None, item).chain(presence)
         });
         let settings = self.settings.iter().map(|(service, settings)| {
             if !settings.calls.is_default() {

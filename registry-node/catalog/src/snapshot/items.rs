@@ -9,7 +9,7 @@ use crate::{
     keys::Value,
     lineage::Past,
     tables::Table,
-    types::Traffic,
+    types::{Traffic, presence::Presence},
 };
 
 #[derive(Serialize, Deserialize)]
@@ -126,6 +126,11 @@ pub enum ItemV1<'a> {
         service: &'a str,
         settings: SettingsV9<'a>,
     },
+    /// Since version 11. It follows the item of the participant `id`.
+    Presence {
+        id: &'a str,
+        presence: Cow<'a, Presence>,
+    },
 }
 
 impl ItemV1<'_> {
@@ -144,6 +149,7 @@ impl ItemV1<'_> {
             Self::SettingsV7 { .. } => 8,
             Self::KeyPiece { .. } => 9,
             Self::Lineage { .. } | Self::SettingsV9 { .. } => 10,
+            Self::Presence { .. } => 11,
         }
     }
 }

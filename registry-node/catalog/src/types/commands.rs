@@ -12,6 +12,7 @@ use crate::{
         outcomes::{KeyBatch, KeyOutcome, KeyRefusal, KeyResult},
     },
     types::lineage::LineageCommand,
+    types::presence::{Phase, Place},
     types::routes::RoutesChange,
     types::rows::{RowWrite, Table, Written},
 };
@@ -63,6 +64,24 @@ pub enum Command {
         name: String,
         /// The only service that the participant sends requests to. `None` means any service.
         service: Option<ServiceName>,
+    },
+    /// Like [`Command::Join`], for a balancer. Needs feature level 9, like the command below.
+    JoinAt {
+        /// The balancer's id.
+        id: String,
+        /// The name shown to operators.
+        name: String,
+        /// Where it runs.
+        place: Place,
+    },
+    /// Records the phase of a balancer, unless it has joined again.
+    SetPhase {
+        /// The balancer's id.
+        id: String,
+        /// The roster version that its join created.
+        version: u64,
+        /// The phase.
+        phase: Phase,
     },
     /// Removes a participant from the roster.
     Leave {

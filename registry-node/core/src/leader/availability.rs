@@ -1,18 +1,35 @@
 //! What the leader knows about missing copies and routes without an instance.
 
+use std::collections::BTreeSet;
+
 use flux_records::Placement;
-use registry_deploys::barriers::UnservedRoutes;
+use registry_catalog::ServiceName;
+use registry_deploys::barriers::{Shortage, UnservedRoutes, worker_shortages};
 
 use super::{Coordinator, Inner};
 use crate::consensus::Error;
 
-/// The maximum number of services in a list of unserved routes.
+/// The maximum number of entries in a list of unserved routes or of losses.
 const LISTED_MAX: usize = 5_000;
 
 impl Inner {
     pub(super) async fn unserved_routes(&self) -> Result<Vec<UnservedRoutes>, Error> {
         let routed = self.read(|term, catalog, _| term.tracker.unserved_routes(catalog)).await?;
         Ok(routed.into_iter().filter(|routes| routes.count > 0).take(LISTED_MAX).collect())
+    }
+
+    pub(super) async fn losses(
+        &self,
+        service: Option<&ServiceName>,
+        hosts: &BTreeSet<String>,
+    ) -> Result<Vec<Shortage>, Error> {
+        self.read(|term, catalog, _| {
+            let placements = Vec::from_iter(term.engine.placements((catalog, &term.tracker), service, ""));
+            let mut shortages = term.tracker.shortages(catalog, service, hosts);
+            shortages.extend(worker_shortages(catalog, &placements, hosts));
+            shortages.into_iter().filter(|it| it.is_loss).take(LISTED_MAX).collect()
+        })
+        .await
     }
 }
 

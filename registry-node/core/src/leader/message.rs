@@ -1,15 +1,15 @@
 //! The calls that a node sends to the leader or to another member. Nodes of different versions exchange them, so a
 //! change to their encoding needs a new feature level.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use flux_records::{ExpiredInstance, observations::Observations};
 use registry_catalog::{InstanceId, ServiceName, tables::Table};
 use registry_deploys::{
     barriers::{
-        Acknowledgement, Barrier, BarrierFilter, BarrierList, Budget, Extension, Failure, ParticipantReport,
-        ParticipantStatus, Receipt, Rotation, RotationList, TableBarrier, TableVerdict, UnservedRoutes,
-        Verdict,
+        Acknowledgement, Barrier, BarrierFilter, BarrierList, Budget, Details, Extension, Failure,
+        ParticipantReport, ParticipantStatus, Receipt, Rotation, RotationList, Shortage, TableBarrier,
+        TableVerdict, UnservedRoutes, Verdict,
     },
     engine::{Assignment, Deploy, FollowerReport, Placement, Progress, Request, RunningCommand},
     traffic::{TrafficFilter, TrafficList},
@@ -73,6 +73,10 @@ pub enum Call {
     Logs(ServiceName, Box<LogCall>),
     /// Returns [`Response::Renewed`]. Needs feature level 7.
     RenewSession(String),
+    /// [`Call::ObservedReport`] with the details of its extension. Needs feature level 9, like the call below.
+    DetailedReport(Acknowledgement, Box<Extension>, Vec<(usize, Observations)>, Details),
+    /// Returns [`Response::Losses`].
+    Losses { service: Option<ServiceName>, hosts: BTreeSet<String> },
 }
 
 /// A call to the leader's relay. A page is an encoded `LogPage`, which the leader does not read.
@@ -177,6 +181,7 @@ pub enum Response {
     Renewed {
         found: bool,
     },
+    Losses(Vec<Shortage>),
 }
 
 /// A member's report of its own state. The fields are those of [`NodeStatus`].

@@ -31,7 +31,7 @@ mod tokens;
 use std::path::PathBuf;
 
 use proto::registry::v1 as pb;
-use registry_catalog::Role;
+use registry_catalog::{Catalog, Role};
 
 use self::rows::{HOST, HostRow, INVITATION, InvitationRow};
 use super::{Answer, Core, Error, Registry};
@@ -126,4 +126,12 @@ fn refused(why: String) -> Error {
 /// Returns the error for a file that this node cannot pass on. Another node may be able to.
 fn unreadable(why: impl std::fmt::Display) -> Error {
     consensus::Error::NotReady { why: format!("it cannot read one of its TLS or token files: {why}") }.into()
+}
+
+/// Returns whether there is a host `name` that runs a balancer, which has the same name.
+pub(super) fn has_balancer(catalog: &Catalog, name: &str) -> bool {
+    let row = rows::get::<HostRow>(catalog, &format!("{HOST}{name}"));
+    row.is_some_and(|(row, _)| {
+        row.host.roles.iter().any(|role| role == rows::BALANCER || role == rows::INTERNAL)
+    })
 }

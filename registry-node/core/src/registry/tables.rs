@@ -11,7 +11,7 @@ use std::time::Duration;
 use flux_records::Notice;
 use flux_records::drain::HostDrain;
 use registry_catalog::{
-    Catalog, Command, Effect, LEVEL_4, LEVEL_5, LEVEL_8, Outcome, Refusal, Role, ServiceName,
+    Catalog, Command, Effect, LEVEL_4, LEVEL_5, LEVEL_8, LEVEL_9, Outcome, Refusal, Role, ServiceName,
     tables::{self, RowWrite, Table, Written},
 };
 use registry_deploys::barriers::{ParticipantReport, TableBarrier, TableVerdict};
@@ -152,7 +152,20 @@ impl Core {
 
     /// Fails unless every member of the cluster supports feature level 5.
     pub(super) async fn require_level_5(&self, feature: &'static str) -> Result<(), Error> {
-        if self.has_level(LEVEL_5).await? { Ok(()) } else { Err(Error::NeedsLevel5 { feature }) }
+        if self.has_level(LEVEL_5).await? {
+            Ok(())
+        } else {
+            Err(Error::NeedsLevel { level: LEVEL_5, feature })
+        }
+    }
+
+    /// Like [`Core::require_level_5`], for level 9.
+    pub(super) async fn require_level_9(&self, feature: &'static str) -> Result<(), Error> {
+        if self.has_level(LEVEL_9).await? {
+            Ok(())
+        } else {
+            Err(Error::NeedsLevel { level: LEVEL_9, feature })
+        }
     }
 
     /// Runs a short query of the tables as a linearizable read.

@@ -1,9 +1,8 @@
 //! Decides whether a guarded drain may proceed under its service's `min_ready`.
 //!
-//! An instance is ready if it is up, no check is critical, and every connected participant has acknowledged its
-//! `mod_rev` without a `NotReady` obstacle. An instance that is not ready, or whose version has no share, drains at once.
-//! While the leader cannot tell,
-//! the instance neither counts as ready nor drains at once.
+//! With a `min_ready` above 0, that many other instances must be ready, and so must one for each route that the instance
+//! serves. An instance that is not ready, or that gets no requests, drains at once. While the leader cannot tell, the
+//! instance neither counts as ready nor drains at once.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,10 +11,10 @@ use std::{
 };
 
 use failpoints::Bug;
-use registry_catalog::{Catalog, InstanceId, Record, ServiceName, Status};
+use registry_catalog::{Catalog, InstanceId, Record, ServiceName, Status, tables::Table};
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, Failure, ObstacleKind, Report, State, Tracker};
+use super::{Entry, Failure, Need, ObstacleKind, Report, Shortage, State, Tracker, shortages::Supply};
 
 /// A drain command lists this many instances beyond `min_ready`, in case some stop before it is applied.
 const SPARE: usize = 64;
@@ -38,7 +37,7 @@ pub enum DrainPlan {
 pub struct Budget {
     /// The service's setting.
     pub min_ready: u32,
-    /// The service's other instances that are ready.
+    /// The service's other instances that are ready. It is empty if a route can use none of them.
     pub ready: Vec<InstanceId>,
     /// The names of the connected participants that have not reported a catalog yet. No instance is ready without them.
     pub unreported: Vec<String>,
@@ -56,9 +55,10 @@ pub(super) struct ReadySets {
 
 #[derive(Debug)]
 struct ReadySet {
-    /// The tracker version, catalog revision and settings revision that `ready` reflects.
-    as_of: Option<(u64, u64, u64)>,
-    /// Sorted by id.
+    /// The tracker version and the revisions of the catalog, the settings and the routes that `supply` reflects.
+    as_of: [u64; 4],
+    supply: Supply,
+    /// The ready instances that count for `min_ready`, sorted by id.
     ready: Vec<Arc<Record>>,
     /// The `mod_rev` of each current record that has been ready. A flapping instance is progress only once.
     seen: BTreeSet<u64>,
@@ -67,6 +67,10 @@ struct ReadySet {
 }
 
 impl ReadySets {
+    pub(super) fn is_proposed(&self, record: &Record) -> bool {
+        self.proposed.contains_key(&record.mod_rev)
+    }
+
     pub(super) fn forget_unused(&mut self, now: Instant) {
         self.services.retain(|_, set| now < set.used + UNUSED_AFTER);
     }
@@ -83,7 +87,9 @@ impl Tracker {
         now: Instant,
     ) -> Result<DrainPlan, Failure> {
         let record = catalog.incarnation(id, reg_rev).map_err(|refusal| Failure::of(id, refusal))?;
-        if record.spec.status != Status::Up {
+        // `hosts drain` forces the drain of each instance in order to wait for it, which must not change its own status.
+        let status = if force { record.spec.status } else { catalog.own_status(&record.spec) };
+        if status != Status::Up {
             return Ok(DrainPlan::Done(record));
         }
         let critical = record.spec.effective_status() != Status::Up;
@@ -91,15 +97,14 @@ impl Tracker {
             return Ok(DrainPlan::Propose(record, None));
         }
         let min_ready = catalog.settings().min_ready(record.service()) as usize;
-        if min_ready == 0 || !catalog.counts_for_budget(record.service())(&record) {
+        if min_ready == 0 {
             return Ok(DrainPlan::Propose(record, Some(Vec::new())));
         }
-        let ready = &self.ready_set(catalog, record.service(), now).ready;
-        let own = usize::from(ready.binary_search_by(|other| other.spec.id.cmp(id)).is_ok());
-        if ready.len() - own < min_ready {
+        let set = self.ready_set(catalog, record.service(), now);
+        if set.objection(catalog, &record).is_some() {
             return Ok(DrainPlan::Wait(record));
         }
-        let others = ready.iter().filter(|other| other.spec.id != *id).map(|other| other.mod_rev);
+        let others = set.ready.iter().filter(|other| other.spec.id != *id).map(|other| other.mod_rev);
         Ok(DrainPlan::Propose(record, Some(others.take(min_ready + SPARE).collect())))
     }
 
@@ -108,10 +113,15 @@ impl Tracker {
         let unreported = self.connected(record.service()).filter(|entry| catalog_report(entry).is_none());
         let unreported = unreported.map(|entry| entry.participant.name.clone()).collect();
         let set = self.ready_set(catalog, record.service(), now);
-        let ids = set.ready.iter().map(|other| &other.spec.id);
+        let mut ready = Vec::new();
+        if set.objection(catalog, record) != Some(Need::Route) {
+            ready.extend(
+                set.ready.iter().map(|other| other.spec.id.clone()).filter(|id| *id != record.spec.id),
+            );
+        }
         Budget {
             min_ready: catalog.settings().min_ready(record.service()),
-            ready: ids.filter(|id| **id != record.spec.id).cloned().collect(),
+            ready,
             unreported,
             since_progress: set.progress.map(|at| now.saturating_duration_since(at)),
         }
@@ -158,42 +168,38 @@ impl Tracker {
     }
 
     fn ready_set(&mut self, catalog: &Catalog, service: &ServiceName, now: Instant) -> &ReadySet {
-        let as_of = Some((self.version, catalog.revision(), catalog.settings().revision()));
-        let stale = self.ready_sets.services.get(service).is_none_or(|set| set.as_of != as_of);
-        let ready = stale.then(|| self.find_ready(catalog, service));
-        let new =
-            || ReadySet { as_of: None, ready: Vec::new(), seen: BTreeSet::new(), progress: None, used: now };
-        let set = self.ready_sets.services.entry(service.clone()).or_insert_with(new);
-        set.used = now;
-        if let Some(ready) = ready {
-            let known = set.seen.len();
-            set.seen.extend(ready.iter().map(|record| record.mod_rev));
-            if set.seen.len() > known && set.as_of.is_some() {
-                set.progress = Some(now);
-                let current = catalog.members(service).map(|record| record.mod_rev);
-                set.seen = current.filter(|mod_rev| set.seen.contains(mod_rev)).collect();
+        let routes = catalog.table(Table::Routes).revision();
+        let as_of = [self.version, catalog.revision(), catalog.settings().revision(), routes];
+        let set = match self.ready_sets.services.remove(service) {
+            Some(set) if set.as_of == as_of => ReadySet { used: now, ..set },
+            earlier => {
+                let supply = self.supply(catalog, service);
+                let counts = catalog.counts_for_budget(service);
+                let ready: Vec<_> = supply.ready().filter(|record| counts(record)).cloned().collect();
+                let seen = ready.iter().map(|record| record.mod_rev).collect();
+                let mut set = ReadySet { as_of, supply, ready, seen, progress: None, used: now };
+                if let Some(earlier) = earlier {
+                    set.progress =
+                        if set.seen.is_subset(&earlier.seen) { earlier.progress } else { Some(now) };
+                    let current = catalog.members(service).map(|record| record.mod_rev);
+                    set.seen.extend(current.filter(|mod_rev| earlier.seen.contains(mod_rev)));
+                }
+                set
             }
-            (set.as_of, set.ready) = (as_of, ready);
-        }
-        set
-    }
-
-    fn find_ready(&self, catalog: &Catalog, service: &ServiceName) -> Vec<Arc<Record>> {
-        let (mut acknowledged, mut not_ready) = (u64::MAX, BTreeSet::new());
-        for entry in self.connected(service) {
-            let Some(report) = catalog_report(entry) else { return Vec::new() };
-            acknowledged = acknowledged.min(report.revision);
-            not_ready.extend(report.not_ready());
-        }
-        let counts = catalog.counts_for_budget(service);
-        let is_ready = |record: &&Arc<Record>| {
-            record.spec.effective_status() == Status::Up
-                && counts(record)
-                && record.mod_rev <= acknowledged
-                && !not_ready.contains(&record.spec.id)
-                && !self.ready_sets.proposed.contains_key(&record.mod_rev)
         };
-        catalog.members(service).filter(is_ready).cloned().collect()
+        self.ready_sets.services.entry(service.clone()).or_insert(set)
+    }
+}
+
+impl ReadySet {
+    /// Returns the need for which the drain of `record` must wait.
+    fn objection(&self, catalog: &Catalog, record: &Record) -> Option<Need> {
+        let shortages = self.supply.shortages(|other| other.spec.id == record.spec.id, &[]);
+        let has = |wanted: fn(&Shortage) -> bool| shortages.iter().any(wanted);
+        if has(|it| it.need == Need::MinReady) && catalog.counts_for_budget(record.service())(record) {
+            return Some(Need::MinReady);
+        }
+        has(|it| it.need == Need::Route && it.is_loss).then_some(Need::Route)
     }
 }
 

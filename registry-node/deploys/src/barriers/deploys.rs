@@ -92,9 +92,15 @@ impl Tracker {
         self.entries.values().flat_map(|entry| entry.expired(None)).find(|it| it.id == id.as_str())
     }
 
+    /// Returns all such instances of one service or of all, once for each balancer.
+    pub(super) fn served_expired(&self, service: Option<&ServiceName>) -> Vec<ExpiredInstance> {
+        let connected = self.entries.values().filter(|entry| entry.state == State::Connected);
+        connected.flat_map(|entry| entry.expired(service.map(ServiceName::as_str))).collect()
+    }
+
     /// Returns the ids of such instances of `service`, apart from those of `version`.
     pub fn expired_instances(&self, service: &ServiceName, version: Option<&str>) -> BTreeSet<String> {
-        let expired = self.connected(service).flat_map(|entry| entry.expired(Some(service.as_str())));
+        let expired = self.served_expired(Some(service)).into_iter();
         expired.filter(|it| Some(it.version.as_str()) != version).map(|it| it.id).collect()
     }
 

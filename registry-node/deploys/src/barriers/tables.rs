@@ -10,8 +10,8 @@ use registry_catalog::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Acknowledgement, Entry, Failure, OBSTACLE_BYTES_MAX, ParticipantStatus, Receipt, State, Tracker,
-    Unconfirmed, Verdict, verdict::Reason,
+    Acknowledgement, Entry, Failure, FileRoute, OBSTACLE_BYTES_MAX, ParticipantStatus, Receipt, State,
+    Tracker, Unconfirmed, Verdict, verdict::Reason,
 };
 
 /// The most problems that [`Tracker::reports`] lists, by their size. They must fit in one message between nodes.
@@ -50,6 +50,18 @@ pub struct Extension {
     pub problems: Vec<(Table, String, Option<Problem>)>,
     /// The attempts that it has counted. The tracker ignores them.
     pub traffic: Option<crate::traffic::Batch>,
+    /// Older nodes cannot read it, so it travels beside this type.
+    #[serde(skip)]
+    pub details: Details,
+}
+
+/// What a balancer also reports from feature level 9. Each report has all of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Details {
+    /// Whether it is shutting down, or a successor has taken over.
+    pub is_closing: bool,
+    /// The routes of its file that select a version or a tag.
+    pub routes: Vec<FileRoute>,
 }
 
 /// The condition that every balancer that follows a table serves a revision of it.
@@ -108,6 +120,7 @@ pub(super) struct Served {
     features: Vec<String>,
     listeners: Vec<String>,
     tables: Vec<(Table, u64)>,
+    details: Details,
     problems: BTreeMap<(Table, String), Problem>,
     /// The estimated memory use of `problems`.
     bytes: usize,
@@ -125,7 +138,10 @@ enum Part {
 impl Served {
     /// Applies an extension and returns whether anything has changed.
     fn update(&mut self, extension: &Extension) -> bool {
-        let changed = self.features != extension.features || self.tables != extension.tables;
+        let changed = self.features != extension.features
+            || self.tables != extension.tables
+            || self.details != extension.details;
+        self.details.clone_from(&extension.details);
         self.features.clone_from(&extension.features);
         self.listeners.clone_from(&extension.listeners);
         self.tables.clone_from(&extension.tables);
@@ -175,6 +191,11 @@ impl Served {
 }
 
 impl Entry {
+    pub(super) fn details(&self) -> &Details {
+        static NONE: Details = Details { is_closing: false, routes: Vec::new() };
+        self.served.as_ref().map_or(&NONE, |served| &served.details)
+    }
+
     fn notices<'a>(&'a self, topic: Topic<'_>) -> impl Iterator<Item = Notice<'a>> + use<'a> {
         self.served.as_ref().map(|served| served.notices(topic)).into_iter().flatten()
     }

@@ -1,12 +1,14 @@
 mod health;
 mod overview;
+mod places;
+mod shortages;
 mod tables;
 
 use std::sync::Arc;
 
 use registry_catalog::{Command, Outcome, Proposal, SettingsChange, Spec, Status};
 
-use super::*;
+use super::{roster::CROWDED, *};
 
 const LOST_AFTER: Duration = Duration::from_secs(15);
 
@@ -30,7 +32,7 @@ impl Leader {
     /// Creates a leader with the instances `a`, `b` and `c`, and participants that have them all in rotation.
     fn new(min_ready: u32, participants: &[&str]) -> Leader {
         let (catalog, now) = (Catalog::default(), Instant::now());
-        let mut leader = Leader { tracker: Tracker::new(&catalog, LOST_AFTER, now), catalog, now, seq: 0 };
+        let mut leader = Leader { tracker: Tracker::new(&catalog, LOST_AFTER, now, 0), catalog, now, seq: 0 };
         leader.apply(Command::SetFeatureLevel { level: 1 });
         let change = SettingsChange { min_ready: Some(min_ready), ..SettingsChange::default() };
         leader.apply(Command::SetSettings { service: web(), change });
@@ -100,6 +102,12 @@ impl Leader {
             .fold(if verdict.holds { "holds" } else { "waits" }.to_owned(), |all, it| all + &it)
     }
 
+    /// Returns the ids that the leader wants to remove from the roster.
+    fn removals(&self) -> Vec<String> {
+        let removal = |(command, _)| if let Command::Leave { id } = command { Some(id) } else { None };
+        self.tracker.roster_changes(self.now).into_iter().filter_map(removal).collect()
+    }
+
     fn plan(&mut self, name: &str) -> DrainPlan {
         self.tracker.plan_drain(&self.catalog, &id(name), None, false, self.now).expect("it is registered")
     }
@@ -132,7 +140,7 @@ fn silence_keeps_a_drain_confirmed_but_not_readiness() {
     leader.ack("q", &[]);
     assert_eq!(leader.describe(&drained), "holds");
     leader.pass(REMOVE_AFTER.as_secs() - 15);
-    assert_eq!(leader.tracker.overdue(leader.now), ["p"]);
+    assert_eq!(leader.removals(), ["p"]);
 }
 
 #[test]
@@ -150,7 +158,7 @@ fn a_silent_caller_delays_only_the_deploys_of_its_service_and_is_soon_forgotten(
     assert_eq!(leader.describe(&settings), "holds");
     assert_eq!(leader.tracker.count(State::Lost), 0);
     leader.pass(45);
-    assert_eq!(leader.tracker.overdue(leader.now), ["shop"]);
+    assert_eq!(leader.removals(), ["shop"]);
 }
 
 #[test]
@@ -180,9 +188,9 @@ fn a_crash_loop_cannot_fill_the_roster() {
         leader.catalog.apply(7, &Proposal { command, cause: Arc::default(), origin: None, guard: None });
     }
     leader.tracker.sync(&leader.catalog, leader.now);
-    assert!(leader.tracker.overdue(leader.now).is_empty(), "only lost participants are removed");
+    assert!(leader.removals().is_empty(), "only lost participants are removed");
     leader.pass(15);
-    assert_eq!(leader.tracker.overdue(leader.now), ["oldest"]);
+    assert_eq!(leader.removals(), ["oldest"]);
 }
 
 #[test]
@@ -245,7 +253,7 @@ fn two_drains_cannot_take_the_same_slot() {
 #[test]
 fn a_new_leader_waits_for_reports_before_it_drains() {
     let mut leader = Leader::new(2, &["p", "q"]);
-    leader.tracker = Tracker::new(&leader.catalog, LOST_AFTER, leader.now);
+    leader.tracker = Tracker::new(&leader.catalog, LOST_AFTER, leader.now, 0);
     assert_eq!(leader.decision("a"), "wait");
     leader.pass(2);
     leader.ack("p", &[]);

@@ -116,7 +116,7 @@ impl Reason<'_> {
     pub(super) fn describe(&self, entry: &Entry, needed: u64, now: Instant) -> String {
         match self {
             Reason::Silent => {
-                format!("unreachable for {} s", now.saturating_duration_since(entry.heard).as_secs())
+                format!("unreachable for {} s", entry.silence(now).as_secs())
             }
             Reason::NoReport => "has not reported to the current leader yet".to_owned(),
             Reason::Behind(0) => "has no catalog of this cluster yet".to_owned(),

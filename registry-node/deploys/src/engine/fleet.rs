@@ -7,13 +7,13 @@ use std::{
 
 use flux_records::follow::{CopyState, Profile, Task, TaskKind, TaskReport};
 use registry_catalog::{
-    Catalog, LEVEL_5, LEVEL_8, ServiceName, Status,
+    Catalog, LEVEL_5, LEVEL_8, Record, ServiceName, Status,
     deploys::{AssignedTask, Versions},
     tables::Table,
 };
 
 use super::followers::{FOLLOWER_KEY, Follower, Followers, VANISHED_AFTER};
-use crate::barriers::{Readiness, TableBarrier, Tracker};
+use crate::barriers::{Need, Readiness, TableBarrier, Tracker};
 
 #[derive(Clone, Copy)]
 pub(super) struct Fleet<'a> {
@@ -150,19 +150,22 @@ impl<'a> Fleet<'a> {
         assigned.follower.as_ref().is_none_or(|id| self.is_gone(id))
     }
 
-    /// Returns whether a supervisor is about to stop its copies, and no other host would serve the requests.
+    /// Returns whether supervisors are about to stop their copies, and some requests would then have no instance.
     pub fn needs_pause(self) -> bool {
         let stopping = self.present().filter(|it| it.report.state.wants_pause && !it.has(|it| it.worker));
-        let stopping: BTreeSet<&str> = stopping.map(|it| it.report.host.as_str()).collect();
+        let stopping: Vec<&Follower> = stopping.collect();
         if stopping.is_empty() {
             return false;
         }
-        let has_share = self.catalog.counts_for_budget(self.service);
-        !self.catalog.members(self.service).any(|record| {
-            record.spec.status == Status::Up
-                && has_share(record)
-                && self.tracker.readiness(record) == Readiness::Ready
-                && self.present().any(|it| it.owns(record) && !stopping.contains(it.report.host.as_str()))
+        let is_paused = self.catalog.versions(self.service).orders.paused;
+        let leaves = |record: &Record| {
+            stopping.iter().any(|it| it.owns(record) || it.report.host == record.spec.address())
+        };
+        self.tracker.shortages_without(self.catalog, self.service, leaves).iter().any(|it| match it.need {
+            Need::Service => true,
+            // A route that was unserved anyway starts no pause. Once the old copy has stopped, its routes look like that.
+            Need::Route | Need::TagRoute => it.is_loss || is_paused,
+            Need::MinReady => false,
         })
     }
 

@@ -13,8 +13,7 @@ use flux_records::{
 use registry_catalog::Record;
 use serde::{Deserialize, Serialize};
 
-/// The metadata key under which an instance names its follower.
-pub const FOLLOWER_KEY: &str = "flux-follower";
+pub use flux_records::FOLLOWER_KEY;
 /// A follower has vanished after this much silence. It calls at least every two seconds, and fails over within four.
 pub(super) const VANISHED_AFTER: Duration = Duration::from_secs(8);
 /// A failure counts once its follower is heard this much later. A host that dies fails requests too, but stays silent.
@@ -152,7 +151,7 @@ impl Follower {
     pub fn owns(&self, record: &Record) -> bool {
         match record.spec.metadata.get(FOLLOWER_KEY) {
             Some(id) => id == self.report.id,
-            None => self.has(|profile| profile.fixed) && address(record) == self.report.host,
+            None => self.has(|profile| profile.fixed) && record.spec.address() == self.report.host,
         }
     }
 
@@ -170,15 +169,6 @@ impl Follower {
     pub fn has_outlived_failures(&self) -> bool {
         self.outlived(self.failing_since)
     }
-}
-
-/// Returns the host of an instance, which may be given only in its URL.
-pub(super) fn address(record: &Record) -> &str {
-    let url = record.spec.url.as_str();
-    let authority = url.split('/').nth(2).unwrap_or(url);
-    let host =
-        authority.rsplit_once(':').filter(|(_, port)| !port.contains(']')).map_or(authority, |parts| parts.0);
-    if record.spec.host.is_empty() { host } else { &record.spec.host }
 }
 
 /// Returns the followers that ended during a deploy and have a successor on their host.

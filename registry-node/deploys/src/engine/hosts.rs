@@ -7,7 +7,7 @@ use registry_catalog::{Catalog, Record, ServiceName, Status, deploys::Versions};
 
 use super::{
     fleet::Fleet,
-    followers::{CopyState, FOLLOWER_KEY, Follower, Followers, address},
+    followers::{CopyState, FOLLOWER_KEY, Follower, Followers},
     record::{Deploy, DeployKind, HostState, HostStatus, clip},
     sides::Side,
 };
@@ -29,7 +29,7 @@ impl HostKey {
     pub fn of(record: &Record) -> HostKey {
         match record.spec.metadata.get(FOLLOWER_KEY) {
             Some(id) => HostKey::Follower(id.to_owned()),
-            None => HostKey::Address(address(record).to_owned()),
+            None => HostKey::Address(record.spec.address().to_owned()),
         }
     }
 }
@@ -62,7 +62,7 @@ pub(super) fn expect_followers(
 ) {
     for record in catalog.members(service) {
         if let Some(id) = record.spec.metadata.get(FOLLOWER_KEY).filter(|id| !followers.contains_key(*id)) {
-            followers.insert(id.to_owned(), Follower::expected(address(record), now));
+            followers.insert(id.to_owned(), Follower::expected(record.spec.address(), now));
         }
     }
 }
@@ -99,8 +99,9 @@ pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Depl
         if deploy.kind != DeployKind::Version && !hosts.contains_key(&key) {
             continue;
         }
-        let host =
-            hosts.entry(key).or_insert_with(|| HostView { name: address(record), ..HostView::default() });
+        let host = hosts
+            .entry(key)
+            .or_insert_with(|| HostView { name: record.spec.address(), ..HostView::default() });
         host.records.push(record);
         match deploy.side_of_record(record).filter(|_| record.spec.status == Status::Up) {
             Some(Side::Old) => host.old.push(tracker.readiness(record)),

@@ -9,7 +9,7 @@ use super::{
     fleet::Fleet,
     record::{Deploy, DeployKind},
 };
-use crate::barriers::State;
+use crate::barriers::{State, absent_balancers};
 
 impl Deploy {
     /// Returns whether it goes ahead whatever balancers are lost. A rollback always does.
@@ -48,8 +48,17 @@ impl Fleet<'_> {
         lost.objection(cannot_keep.as_deref())
     }
 
-    /// Adds to the notes of a deploy that ends the copies that are kept, and the expired instances that it has not replaced.
+    /// Adds to the notes of a deploy that ends the stopped balancers, the copies that are kept, and the expired instances
+    /// that it has not replaced.
     pub fn note_unreplaced(self, deploy: &mut Deploy) {
+        for balancer in absent_balancers(self.catalog) {
+            if balancer.is_stopped && !balancer.is_drained && !deploy.workers {
+                deploy.note(format!(
+                    "the balancer of {} is stopped, and has not seen this change",
+                    balancer.name
+                ));
+            }
+        }
         for follower in self.present() {
             for kept in follower.report.copies.iter().filter(|it| it.state == CopyState::Kept) {
                 deploy.note(format!(

@@ -19,7 +19,7 @@ use registry_catalog::{
 
 use super::{
     fleet::Fleet,
-    followers::{FOLLOWER_KEY, Follower, Followers, VANISHED_AFTER, address},
+    followers::{FOLLOWER_KEY, Follower, Followers, VANISHED_AFTER},
     record::clip,
 };
 use crate::barriers::Readiness;
@@ -125,7 +125,7 @@ pub(super) fn describe(fleet: Fleet<'_>) -> Vec<Placement> {
     for record in fleet.catalog.members(fleet.service).filter(|it| it.spec.status == Status::Up) {
         let Readiness::Unhealthy(why) = fleet.tracker.readiness(record) else { continue };
         let follower = record.spec.metadata.get(FOLLOWER_KEY).and_then(|id| fleet.followers.get(id));
-        let host = hosts.get_mut(follower.map_or(address(record), |it| it.report.host.as_str()));
+        let host = hosts.get_mut(follower.map_or(record.spec.address(), |it| it.report.host.as_str()));
         if let Some(host) = host.filter(|host| host.supervisors.iter().any(|it| it.owns(record))) {
             host.unhealthy.push((record.spec.version.as_str(), why));
         }
@@ -165,6 +165,10 @@ impl PlacedHost<'_> {
         placement.blocks_deploys = versions.orders.assigned.as_ref().is_some_and(|it| {
             let is_running = versions.running.is_some() || versions.orders.is_renewing;
             it.host == name && it.task.kind == TaskKind::BeforeDeploy && it.deploy_id > 0 && !is_running
+        });
+        placement.runs_command = versions.orders.assigned.as_ref().is_some_and(|it| {
+            let has_ended = fleet.progress(it).is_some_and(|task| task.state != TaskState::Running);
+            it.host == name && it.task.kind == TaskKind::BeforeDeploy && !has_ended
         });
         // The copies of a replaced version are no substitute for those of the recorded one.
         let is_replaced = |version: &str| {

@@ -86,7 +86,7 @@ impl World {
     fn at_level(level: u32, hosts: &[&'static str]) -> World {
         let (catalog, now) = (Catalog::default(), Instant::now());
         let mut world = World {
-            tracker: Tracker::new(&catalog, LOST_AFTER, now),
+            tracker: Tracker::new(&catalog, LOST_AFTER, now, 0),
             catalog,
             engine: Engine::default(),
             now,
@@ -105,7 +105,7 @@ impl World {
             samples: Vec::new(),
         };
         world.apply(Command::SetFeatureLevel { level });
-        world.apply(Command::Join { id: "lb".into(), name: "lb".into(), service: None });
+        world.join_balancer("lb");
         world.pass(2 * TICK);
         world
     }
@@ -114,6 +114,14 @@ impl World {
         let outcome = self.catalog.apply(7, &Proposal::new(command, Arc::default())).outcome;
         self.tracker.sync(&self.catalog, self.now);
         outcome
+    }
+
+    fn join_balancer(&mut self, name: &str) {
+        let (id, name) = (name.to_owned(), name.to_owned());
+        self.apply(match self.catalog.feature_level() {
+            registry_catalog::LEVEL_9.. => Command::JoinAt { id, name, place: registry_catalog::Place::Host },
+            _ => Command::Join { id, name, service: None },
+        });
     }
 
     /// Registers the instance `HOST-VERSION`.
@@ -131,7 +139,8 @@ impl World {
     }
 
     fn change_leader(&mut self) {
-        (self.tracker, self.engine) = (Tracker::new(&self.catalog, LOST_AFTER, self.now), Engine::default());
+        (self.tracker, self.engine) =
+            (Tracker::new(&self.catalog, LOST_AFTER, self.now, 0), Engine::default());
     }
 
     /// Returns the id of the deploy that the request concerns, and whether it changed anything.

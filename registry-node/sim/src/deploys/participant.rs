@@ -40,13 +40,15 @@ struct State {
 
 /// Runs one balancer process after another until the workload stops.
 pub async fn run(mut actor: Actor) {
+    let address = std::net::IpAddr::from([10, 0, 0, actor.number as u8]);
     for generation in 1.. {
         let id = format!("balancer-{}-{generation}", actor.number);
         let only = actor.rng.bool().then(deployed_service);
         let joined = loop {
             let (id, only) = (id.clone(), only.clone());
-            let join =
-                async |registry: Registry| registry.join(id, "lb".into(), only, Caller::default()).await;
+            let join = async |registry: Registry| {
+                registry.join(id, "lb".into(), only, Some(address), Caller::default()).await
+            };
             if actor.stopped() {
                 return;
             } else if let Some(joined) = actor.call("join", Duration::ZERO, join).await {

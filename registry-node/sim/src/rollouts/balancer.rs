@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use flux_records::observations::Observations;
+use flux_records::{internal, observations::Observations};
 use registry_catalog::{Catalog, Record, Status, tables::Table};
 use registry_core::registry::{Caller, Registry};
 use registry_deploys::{
@@ -25,7 +25,8 @@ const REQUESTS: u32 = 40;
 const IDLE: Duration = Duration::from_millis(900);
 
 pub async fn run(mut actor: Actor, site: Site, id: &'static str) {
-    let join = async |registry: Registry| registry.join(id.into(), id.into(), None, Caller::default()).await;
+    let join =
+        async |registry: Registry| registry.join(id.into(), id.into(), None, None, Caller::default()).await;
     while actor.call("join", Duration::ZERO, join).await.is_none() {}
     let (mut confirmed, mut due) = (None, Instant::now());
     for seq in 1.. {
@@ -85,7 +86,12 @@ fn look(
     let ack =
         Acknowledgement { id: id.to_owned(), revision, settings_revision, seq, ..Acknowledgement::default() };
     let extension = Extension {
-        features: vec![FEATURE.to_owned(), "standby".to_owned(), Table::Pauses.to_string()],
+        features: vec![
+            FEATURE.to_owned(),
+            "standby".to_owned(),
+            Table::Pauses.to_string(),
+            internal::FEATURE.to_owned(),
+        ],
         tables: vec![(Table::Pauses, catalog.table(Table::Pauses).revision())],
         ..Extension::default()
     };

@@ -7,7 +7,7 @@ use std::{
 };
 
 use flux_plan::{Action, Failure, HostPlan, Settings, Start, Work};
-use registry_catalog::InstanceId;
+use registry_catalog::{InstanceId, Status, tables::Table};
 use registry_core::registry::Registry;
 use registry_deploys::engine::{Assignment, CopyState, DeployOutcome, FollowerReport, HISTORY_MAX};
 use tokio::{
@@ -37,6 +37,8 @@ struct Supervisor {
     /// The copies whose release has been the wanted one, and those that are ready or were so when they began to drain.
     served: BTreeSet<u64>,
     ready: BTreeSet<u64>,
+    /// While the primary's plan asks for a pause: the revisions of the catalog and of the pauses when it began to.
+    asked_at: Option<(u64, u64)>,
     copies: BTreeMap<u64, mpsc::UnboundedSender<Order>>,
     events: mpsc::UnboundedSender<(u64, Event)>,
     tasks: JoinSet<()>,
@@ -126,6 +128,7 @@ async fn supervise(mut actor: Actor, site: Site, host: usize, generation: u32, s
         assignment: Assignment::default(),
         served: BTreeSet::new(),
         ready: BTreeSet::new(),
+        asked_at: None,
         copies: BTreeMap::new(),
         events: sender,
         tasks,
@@ -135,6 +138,7 @@ async fn supervise(mut actor: Actor, site: Site, host: usize, generation: u32, s
         let now = Instant::now().into_std();
         supervisor.plan.actions(now).into_iter().for_each(|action| supervisor.perform(action));
         supervisor.note_wanted();
+        supervisor.note_request_for_pause();
         let Supervisor { plan, assignment, site, .. } = &supervisor;
         let next = report(assignment, plan.report());
         reports.send_if_modified(|last| std::mem::replace(last, next) != *last);
@@ -186,8 +190,41 @@ impl Supervisor {
         result.unwrap_or_else(|violation| self.actor.checker().violated(violation));
     }
 
+    fn note_request_for_pause(&mut self) {
+        if self.host > 0 || !self.plan.report().wants_pause {
+            self.asked_at = None;
+        } else if self.asked_at.is_none() {
+            self.asked_at = self.actor.checker().read(|catalog| {
+                let has_port = catalog.settings().get(&service()).is_some_and(|it| it.calls.tcp_port > 0);
+                has_port.then(|| (catalog.revision(), catalog.table(Table::Pauses).revision()))
+            });
+        }
+    }
+
+    /// Checks P12 for a supervisor that is allowed to stop its copies.
+    fn check_held(&self) -> Result<(), String> {
+        let Some((revision, pauses)) = self.asked_at else { return Ok(()) };
+        let serving = self.actor.checker().read(|catalog| {
+            let table = catalog.table(Table::Pauses);
+            let was_paused = table.revision() != pauses || table.get(service().as_str()).is_some();
+            let mut records = catalog.list(Some(&service()));
+            records.retain(|it| !was_paused && it.mod_rev <= revision && it.spec.status == Status::Up);
+            records
+        });
+        let site = self.site.lock();
+        let runs_here =
+            |id: &InstanceId| site.hosts[0].processes.values().any(|process| process.instance == *id);
+        match serving.iter().find(|record| runs_here(&record.spec.id)) {
+            Some(record) => Err(format!("P12: {} may stop, but its TCP port is not held", record.spec.id)),
+            None => Ok(()),
+        }
+    }
+
     fn assign(&mut self, assignment: Assignment) {
         self.note(&assignment);
+        if assignment.orders.as_ref().is_some_and(|orders| orders.may_stop) {
+            self.check(self.check_held());
+        }
         let old = self.plan.version().to_owned();
         self.plan.assign(&assignment);
         self.assignment = assignment;

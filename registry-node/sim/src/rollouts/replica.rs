@@ -12,7 +12,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::site::{CRASHES, Site, service};
+use super::site::{CRASHES, PRIMARY, Site, service};
 use crate::{actor::Actor, params::TTL};
 
 /// The interval between heartbeats, and the longest wait of one call for a barrier.
@@ -144,6 +144,7 @@ impl Replica {
         let mut spec =
             Spec { ttl_ms: TTL.as_millis() as u32, ..Spec::new(self.instance.clone(), service(), url) };
         spec.version = self.start.version.as_str().into();
+        spec.tags.extend((self.host == 0).then(|| PRIMARY.to_owned()));
         let generation = self.start.generation.to_string();
         spec.metadata =
             [(FOLLOWER_KEY, &*self.follower), (GENERATION_KEY, &*generation)].into_iter().collect();

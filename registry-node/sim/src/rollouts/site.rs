@@ -21,6 +21,8 @@ pub const FIRST_VERSION: &str = "v0";
 pub const CRASHES: &str = "-crashes";
 /// Ends the label of a version that passes its checks, and then fails every request.
 pub const FAILS: &str = "-fails";
+/// The tag of the first host's copies. If they stop first, a TCP port selects it.
+pub const PRIMARY: &str = "primary";
 /// A host that gets a response this often cannot have vanished, however long its calls took.
 const CONTACT_GAP_MAX: Duration = Duration::from_secs(4);
 

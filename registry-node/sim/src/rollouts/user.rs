@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use registry_catalog::{Status, tables::Table};
+use flux_records::calls::CallsChange;
+use registry_catalog::{SettingsChange, Status, tables::Table};
 use registry_core::registry::{Caller, Error, Registry};
 use registry_deploys::{
     barriers::State,
@@ -15,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     balancer::EDGE,
-    site::{CRASHES, FAILS, FIRST_VERSION, Site, read, service},
+    site::{CRASHES, FAILS, FIRST_VERSION, PRIMARY, Site, read, service},
 };
 use crate::{actor::Actor, params::LOST_AFTER};
 
@@ -33,6 +34,9 @@ struct User {
 
 pub async fn run(actor: Actor, site: Site) {
     let mut user = User { actor, site, checked: 0, leader: (0, 0) };
+    if user.site.lock().hosts[0].profile.stop_first {
+        user.open_port().await;
+    }
     // A deploy to a service without placements only records its version.
     while user.actor.checker().read(|catalog| catalog.placements(&service()).next().is_none()) {
         sleep(user.actor.up_to_ms(400)).await;
@@ -65,6 +69,17 @@ pub async fn run(actor: Actor, site: Site) {
 }
 
 impl User {
+    /// Gives the service a TCP port that only the first host serves.
+    async fn open_port(&mut self) {
+        let calls =
+            CallsChange { tcp_port: Some(5432), tcp_tag: Some(PRIMARY.to_owned()), ..CallsChange::default() };
+        let change = SettingsChange { internal: Some(true), calls, ..SettingsChange::default() };
+        let set = async |registry: Registry| {
+            registry.set_settings(service(), change.clone(), Caller::default()).await
+        };
+        while self.actor.call("open port", Duration::ZERO, &set).await.is_none() {}
+    }
+
     fn choose(&mut self, versions: &Versions, number: u32) -> Request {
         let (rng, has_edge) = (&mut self.actor.rng, self.site.lock().edge.is_some());
         let plan = DeployPlan {

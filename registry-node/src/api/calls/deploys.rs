@@ -14,7 +14,7 @@ pub async fn join(request: pb::JoinRequest, client: Client) -> Result<pb::JoinRe
     check_label("name", &name)?;
     let name = if name.is_empty() { id.clone() } else { name };
     let caller = client.caller(String::new(), String::new())?;
-    let answer = client.registry.join(id, name, service_filter(service)?, caller).await?;
+    let answer = client.registry.join(id, name, service_filter(service)?, client.peer, caller).await?;
     Ok(pb::JoinResponse { header: Some(header(&answer.header)) })
 }
 

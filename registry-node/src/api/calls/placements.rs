@@ -53,6 +53,7 @@ fn placement(from: Placement) -> pb::Placement {
     (to.service, to.host, to.installed, to.worker) = (from.service, from.host, from.installed, from.worker);
     (to.version, to.copies, to.ready, to.problem) = (from.version, from.copies, from.ready, from.problem);
     to.unreported = from.unreported;
+    to.runs_command = from.runs_command;
     if let Some(from) = from.digests {
         let to = to.digests.insert(pb::SetupDigests::default());
         (to.key, to.flags, to.variables) = (from.key, from.flags, from.variables);

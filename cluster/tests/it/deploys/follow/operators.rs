@@ -1,11 +1,12 @@
 //! What belongs to the old copy when it is replaced: an operator's decisions, and requests in flight.
 
+use cluster::Cluster;
 use flux::{Instance, Status, WriteOptions};
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 
 use super::{Site, one_node};
-use crate::support::{TIMEOUT, balancers, eventually, with_cluster};
+use crate::support::{TIMEOUT, balancers, eventually, rest_urls, run, with_cluster};
 
 /// Waits for the only instance of `version`.
 async fn instance(site: &Site<'_>, version: &str) -> Instance {
@@ -18,7 +19,7 @@ async fn instance(site: &Site<'_>, version: &str) -> Instance {
 }
 
 /// Keeps a request in flight until the connection is dropped.
-async fn hold_request(site: &Site<'_>) -> TcpStream {
+pub(super) async fn hold_request(site: &Site<'_>) -> TcpStream {
     let address = balancers(site.cluster).remove(0);
     let mut stream = TcpStream::connect(address.trim_start_matches("http://")).await.expect("it listens");
     stream.write_all(b"GET /download HTTP/1.1\r\nHost: web\r\n\r\n").await.expect("it is open");
@@ -114,5 +115,70 @@ fn end_of_a_maintenance_outlasts_a_supervisor_that_missed_it() {
         site.hosts[0].kill().await.expect("the host is running");
         site.restart(0).await;
         assert!(!site.log(0).contains("status maintenance"), "{}", site.log(0));
+    });
+}
+
+#[test]
+fn drain_outlasts_a_supervisor_that_was_dead() {
+    with_cluster(one_node("follow_missed_drain"), async |cluster| {
+        let mut site = Site::start(cluster, 1, "--version good1").await;
+        let id = instance(&site, "good1").await.id;
+        let is_saved =
+            async || std::fs::read_to_string(site.path("host-0/web.slots")).is_ok_and(|it| it.contains(&id));
+        eventually("the supervisor has stored its slot", TIMEOUT, is_saved).await;
+        site.hosts[0].kill().await.expect("the host is running");
+        site.expect(0, &format!("drain {id} --wait")).await;
+        site.hosts[0] = site.spawn(0);
+        site.logged(0, "out of rotation, because its status is draining").await;
+    });
+}
+
+#[test]
+fn own_drain_ends_with_a_supervisor_that_is_killed() {
+    with_cluster(one_node("follow_own_drain"), async |cluster| {
+        let mut site = Site::start(cluster, 1, "--version good1").await;
+        let download = hold_request(&site).await;
+        site.signal(0, Signal::SIGTERM);
+        site.logged(0, "1 request in flight").await;
+        site.hosts[0].kill().await.expect("the host is running");
+        drop(download);
+        site.restart(0).await;
+    });
+}
+
+/// The copy either lives on, or is replaced while the supervisor cannot read the registry.
+#[test]
+fn end_of_a_maintenance_outlasts_a_token_that_was_denied() {
+    run(async {
+        let launched = Box::pin(Cluster::launch_secure(one_node("follow_denied_up"))).await;
+        let cluster = &launched.expect("it starts");
+        let nodes = Vec::from_iter(rest_urls(cluster).into_values());
+        let security = cluster.security();
+        security.create_token(&nodes, "web", &["register:web"]).await.expect("a token");
+        let registry = security.root().expect("its files").client(&nodes).build().expect("valid");
+        let flags = "--version good1 --restart always --ttl 3s";
+        let mut site = Site { are_apart: true, registry, ..Site::start(cluster, 0, flags).await };
+        site.flags.push(format!("--ca-file={}", security.ca_file().display()));
+        site.flags.push(format!("--token-file={}", security.token_file("web").display()));
+        site.start_hosts(1).await;
+
+        for (round, crashes) in [false, true].into_iter().enumerate() {
+            let id = instance(&site, "good1").await.id;
+            site.registry.set_status(&id, Status::Maintenance, None).await.expect("it is registered");
+            let has_seen = async || site.log(0).matches("has set: status maintenance").count() > round;
+            eventually("the supervisor has seen the maintenance", TIMEOUT, has_seen).await;
+            site.registry.revoke_token("web").await.expect("it exists");
+            eventually("the lease expires", TIMEOUT, async || site.versions().await.is_empty()).await;
+            site.registry.set_status(&id, Status::Up, None).await.expect("it has expired in maintenance");
+            if crashes {
+                site.kill_last_program(0);
+                site.logged(0, "not registered yet, retrying: ").await;
+            }
+            security.create_token(&nodes, "web", &["register:web"]).await.expect("a token");
+            assert_eq!(instance(&site, "good1").await.status, Status::Up, "{}", site.log(0));
+            if !crashes {
+                site.logged(0, "has set: status up").await;
+            }
+        }
     });
 }

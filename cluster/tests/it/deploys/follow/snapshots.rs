@@ -84,3 +84,16 @@ fn return_that_puts_the_running_version_on_standby_fails_no_request() {
         restore_without_failures(&site).await;
     });
 }
+
+/// The snapshot has the record that the supervisor was draining, and the next copy has the same id.
+#[test]
+fn return_into_a_restart_does_not_drain_the_running_copy() {
+    with_cluster(options("snapshot_restart"), async |cluster| {
+        let site = Site::start(cluster, 1, &format!("{FLAGS} --stop-first --drain 3s")).await;
+        let restart = site.command("restart web --hold 1s");
+        site.logged(0, "drained: confirmed").await;
+        take_snapshot(cluster).await;
+        result(restart, 0).await;
+        restore_without_failures(&site).await;
+    });
+}

@@ -441,6 +441,60 @@ impl Request for wire::WhoAmIRequest {
     }
 }
 
+impl Call for wire::ListAbsentBalancersRequest {
+    type Reply = wire::ListAbsentBalancersResponse;
+}
+
+impl Request for wire::ListAbsentBalancersRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::AVAILABILITY_LIST_ABSENT_BALANCERS,
+            label: "deploys",
+            is_read_only: true,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::AVAILABILITY_LIST_ABSENT_BALANCERS, &[])
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ListAbsentBalancersResponse| &reply.header)
+    }
+}
+
+impl Call for wire::ListLossesRequest {
+    type Reply = wire::ListLossesResponse;
+}
+
+impl Request for wire::ListLossesRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::AVAILABILITY_LIST_LOSSES,
+            label: "routes",
+            is_read_only: true,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::AVAILABILITY_LIST_LOSSES, &[]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ListLossesResponse| &reply.header)
+    }
+}
+
 impl Call for wire::ReportBackupRequest {
     type Reply = wire::ReportBackupResponse;
 }

@@ -36,7 +36,7 @@ pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding>
         remedy: format!("it gets no requests until you run `registryctl hosts resume {host}`"),
     }));
     let resting = listed.iter().filter(|it| it.status == Status::Maintenance && it.service != TURN_SERVICE);
-    let resting = resting.filter(|it| !drained.values().any(|drain| drain.covers(&it.service, &it.host)));
+    let resting = resting.filter(|it| !drained.values().any(|drain| drains::covers(drain, it)));
     for (service, ids) in by_service(resting.map(|it| (&it.service, &it.id))) {
         findings.push(Finding {
             check: "instances",

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use flux_client::tables::{RowWrite, Table};
-use flux_client::{Client, Code, Error, Instance, Role, Status};
+use flux_client::{Client, Code, Error, Instance, Role, Status, WriteOptions};
 use flux_records::drain::HostDrain;
-use flux_records::{KEY_SEPARATOR, PlacementRow};
+use flux_records::{KEY_SEPARATOR, PlacementRow, host_of_url};
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
 use flux_session::output::{self, line, unix_ms};
@@ -19,7 +19,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{call_failed, fetch, member, safety};
-use crate::drains::Rows;
+use crate::drains::{self, Rows};
+use crate::expired::{self, Served};
 use crate::{barriers, floating};
 
 pub(super) const HELP: &str = "Example:
@@ -42,7 +43,7 @@ const CHECKED_ROWS_MAX: usize = 255;
 pub struct Drain {
     /// The host's name or address.
     name: String,
-    /// Go ahead although a service loses its last copy, the site its last balancer, or the registry its majority.
+    /// Go ahead although a service or route loses its last copy, the site its last balancer, or the registry its majority.
     #[arg(long)]
     force: bool,
     /// How long to wait before exiting with 4.
@@ -66,6 +67,7 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), 
     // They reach their deadlines together, and the result must name the open requests of each.
     let drained = |instance| Box::pin(await_drained(&wait, instance, flags.deadline));
     stream::iter(own).map(Ok).try_for_each_concurrent(BARRIERS_MAX, drained).await?;
+    wait.until(async || Box::pin(commands(wait.session, &drain)).await).await?;
     wait.until(async || Box::pin(duties(wait.session, host, flags.force)).await).await?;
     let text = format!(
         "{0} is drained, and can be stopped; `registryctl hosts resume {0}` undoes that\n",
@@ -99,8 +101,7 @@ async fn record(
 ) -> Result<(HostDrain, u64), CliError> {
     let failed = |error| call_failed(&format!("cannot drain {}", host.name), error);
     let rows = Rows::read(&session.client).await.map_err(failed)?;
-    let mut drained = rows.drained();
-    let earlier = drained.remove(&host.name);
+    let earlier = rows.drained().remove(&host.name);
     let mut drain = match &earlier {
         Some(drain) => drain.clone(),
         None => HostDrain {
@@ -110,22 +111,20 @@ async fn record(
             ..HostDrain::default()
         },
     };
-    // An earlier drain may have put some instances in maintenance.
-    let row = rows.by_host.get(&host.name).map(|it| &it.0);
-    let is_operators =
-        |it: &Instance| row.is_none_or(|row| !row.holds(&it.service) || row.spared.contains(&it.id));
-    let all = Box::pin(session.client.list(None)).await.map_err(failed)?.value.into_iter();
-    let resting = all.filter(|it| it.status == Status::Maintenance && drain.covers(&it.service, &it.host));
-    drain.spared = resting.filter(is_operators).map(|it| it.id).collect();
     // A repetition checks again, because its caller is about to stop the host.
-    let losses = Box::pin(safety::losses(session, hosts, host, &drain, &drained)).await?;
-    if !losses.is_empty() && !flags.force {
+    let objections = Box::pin(safety::objections(session, hosts, host, &mut drain, &rows)).await?;
+    if !objections.is_empty() && !flags.force {
+        let losses = Vec::from_iter(objections.iter().map(|it| it.what.as_str()));
+        let remedies = Vec::from_iter(BTreeSet::from_iter(objections.iter().map(|it| it.remedy)));
         return Err(CliError::Refused {
             what: format!("cannot drain {}: {}", host.name, losses.join("; ")),
-            hint: "first resume, repair or add another host, or accept the outage with --force, as a single database needs".to_owned(),
+            hint: format!(
+                "first {}, or accept the outage with --force, as a single database needs",
+                remedies.join(", and ")
+            ),
         });
     }
-    losses.iter().for_each(|loss| session.log(&format!("warning: {loss}")));
+    objections.iter().for_each(|it| session.log(&format!("warning: {}", it.what)));
     if earlier.is_some() {
         return Ok((drain, rows.revision));
     }
@@ -161,11 +160,36 @@ pub(super) type Look<T> = Result<Result<T, String>, Error>;
 
 /// Returns the host's instances, once none is up.
 async fn resting_instances(session: &Session<'_>, drain: &HostDrain) -> Look<Vec<Instance>> {
+    // The drain reaches an instance that balancers serve after its expiry only if it has a record again.
+    for Served { instance: expired, .. } in Box::pin(expired::read(&session.client, None)).await {
+        let address = host_of_url(&expired.url);
+        if drain.covers(&expired.service, address) {
+            let mut instance = Instance::new(&expired.service, address, 0);
+            instance.id = expired.id;
+            instance.url = expired.url;
+            instance.version = expired.version;
+            instance.weight = expired.weight;
+            let options = WriteOptions { expected_revision: Some(0), ..WriteOptions::default() };
+            match Box::pin(session.client.put(&instance, options)).await {
+                Err(error) if error.code() != Code::Precondition => return Err(error),
+                _ => {}
+            }
+        }
+    }
     let mut own = Box::pin(session.client.list(None)).await?.value;
-    own.retain(|it| drain.covers(&it.service, &it.host));
+    own.retain(|it| drains::covers(drain, it));
     Ok(match own.iter().find(|it| it.status == Status::Up) {
         Some(instance) => Err(format!("the leader to put {} in maintenance", instance.id)),
         None => Ok(own),
+    })
+}
+
+/// Looks whether the host has finished the commands that it runs for deploys, such as migrations.
+async fn commands(session: &Session<'_>, drain: &HostDrain) -> Look<()> {
+    let placements = Box::pin(session.client.placements(None)).await?.value;
+    Ok(match placements.iter().find(|it| it.runs_command && drain.covers(&it.service, &it.host)) {
+        Some(placement) => Err(format!("the end of the --before-deploy of {}", placement.service)),
+        None => Ok(()),
     })
 }
 

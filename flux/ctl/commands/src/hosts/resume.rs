@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::drain::{Look, Wait};
 use super::{call_failed, fetch, member};
-use crate::drains::Rows;
+use crate::drains::{self, Rows};
 
 #[derive(Debug, Args)]
 pub struct Resume {
@@ -58,7 +58,7 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Resume) -> Result<(),
         wait.until(async || Box::pin(services(wait.session, host, &drain, wait.left())).await).await?;
     if !resting.is_empty() {
         session.log(&format!(
-            "an operator has put these in maintenance, which `registryctl up ID` ends: {}",
+            "an operator has drained these or put them in maintenance, which `registryctl up ID` ends: {}",
             resting.join(", ")
         ));
     }
@@ -86,7 +86,7 @@ async fn servers(session: &Session<'_>, host: &wire::Host) -> Look<()> {
     Ok(if has_balancer && !is_connected { Err(format!("the balancer of {}", host.name)) } else { Ok(()) })
 }
 
-/// Looks whether the balancers send requests to the host's services. Returns the instances that stay in maintenance.
+/// Looks whether the balancers send requests to the host's services. Returns the instances that stay out of rotation.
 async fn services(
     session: &Session<'_>,
     host: &wire::Host,
@@ -106,7 +106,7 @@ async fn services(
         None => {}
     }
     let mut instances = Box::pin(session.client.list(None)).await?.value;
-    instances.retain(|it| drain.covers(&it.service, &it.host));
+    instances.retain(|it| drains::covers(drain, it));
     for instance in instances.iter().filter(|it| it.status == Status::Up && !it.is_unhealthy()) {
         let barrier = session.client.ready_barrier(&instance.id).deadline(left.min(session.timeout));
         match Box::pin(barrier.wait()).await {
@@ -115,5 +115,9 @@ async fn services(
             _ => {}
         }
     }
-    Ok(Ok(instances.into_iter().filter(|it| it.status == Status::Maintenance).map(|it| it.id).collect()))
+    Ok(Ok(instances
+        .into_iter()
+        .filter(|it| it.status != Status::Up && !it.is_unhealthy())
+        .map(|it| it.id)
+        .collect()))
 }

@@ -1,40 +1,85 @@
 //! What the site would lose without one host.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use flux_client::{Instance, Placement, Role, Status};
+use flux_client::Role;
 use flux_records::drain::{FEATURE, HostDrain};
 use flux_session::registry::host_list::has_role;
 use flux_session::{CliError, Session};
 use futures_util::future::join_all;
 use proto::registry::v1 as wire;
+use wire::loss::Need;
 
-use super::{call_failed, member};
-use crate::{availability, floating};
+use super::{call_failed, level_8, member};
+use crate::drains::Rows;
+use crate::{floating, losses};
 
-/// Describes each loss. `own` is the drain of `host`, and `others` are those of the other drained hosts.
-pub(super) async fn losses(
+/// Why a host should not be drained, and what to do first.
+pub(super) struct Objection {
+    pub what: String,
+    pub remedy: &'static str,
+}
+
+const OTHER_HOST: &str = "resume, repair or add another host";
+const SWITCHOVER: &str =
+    "let an instance on another host serve that route, as a switchover does for a database's primary";
+
+/// Lists what the site would lose if `host` got the row `own`.
+pub(super) async fn objections(
     session: &Session<'_>,
     hosts: &[wire::Host],
     host: &wire::Host,
-    own: &HostDrain,
-    others: &BTreeMap<String, HostDrain>,
-) -> Result<Vec<String>, CliError> {
-    let (client, failed) =
-        (&session.client, |error| call_failed(&format!("cannot drain {}", host.name), error));
-    let remaining: Vec<_> =
-        hosts.iter().filter(|it| it.name != host.name && !others.contains_key(&it.name)).collect();
-    let services = Box::pin(availability::read(session)).await.map_err(failed)?;
-    let placements: Vec<Placement> = services.into_values().flat_map(|it| it.placements).collect();
-    let instances = Box::pin(client.list(None)).await.map_err(failed)?.value;
-    let last = last_copies(&instances, &placements, own, others);
-    let mut losses = Vec::from_iter(last.iter().map(|service| {
-        format!(
+    own: &mut HostDrain,
+    rows: &Rows,
+) -> Result<Vec<Objection>, CliError> {
+    let failed = |error| call_failed(&format!("cannot drain {}", host.name), error);
+    let mut others = rows.drained();
+    others.remove(&host.name);
+    let last_copy = |service: &str| Objection {
+        what: format!(
             "{} has the last ready copy of {service}, which is unreachable while the host is drained",
             host.name
-        )
-    }));
+        ),
+        remedy: OTHER_HOST,
+    };
+    let mut objections = Vec::new();
+    if let Some(losses) = losses::read(session, None, own.addresses.clone()).await.map_err(failed)? {
+        let is_lost =
+            |service: &str| losses.iter().any(|it| it.service == service && it.need() == Need::Service);
+        for loss in &losses {
+            let remedy = match loss.need() {
+                Need::Service => {
+                    objections.push(last_copy(&loss.service));
+                    continue;
+                }
+                _ if is_lost(&loss.service) => continue,
+                Need::Route => SWITCHOVER,
+                _ => OTHER_HOST,
+            };
+            objections.push(Objection { what: format!("{}: {}", loss.service, loss.problem), remedy });
+        }
+    } else {
+        let row = rows.by_host.get(&host.name).map(|it| &it.0);
+        let services = Box::pin(level_8::prepare(session, own, row, &others)).await.map_err(failed)?;
+        objections.extend(services.iter().map(|service| last_copy(service)));
+    }
+    let servers = Box::pin(server_losses(session, hosts, host, &others)).await?;
+    objections.extend(servers.into_iter().map(|what| Objection { what, remedy: OTHER_HOST }));
+    Ok(objections)
+}
 
+/// Describes what the registry and the entry of the site would lose. `others` are the drains of the other hosts.
+async fn server_losses(
+    session: &Session<'_>,
+    hosts: &[wire::Host],
+    host: &wire::Host,
+    others: &BTreeMap<String, HostDrain>,
+) -> Result<Vec<String>, CliError> {
+    let client = &session.client;
+    let failed = |error| call_failed(&format!("cannot drain {}", host.name), error);
+    let remaining: Vec<_> =
+        hosts.iter().filter(|it| it.name != host.name && !others.contains_key(&it.name)).collect();
+    let mut losses = Vec::new();
     let members = Box::pin(client.members()).await.map_err(failed)?.value;
     let voters: Vec<_> = members.iter().filter(|it| it.role != Role::Learner).collect();
     if member(host, &members).is_some_and(|node| node.role != Role::Learner) {
@@ -77,37 +122,4 @@ pub(super) async fn losses(
         }
     }
     Ok(losses)
-}
-
-/// Returns the services that have a working copy on the host of `own`, and none on a host that is in service.
-fn last_copies<'a>(
-    instances: &'a [Instance],
-    placements: &'a [Placement],
-    own: &HostDrain,
-    others: &BTreeMap<String, HostDrain>,
-) -> BTreeSet<&'a str> {
-    let is_failing = |it: &Instance| {
-        placements
-            .iter()
-            .any(|place| place.service == it.service && place.host == it.host && place.ready == 0)
-    };
-    // An earlier attempt may have put the host's own instances in maintenance.
-    let is_in_use = |it: &Instance| {
-        it.status == Status::Up
-            || it.status == Status::Maintenance
-                && own.covers(&it.service, &it.host)
-                && !own.spared.contains(&it.id)
-    };
-    let servers = instances.iter().filter(|it| is_in_use(it) && !it.is_unhealthy() && !is_failing(it));
-    let workers = placements.iter().filter(|it| it.worker && it.ready > 0);
-    let copies = servers.map(|it| (&it.service, &it.host)).chain(workers.map(|it| (&it.service, &it.host)));
-    let (mut here, mut elsewhere) = (BTreeSet::new(), BTreeSet::new());
-    for (service, address) in copies {
-        if own.covers(service, address) {
-            here.insert(service.as_str());
-        } else if !others.values().any(|drain| drain.covers(service, address)) {
-            elsewhere.insert(service.as_str());
-        }
-    }
-    &here - &elsewhere
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use flux_client::FOLLOWER_KEY;
-use flux_session::flags::instance::SUPERVISOR_KEY;
+use flux_records::SUPERVISOR_KEY;
 use proto::registry::v1 as wire;
 
 /// Earlier releases mark only the instances of `run --follow`.

@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
+use flux_client::internal::{OWN_DRAIN_REASON, own_status};
 use flux_client::{Client, Code, FOLLOWER_KEY, Instance, Status};
 use flux_commands::pause;
 use flux_records::PauseOwner;
@@ -12,8 +13,8 @@ use flux_session::{CliError, Session};
 use flux_supervisor::{HandoverRefusal, UnitStatus, ask_for_handover};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Service;
 use super::hold::{self, Notice, is_held, resume};
+use super::{Service, substitutes};
 use crate::servers::running::{self, State};
 use crate::servers::turn::{Obstacle, POLL_INTERVAL, Turns, wait};
 use crate::system::{failpoint, journal};
@@ -27,9 +28,6 @@ const CRASH_WATCH: Duration = Duration::from_secs(30);
 const RETRY_TIME: Duration = Duration::from_secs(60);
 /// How long a supervisor may take to respond. It exceeds the limits of a handover's steps.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(90);
-/// How many other copies are tried as a substitute, and how long the balancers may take to confirm each.
-const SUBSTITUTES_MAX: usize = 3;
-const SUBSTITUTE_WAIT: Duration = Duration::from_secs(2);
 
 /// What the restarts of a host's services share.
 pub(crate) struct Restarts<'a> {
@@ -194,7 +192,7 @@ impl Restarts<'_> {
 
         let is_current_unit = service.supervisor().await.is_some_and(|it| !it.is_outdated());
         let is_kept = |status| status == Status::Up || status == Status::Maintenance && is_current_unit;
-        if let Some(Instance { id, status, .. }) = own.iter().find(|it| !is_kept(it.status)) {
+        if let Some(Instance { id, status, .. }) = own.iter().find(|it| !is_kept(own_status(it))) {
             refuse(
                 format!("a restart would put {id} back into rotation; its status is {}", status.as_str()),
                 format!("run `registryctl up {id}`, stop {}, or give --force", service.unit),
@@ -208,9 +206,11 @@ impl Restarts<'_> {
         };
         let notice = placements.is_some().then(|| copy.host.clone());
         let has_turn = self.turns.client.is_some();
-        if (has_turn || notice.is_some()) && Box::pin(has_substitute(client, copy, &others)).await {
-            // The registry counts only the copies of supervisors that report, so it would pause the others in vain.
-            let reports = is_current_unit || copy.metadata.contains_key(FOLLOWER_KEY);
+        let substitutes = Box::pin(substitutes::find(session, &hosts, copy, &others)).await?;
+        if (has_turn || notice.is_some()) && substitutes.suffice {
+            // An older leader counts only the copies of supervisors that report, so it would pause the others in vain.
+            let reports =
+                substitutes.leader_agrees || is_current_unit || copy.metadata.contains_key(FOLLOWER_KEY);
             return Ok(Cover { notice: notice.filter(|_| reports || !has_turn), ..Cover::default() });
         }
 
@@ -233,8 +233,8 @@ impl Restarts<'_> {
                  requests of {name}"
             )));
         }
-        // The registry would take a copy with another version or other tags for a substitute.
-        let needs_pause = !is_paused && (notice.is_none() || others.iter().any(|it| it.status == Status::Up));
+        let may_mistake = !substitutes.leader_agrees && others.iter().any(|it| it.status == Status::Up);
+        let needs_pause = !is_paused && (notice.is_none() || may_mistake);
         Ok(Cover { notice, needs_pause, only_copies: own })
     }
 }
@@ -299,6 +299,7 @@ impl Service<'_> {
         loop {
             sleep(POLL_INTERVAL).await;
             if !copies.is_empty() && self.property("ActiveState").await == "deactivating" {
+                let client = client.because(OWN_DRAIN_REASON);
                 for copy in copies {
                     // It fails if the copy is gone.
                     let _ = Box::pin(client.set_status(&copy.id, Status::Draining, Some(copy.reg_rev))).await;
@@ -332,20 +333,4 @@ impl Service<'_> {
         }
         Ok(())
     }
-}
-
-/// Returns whether the balancers have one of `others` in rotation for the requests that `copy` gets.
-async fn has_substitute(client: &Client, copy: &Instance, others: &[Instance]) -> bool {
-    let is_alike = |it: &&Instance| {
-        it.status == Status::Up
-            && it.version == copy.version
-            && copy.tags.iter().all(|tag| it.tags.contains(tag))
-    };
-    for other in others.iter().filter(is_alike).take(SUBSTITUTES_MAX) {
-        let barrier = client.ready_barrier(&other.id).reachable_only().deadline(SUBSTITUTE_WAIT);
-        if barrier.wait().await.is_ok_and(|report| report.is_confirmed()) {
-            return true;
-        }
-    }
-    false
 }

@@ -6,7 +6,7 @@ use flux_session::{CliError, Session};
 use flux_supervisor::{ADDRESS_VARIABLE, is_own, local_host};
 
 use super::hold::Notice;
-use super::{Service, recorded_address};
+use super::{Service, recorded_address, substitutes};
 use crate::config::lines;
 use crate::config::record::Record;
 use crate::config::service_files::installed;
@@ -94,7 +94,16 @@ pub(crate) async fn renumber(
         Box::pin(service.record_nat(session)).await?;
         let as_service = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
         let mut notice = None;
+        let mut only_copies = &own[..0];
         if let Some(copy) = own.iter().filter(|it| it.status == Status::Up).max_by_key(|it| it.reg_rev) {
+            let addresses = Vec::from_iter(old.iter().copied().chain([&host]).cloned());
+            if !Box::pin(substitutes::find(session, &addresses, copy, &others))
+                .await
+                .map_err(failure)?
+                .suffice
+            {
+                only_copies = &own;
+            }
             notice = Box::pin(Notice::give(&as_service, name, &copy.host)).await.ok();
             if notice.is_none() {
                 session.log(&format!(
@@ -102,7 +111,6 @@ pub(crate) async fn renumber(
                 ));
             }
         }
-        let only_copies = if others.iter().any(|it| it.status == Status::Up) { &own[..0] } else { &own[..] };
         let result = tokio::select! {
             result = Box::pin(units::control(session, "try-restart", &service.unit)) => result,
             never = Box::pin(service.force_drain(&as_service, only_copies)) => match never {},

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use flux_client::{Client, Instance, Status, WEIGHT_DEFAULT};
+use flux_records::SUPERVISOR_KEY;
 use http::Uri;
 
 use crate::flags::health::HealthFlags;
@@ -27,9 +28,6 @@ impl Reason {
         client.because(self.why.as_str())
     }
 }
-
-/// The metadata key that marks the instances of `run`, which a restore leaves alone.
-pub const SUPERVISOR_KEY: &str = "flux-supervisor";
 
 /// The registry's limit on the metadata of an instance.
 const METADATA_KEYS_MAX: usize = 64;

@@ -1,16 +1,18 @@
-//! Drains a copy, and keeps it running while a balancer has not seen the drain. The plan may release it earlier.
+//! Drains a copy, and keeps it running while a balancer knows it but has not seen the drain. The plan may release it earlier.
 
 use std::time::Duration;
 
+use flux_client::internal::call;
 use flux_client::{Client, Code, Error, Status};
 use flux_records::LostBalancers;
+use proto::registry::v1::ListAbsentBalancersRequest;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::context::{Context, Event};
 use crate::registration::{CopyRegistration, Cut, Drain, Drained};
 
-/// How long a copy is kept. The registry forgets a lost balancer after the same time, unless its leader changes.
+/// How long a copy is kept. The registry forgets a lost balancer after the same time.
 const KEEP_MAX: Duration = Duration::from_hours(24);
 
 /// The pause between two readings of the roster.
@@ -27,10 +29,17 @@ pub(super) async fn drain(
     released: &CancellationToken,
 ) -> Option<Cut> {
     let end = Instant::now() + KEEP_MAX;
-    let mut wait = Wait { context, drained_at: None, kept: None };
+    let mut wait = Wait { context, is_confirmed: false, drained_at: None, kept: None };
     loop {
+        wait.is_confirmed = false;
         let cut = match entry.drain(Drain { force: drain.force || wait.kept.is_some(), ..drain }).await {
-            Drained::Everywhere => return None,
+            Drained::Unregistered => return None,
+            Drained::Everywhere if drain.force => return None,
+            // Barriers do not know the balancers that have stopped.
+            Drained::Everywhere => {
+                wait.is_confirmed = true;
+                None
+            }
             Drained::Partly(cut) if drain.force => return cut,
             Drained::Partly(cut) => cut,
         };
@@ -50,6 +59,8 @@ pub(super) async fn drain(
 /// The wait of one copy for the balancers.
 struct Wait<'c, 'a, 's> {
     context: &'c Context<'a, 's>,
+    /// Whether every balancer that runs has confirmed the last drain.
+    is_confirmed: bool,
     /// A revision at which the instance was no longer up.
     drained_at: Option<u64>,
     /// The names of the balancers that the plan was last told.
@@ -93,6 +104,18 @@ impl Wait<'_, '_, '_> {
     }
 
     async fn users(&mut self, client: &Client, entry: &CopyRegistration<'_, '_>) -> Result<Users, Error> {
+        let mut absent = match Box::pin(call(client, ListAbsentBalancersRequest::default())).await {
+            Err(error) if error.code() == Code::Unimplemented => Vec::new(),
+            // The drain holds, and a fault of the registry must not keep every copy.
+            Err(_) if self.is_confirmed && self.kept.is_none() => Vec::new(),
+            answer => answer?.value.balancers,
+        };
+        let unaware: Vec<_> =
+            absent.extract_if(.., |it| !it.keeps_copies || !entry.was_known_at(it.revision)).collect();
+        let stopped = absent.iter().filter(|it| it.stopped).map(|it| it.name.as_str());
+        if self.is_confirmed && self.kept.is_none() && stopped.clone().next().is_none() {
+            return Ok(Users::None);
+        }
         let roster = Box::pin(client.participants()).await?;
         if self.drained_at.is_none() {
             self.drained_at = Some(match Box::pin(client.get(&entry.instance.id)).await {
@@ -105,7 +128,9 @@ impl Wait<'_, '_, '_> {
         // A leader has the revision 0 for a balancer that has not reported to it.
         let behind =
             roster.value.iter().filter(|it| it.service.is_empty() && Some(it.revision) < self.drained_at);
-        let names = LostBalancers::among(behind.map(|it| (it.name.as_str(), true)));
+        let behind =
+            behind.filter(|it| unaware.iter().all(|other| other.id != it.id)).map(|it| it.name.as_str());
+        let names = LostBalancers::among(behind.chain(stopped).map(|name| (name, true)));
         Ok(names.map_or(Users::None, |lost| Users::Some(lost.names)))
     }
 }

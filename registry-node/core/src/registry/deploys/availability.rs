@@ -1,7 +1,9 @@
 //! Routes without an instance, and the metrics of those and of placements, for the services that the caller may read.
 
-use registry_catalog::{Role, tables::Table};
-use registry_deploys::barriers::UnservedRoutes;
+use std::collections::BTreeSet;
+
+use registry_catalog::{Role, ServiceName, tables::Table};
+use registry_deploys::barriers::{Shortage, UnservedRoutes};
 use tokio::time::Instant;
 
 use crate::{
@@ -22,6 +24,23 @@ impl Registry {
             return Err(unexpected());
         };
         list.retain(|routes| self.identity().allows(Role::Read, &routes.service));
+        Ok(core.answer_at(revision, list))
+    }
+
+    /// Lists what one service, or each, would lose without the instances and workers at the addresses `hosts`.
+    pub async fn losses(
+        &self,
+        service: Option<ServiceName>,
+        hosts: BTreeSet<String>,
+    ) -> Result<Answer<Vec<Shortage>>, Error> {
+        let core = self.authorize("list_losses", Need::read(service.as_ref()))?;
+        core.require_level_9("the list of losses").await?;
+        let (revision, Response::Losses(mut list)) =
+            core.ask_leader(Call::Losses { service, hosts }, Instant::now(), &mut false).await?
+        else {
+            return Err(unexpected());
+        };
+        list.retain(|loss| self.identity().allows(Role::Read, &loss.service));
         Ok(core.answer_at(revision, list))
     }
 

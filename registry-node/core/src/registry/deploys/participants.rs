@@ -2,17 +2,23 @@
 //!
 //! A participant belongs to the identity that joined it, because an acknowledgement lets a deploy stop an instance.
 
+use std::net::IpAddr;
+
+use flux_records::host_of_url;
 use registry_catalog::{
-    ANONYMOUS, Catalog, Command, Effect, LEVEL_4, LEVEL_5, Outcome, PARTICIPANTS_MAX, ROOT, Role, ServiceName,
+    ANONYMOUS, Catalog, Command, Effect, LEVEL_4, LEVEL_5, LEVEL_9, Outcome, PARTICIPANTS_MAX, Phase, Place,
+    ROOT, Role, ServiceName,
 };
-use registry_deploys::barriers::{Acknowledgement, Extension, ParticipantStatus, Receipt};
+use registry_deploys::barriers::{
+    AbsentBalancer, Acknowledgement, Details, Extension, ParticipantStatus, Receipt, absent_balancers,
+};
 use tokio::time::Instant;
 
 use crate::{
     access::{self, Need},
     consensus,
     leader::{Call, Response},
-    registry::{Answer, Caller, Consistency, Core, Error, Histories, Registry, unexpected},
+    registry::{Answer, Caller, Consistency, Core, Error, Histories, Registry, hosts, unexpected},
 };
 
 const BALANCE: &[Role] = &[Role::Balance];
@@ -41,12 +47,14 @@ impl Ownership {
 }
 
 impl Registry {
-    /// Adds a participant to the roster. It must then use a catalog at the header's revision or later.
+    /// Adds a participant to the roster. It must then use a catalog at the header's revision or later. `source` is the
+    /// address from which it calls.
     pub async fn join(
         &self,
         id: String,
         name: String,
         service: Option<ServiceName>,
+        source: Option<IpAddr>,
         caller: Caller,
     ) -> Result<Answer<()>, Error> {
         let core = self.authorize("join", Need::OneOf(BALANCE, service.as_ref()))?;
@@ -54,8 +62,11 @@ impl Registry {
         let (ownership, former) = self.current_ownership(core, &id).await?;
         self.may_act("join", &id, ownership, former.as_ref())?;
         let guarded = ownership.needs_guard().then(|| id.clone());
-        let (command, caller) = (Command::Join { id, name, service }, Caller { repeats: true, ..caller });
-        match self.propose_for(core, command, caller, guarded).await? {
+        let command = match core.place(&name, source).filter(|_| service.is_none()) {
+            Some(place) => Command::JoinAt { id, name, place },
+            None => Command::Join { id, name, service },
+        };
+        match self.propose_for(core, command, Caller { repeats: true, ..caller }, guarded).await? {
             Effect { revision, outcome: Outcome::Joined } => Ok(core.answer_at(revision, ())),
             _ => {
                 let what = format!(
@@ -67,11 +78,13 @@ impl Registry {
         }
     }
 
-    /// Removes a participant and returns whether it was on the roster. An operator may remove that of another identity.
+    /// Removes a participant and returns whether it was on the roster. An operator may remove that of another identity. A
+    /// host's balancer that leaves by itself is listed as stopped instead.
     pub async fn leave(&self, id: String, caller: Caller) -> Result<Answer<bool>, Error> {
         let core = self.authorize("leave", Need::OneOf(LEAVE, None))?;
         core.require_deploys().await?;
         let mut guarded = None;
+        let mut command = Command::Leave { id: id.clone() };
         if !self.identity().allows_all(Role::Operate) {
             let (ownership, service) = self.current_ownership(core, &id).await?;
             if !service.as_ref().is_some_and(|service| self.identity().allows(Role::Operate, service)) {
@@ -83,11 +96,21 @@ impl Registry {
                     _ => return Err(self.lacks("leave", Need::OneOf(&[Role::Operate], service.as_ref()))),
                 }
                 guarded = ownership.needs_guard().then(|| id.clone());
+                let participant = core.watchable.read(|catalog| catalog.roster().get(&id).cloned());
+                if let Some(participant) = participant.filter(|it| it.is_of_host()) {
+                    command = Command::SetPhase { id, version: participant.version, phase: Phase::Stopped };
+                }
             }
         }
-        let Effect { revision, outcome } =
-            self.propose_for(core, Command::Leave { id }, caller, guarded).await?;
-        Ok(core.answer_at(revision, outcome == Outcome::Left { found: true }))
+        let Effect { revision, outcome } = self.propose_for(core, command, caller, guarded).await?;
+        Ok(core.answer_at(revision, matches!(outcome, Outcome::Left { found: true } | Outcome::Joined)))
+    }
+
+    /// Lists the balancers that are recorded as lost or stopped. The read is linearizable.
+    pub async fn absent_balancers(&self) -> Result<Answer<Vec<AbsentBalancer>>, Error> {
+        let core = self.authorize("list_absent_balancers", Need::read(None))?;
+        core.require_level_9("the list of absent balancers").await?;
+        core.read_fresh(absent_balancers).await
     }
 
     /// Passes a participant's state to the leader. The state of another cluster only shows that the participant is
@@ -127,9 +150,16 @@ impl Registry {
         }
         Box::pin(self.discount_lost(core, &mut ack, extension.as_mut(), histories)).await?;
         let level = core.watchable.read(Catalog::feature_level);
+        if let Some(extension) = extension.as_mut().filter(|_| level < LEVEL_9) {
+            extension.details = Details::default();
+        }
         let traffic = extension.as_ref().and_then(|extension| extension.traffic.as_ref());
         let observations = traffic.map(|batch| batch.observations()).unwrap_or_default();
         let call = match extension.filter(|_| level >= LEVEL_4) {
+            Some(mut extension) if extension.details != Details::default() => {
+                let details = std::mem::take(&mut extension.details);
+                Call::DetailedReport(ack, Box::new(extension), observations, details)
+            }
             Some(extension) if level >= LEVEL_5 && !observations.is_empty() => {
                 Call::ObservedReport(ack, Box::new(extension), observations)
             }
@@ -198,5 +228,28 @@ impl Registry {
             _ => Ownership::Abandoned,
         };
         (ownership, participant.service.clone())
+    }
+}
+
+impl Core {
+    /// Returns the place of the balancer `name`, which calls from `source`. Below feature level 9, there are no places.
+    fn place(&self, name: &str, source: Option<IpAddr>) -> Option<Place> {
+        if self.watchable.read(Catalog::feature_level) < LEVEL_9 {
+            return None;
+        }
+        if self.watchable.read(|catalog| hosts::has_balancer(catalog, name)) {
+            return Some(Place::Host);
+        }
+        let mut address = source.map(|ip| ip.to_canonical().to_string()).unwrap_or_default();
+        // A loopback address is the same on every machine, and the balancer runs on that of this node.
+        let is_loopback = |address: &str| address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        if is_loopback(&address)
+            && let Some(own) =
+                self.consensus.members().into_iter().find(|it| it.id == self.consensus.node_id())
+            && !is_loopback(host_of_url(&own.peer))
+        {
+            address = host_of_url(&own.peer).to_owned();
+        }
+        Some(Place::Machine(address))
     }
 }

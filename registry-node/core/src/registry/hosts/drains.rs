@@ -1,14 +1,14 @@
-//! The leader's part in `registryctl hosts drain` and `hosts resume`, which only write the host's row.
-//!
-//! A supervisor remembers a maintenance through a reboot. The row of a resumed host therefore lasts until each service that
-//! is installed there has registered.
+//! The leader's part in `registryctl hosts drain` and `hosts resume`, which only write the host's row. The catalog applies
+//! that row to the instances. The leader moves the leadership, and keeps the row until the host's services are back.
+
+mod level_8;
 
 use std::collections::BTreeSet;
 
 use flux_records::drain::{DrainState, HostDrain, KEY_PREFIX};
 use flux_records::{KEY_SEPARATOR, PlacementRow};
 use registry_catalog::{
-    Catalog, Command, Status,
+    Catalog, Command, LEVEL_9,
     tables::{RowWrite, Table},
 };
 use serde_json::json;
@@ -65,35 +65,27 @@ fn step(catalog: &Catalog, key: &str, mut drain: HostDrain, mod_rev: u64) -> Ste
     let Some((row, _)) = rows::get::<HostRow>(catalog, &format!("{HOST}{host}")) else {
         return Step { host, is_drained: false, node_id: 0, commands: vec![write(RowWrite::delete(key))] };
     };
+    let stored = drain.clone();
+    // The host may have moved to another address.
     drain.addresses.insert(row.host.address);
-    let mut commands = status_changes(catalog, &drain);
+    let mut commands = Vec::new();
+    if catalog.feature_level() < LEVEL_9 {
+        commands = level_8::status_changes(catalog, &drain);
+    }
+    let mut has_ended = false;
     if commands.is_empty() && !drain.is_drained() {
         let awaited = awaited(catalog, &drain);
-        if awaited.is_empty() {
-            commands.push(write(RowWrite::delete(key)));
-        } else if awaited.len() <= AWAITED_MAX && drain.state != DrainState::Awaiting(awaited.clone()) {
+        has_ended = awaited.is_empty();
+        if awaited.len() <= AWAITED_MAX {
             drain.state = DrainState::Awaiting(awaited);
-            commands.push(write(RowWrite::put(key, drain.encode())));
         }
     }
+    if has_ended {
+        commands.push(write(RowWrite::delete(key)));
+    } else if drain != stored {
+        commands.push(write(RowWrite::put(key, drain.encode())));
+    }
     Step { host, is_drained: drain.is_drained(), node_id: row.host.node_id, commands }
-}
-
-fn status_changes(catalog: &Catalog, drain: &HostDrain) -> Vec<Command> {
-    let (from, status) = match drain.is_drained() {
-        true => (Status::Up, Status::Maintenance),
-        false => (Status::Maintenance, Status::Up),
-    };
-    let records = catalog.records().chain(catalog.expired_in_maintenance()).filter(|record| {
-        let (spec, service) = (&record.spec, record.service().as_str());
-        spec.status == from
-            && drain.covers(service, &spec.host)
-            && drain.holds(service)
-            && (drain.is_drained() || !drain.spared.contains(spec.id.as_str()))
-    });
-    records
-        .map(|it| Command::SetStatus { id: it.spec.id.clone(), status, reg_rev: Some(it.reg_rev) })
-        .collect()
 }
 
 /// Returns the services that have fewer instances on the host than its placements ask for.
@@ -105,7 +97,7 @@ fn awaited(catalog: &Catalog, drain: &HostDrain) -> BTreeSet<String> {
         }
         let profile = PlacementRow::decode(&row.value).profile;
         let name = registry_catalog::ServiceName::new(service).ok()?;
-        let registered = catalog.members(&name).filter(|it| it.spec.host == address).count();
+        let registered = catalog.members(&name).filter(|it| it.spec.address() == address).count();
         (!profile.worker && registered < profile.copies as usize).then(|| service.to_owned())
     });
     placements.collect()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flux_records::{ExpiredInstance, KEY_SEPARATOR, PlacementRow};
+use flux_records::{ExpiredInstance, KEY_SEPARATOR, PlacementRow, host_of_url};
 use proto::registry::v1 as pb;
 use registry_catalog::{
     Catalog, Command,
@@ -75,9 +75,8 @@ impl Registry {
         // A balancer does not know which token registered an expired instance, so the host's address is enough. This comes
         // before the removal of the placements, which a repetition would need.
         let is_there = |expired: &ExpiredInstance| {
-            host_of(&expired.url).is_some_and(|address| {
-                address == row.host.address || places.contains(&(expired.service.clone(), address))
-            })
+            let address = host_of_url(&expired.url);
+            address == row.host.address || places.contains(&(expired.service.clone(), address.to_owned()))
         };
         Box::pin(self.deregister_expired(core, "deregister", is_there, &repeating)).await?;
         for command in core.read_fresh(|catalog| withdrawals(catalog, &row.host, &places)).await?.value {
@@ -126,11 +125,6 @@ fn placed(catalog: &Catalog, host: &pb::Host) -> Places {
     places
 }
 
-/// Returns the host name or the address in `url`.
-fn host_of(url: &str) -> Option<String> {
-    Some(url.parse::<http::Uri>().ok()?.host()?.trim_matches(['[', ']']).to_owned())
-}
-
 /// Returns the commands that remove the instances, participants and placements of a host whose tokens are revoked.
 fn withdrawals(catalog: &Catalog, host: &pb::Host, places: &Places) -> Vec<Command> {
     let is_its_token = |name: &str, purpose: &str| was_token_of(catalog, host, name, purpose);
@@ -142,8 +136,10 @@ fn withdrawals(catalog: &Catalog, host: &pb::Host, places: &Places) -> Vec<Comma
     });
     let instances = instances
         .map(|record| Command::Deregister { id: record.spec.id.clone(), reg_rev: Some(record.reg_rev) });
-    let participants =
-        catalog.roster().iter().filter(|(_, participant)| is_its_token(&participant.owner, BALANCER));
+    let participants = catalog.roster().iter().filter(|(_, participant)| {
+        is_its_token(&participant.owner, BALANCER)
+            || (participant.is_of_host() && participant.name == host.name)
+    });
     let placements = catalog.table(Table::Placements).with_prefix("").filter(|(key, row)| {
         let (service, name) = key.split_once(KEY_SEPARATOR).unwrap_or_default();
         name == host.address || is_its_token(&PlacementRow::decode(&row.value).owner, service)

@@ -253,7 +253,8 @@ fn operation(command: &Command) -> &'static str {
         Command::Deregister { .. } => "deregister",
         Command::SetStatus { .. } => "set_status",
         Command::SetHealth { .. } => "set_health",
-        Command::Join { .. } => "join",
+        Command::Join { .. } | Command::JoinAt { .. } => "join",
+        Command::SetPhase { .. } => "set_phase",
         Command::Leave { .. } => "leave",
         Command::SetSettings { .. } => "set_settings",
         Command::Drain { .. } => "drain",
@@ -290,6 +291,8 @@ fn describe(core: &Core, command: &Command) -> Value {
         Command::Join { id, service, .. } => {
             json!({ "participant": id, "service": service.as_ref().map(ServiceName::as_str) })
         }
+        Command::JoinAt { id, place, .. } => json!({ "participant": id, "service": null, "place": place }),
+        Command::SetPhase { id, phase, .. } => json!({ "participant": id, "phase": phase }),
         Command::Leave { id } => json!({ "participant": id }),
         Command::SetSettings { service, change } => {
             json!({

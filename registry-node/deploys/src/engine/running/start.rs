@@ -173,6 +173,8 @@ fn choose<'a>(
         let lacks_old = it.copy_of(deploy, Side::Old, CopyState::Ready).is_none();
         let lacks_baseline = deploy.stops_all_first() && lacks_old && it.report.state.task.is_none();
         (
+            // A drained host may be stopped at any time, and gets no requests.
+            view.fleet.catalog.is_drained_address(&it.report.host),
             lacks_baseline,
             has_nothing_new,
             lacks_old,

@@ -15,7 +15,7 @@ fn ignoring(plan: DeployPlan) -> DeployPlan {
 impl World {
     /// Adds a second balancer, which never reports.
     fn add_silent_edge(&mut self) {
-        self.apply(Command::Join { id: "edge".into(), name: "edge".into(), service: None });
+        self.join_balancer("edge");
         self.supervisors.values_mut().for_each(|host| host.keeps = true);
     }
 

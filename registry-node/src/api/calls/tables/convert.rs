@@ -2,11 +2,15 @@
 
 use std::mem::take;
 
+use flux_records::calls::{SELECTIVE_BYTES_MAX, SELECTIVE_ROUTES_MAX, SELECTIVE_TARGETS_MAX};
 use flux_records::history::EARLIER_HISTORIES_MAX;
 use proto::registry::v1::{self as pb, table_problem::Kind};
+use registry_catalog::ServiceName;
 use registry_catalog::tables::{Change, KEY_BYTES_MAX, RowChange, RowWrite, Table, WRITES_MAX};
 use registry_core::registry::{Error, Header, Histories};
-use registry_deploys::barriers::{Extension, ParticipantReport, Problem, ProblemKind};
+use registry_deploys::barriers::{
+    Details, Extension, FileRoute, ParticipantReport, Problem, ProblemKind, Target,
+};
 
 use crate::api::{calls::traffic, convert::barriers::participant, convert::invalid};
 
@@ -97,7 +101,39 @@ pub fn extension(request: pb::ReportRequest, cluster_id: &str) -> Result<Extensi
         }
     }
     let traffic = request.traffic.map(traffic::batch).transpose()?;
-    Ok(Extension { features: request.features, listeners: request.listeners, tables, problems, traffic })
+    let details = Details { is_closing: request.closing, routes: file_routes(request.selective_routes)? };
+    Ok(Extension {
+        features: request.features,
+        listeners: request.listeners,
+        tables,
+        problems,
+        traffic,
+        details,
+    })
+}
+
+fn file_routes(routes: Vec<pb::SelectiveRoute>) -> Result<Vec<FileRoute>, Error> {
+    if routes.len() > SELECTIVE_ROUTES_MAX
+        || routes.iter().any(|route| route.targets.len() > SELECTIVE_TARGETS_MAX)
+    {
+        let why = format!(
+            "may have at most {SELECTIVE_ROUTES_MAX} entries with {SELECTIVE_TARGETS_MAX} targets each"
+        );
+        return Err(invalid("selective_routes", why));
+    }
+    let mut converted = Vec::new();
+    for route in routes {
+        let texts = route.targets.iter().flat_map(|target| [&target.version, &target.tag]);
+        if texts.chain([&route.name]).any(|text| text.len() > SELECTIVE_BYTES_MAX) {
+            return Err(invalid("selective_routes", format!("has a text above {SELECTIVE_BYTES_MAX} bytes")));
+        }
+        // No instance can have an invalid name, and a mistake in one route must not block the acknowledgements.
+        if let Ok(service) = ServiceName::new(route.service) {
+            let targets = route.targets.into_iter().map(|it| Target { version: it.version, tag: it.tag });
+            converted.push(FileRoute { name: route.name, service, targets: targets.collect() });
+        }
+    }
+    Ok(converted)
 }
 
 /// Converts a participant's report. `header` has the leader's revision.

@@ -1,0 +1,41 @@
+//! Finds the hosts whose balancer the registry does not hear from, although the roster lists none as silent.
+
+use flux_client::ParticipantState;
+use flux_session::Session;
+use flux_session::registry::host_list::{fetch_brief, has_role};
+
+use super::checks::{Finding, Severity};
+use crate::{balancers, drains};
+
+/// If the lists cannot be read, the check of the balancers says so.
+pub(super) async fn examine(session: &Session<'_>) -> Vec<Finding> {
+    let (Ok(hosts), Ok(roster)) =
+        tokio::join!(fetch_brief(session), Box::pin(balancers::with_stopped(&session.client)))
+    else {
+        return Vec::new();
+    };
+    let drained = drains::drained(&session.client).await;
+    let mut findings = Vec::new();
+    for host in hosts.iter().filter(|host| has_role(host, "balancer") || has_role(host, "internal")) {
+        let name = &host.name;
+        let own = Vec::from_iter(roster.value.iter().filter(|it| it.name == *name && it.service.is_empty()));
+        if drained.contains_key(name) || own.iter().any(|it| it.state != ParticipantState::Stopped) {
+            continue;
+        }
+        let message = match own.first() {
+            Some(stopped) => {
+                format!(
+                    "the balancer of {name} stopped {} s ago, and has not reached the registry since",
+                    stopped.silent.as_secs()
+                )
+            }
+            None => format!("the balancer of {name} is not on the roster"),
+        };
+        let remedy = format!(
+            "see `systemctl status flux-balancer` on {name}; if it runs, it serves a stale catalog, and its log says why; if \
+             the host is meant to be down, run `registryctl hosts drain {name}` or `registryctl hosts remove {name}`"
+        );
+        findings.push(Finding { check: "balancers", severity: Severity::Problem, message, remedy });
+    }
+    findings
+}

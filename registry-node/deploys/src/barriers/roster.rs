@@ -1,0 +1,118 @@
+//! Decides when an entry of the roster ends, and which phases of the balancers the leader records.
+//!
+//! A new process replaces a silent one at its place. One that has announced its end is removed when it falls silent, or
+//! listed as stopped if it is a host's. Any other silent balancer is lost, and is removed after a day.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use flux_records::drain::HostDrain;
+use registry_catalog::{Catalog, Command, Moment, PARTICIPANTS_MAX, Phase, tables::Table};
+
+use super::{Entry, REMOVE_AFTER, State, Tracker, UNREACHABLE_AFTER};
+
+/// A client that balances for one service is removed after this much silence. No copy is kept for it.
+const REMOVE_CLIENT_AFTER: Duration = Duration::from_mins(1);
+/// Above this roster size, lost participants are removed early, so that a crash loop cannot fill the roster.
+pub(super) const CROWDED: usize = PARTICIPANTS_MAX / 8 * 7;
+
+/// A balancer that is recorded as lost or stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AbsentBalancer {
+    /// Its id.
+    pub id: String,
+    /// The name shown to operators.
+    pub name: String,
+    /// Whether it has stopped gracefully. Otherwise it is lost.
+    pub is_stopped: bool,
+    /// When that was recorded. It knows no instance that has first registered later.
+    pub since: Moment,
+    /// Whether it has stopped on a drained host, so that it is not missed.
+    pub is_drained: bool,
+}
+
+/// Lists those balancers in id order.
+pub fn absent_balancers(catalog: &Catalog) -> Vec<AbsentBalancer> {
+    let is_drained = |host: &str| {
+        let row = catalog.table(Table::Pauses).get(&HostDrain::key(host));
+        row.is_some_and(|row| HostDrain::decode(&row.value).is_drained())
+    };
+    let mut absent = Vec::new();
+    for (id, participant) in catalog.roster().iter() {
+        if let Some(presence) = &participant.presence
+            && matches!(presence.phase, Phase::Lost | Phase::Stopped)
+        {
+            let is_stopped = presence.phase == Phase::Stopped;
+            absent.push(AbsentBalancer {
+                id: id.clone(),
+                name: participant.name.clone(),
+                is_stopped,
+                since: presence.since,
+                is_drained: is_stopped && is_drained(&participant.name),
+            });
+        }
+    }
+    absent
+}
+
+impl Tracker {
+    /// Returns the commands that bring the roster up to date, each with its reason. The removals are first.
+    pub fn roster_changes(&self, now: Instant) -> Vec<(Command, &'static str)> {
+        let mut live = BTreeMap::<&str, Vec<&Entry>>::new();
+        for entry in self.entries.values().filter(|it| it.state == State::Connected && it.report.is_some()) {
+            live.entry(&entry.participant.name).or_default().push(entry);
+        }
+        let leave = |id: &String, why| (Command::Leave { id: id.clone() }, why);
+        let mut removals =
+            BTreeMap::from_iter(self.overdue(now).into_iter().map(|id| (id, "the participant is lost")));
+        let mut phases = Vec::new();
+        for (id, entry) in &self.entries {
+            let mut namesakes = live.get(entry.participant.name.as_str()).into_iter().flatten();
+            if entry.state != State::Connected && namesakes.any(|other| other.replaces(entry)) {
+                removals.insert(id, "a new process has replaced the balancer");
+                continue;
+            }
+            let (phase, why) = match entry.state {
+                _ if entry.is_closing() && entry.silence(now) >= self.lost_after => {
+                    (Phase::Stopped, "the balancer has shut down")
+                }
+                _ if entry.is_closing() => (Phase::Closing, "the balancer is shutting down"),
+                State::Lost => (Phase::Lost, "the balancer is silent"),
+                State::Connected | State::Unreachable => (Phase::Serving, "the balancer has returned"),
+            };
+            let participant = &entry.participant;
+            if phase == Phase::Stopped && !participant.is_of_host() {
+                removals.insert(id, why);
+            } else if participant.presence.is_some() && participant.phase() != phase {
+                phases.push((Command::SetPhase { id: id.clone(), version: participant.version, phase }, why));
+            }
+        }
+        removals.into_iter().map(|(id, why)| leave(id, why)).chain(phases).collect()
+    }
+
+    /// Returns the ids of the lost participants that are due for removal.
+    fn overdue(&self, now: Instant) -> Vec<&String> {
+        let left = |entry: &Entry| {
+            let limit = if entry.is_balancer() { REMOVE_AFTER } else { REMOVE_CLIENT_AFTER };
+            limit.saturating_sub(entry.silence(now))
+        };
+        let lost = self.entries.iter().filter(|(_, entry)| entry.state == State::Lost);
+        let mut lost: Vec<_> = lost.map(|(id, entry)| (left(entry), id)).collect();
+        lost.sort_unstable();
+        let old = lost.partition_point(|(left, _)| left.is_zero());
+        let excess = self.entries.len().saturating_sub(CROWDED);
+        lost.into_iter().take(old.max(excess)).map(|(_, id)| id).collect()
+    }
+}
+
+impl Entry {
+    /// Returns whether this process takes over from `silent`. A host has one balancer. Elsewhere, two processes that have
+    /// served side by side are two balancers, which may share a name and an address behind NAT.
+    fn replaces(&self, silent: &Entry) -> bool {
+        let is_later = self.participant.version > silent.participant.version
+            && silent.heard <= self.joined + UNREACHABLE_AFTER;
+        self.participant.has_place_of(&silent.participant) && (self.participant.is_of_host() || is_later)
+    }
+}

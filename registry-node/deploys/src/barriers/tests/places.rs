@@ -1,0 +1,115 @@
+//! The ends of the roster's entries.
+
+use registry_catalog::{LEVEL_9, Place};
+
+use super::*;
+
+fn machine(address: &str) -> Place {
+    Place::Machine(address.to_owned())
+}
+
+impl Leader {
+    fn with_places() -> Leader {
+        let mut leader = Leader::new(0, &[]);
+        leader.apply(Command::SetFeatureLevel { level: LEVEL_9 });
+        leader
+    }
+
+    /// Starts a balancer with the name `lb`.
+    fn start(&mut self, id: &str, place: Place) {
+        self.apply(Command::JoinAt { id: id.into(), name: "lb".into(), place });
+        self.ack(id, &[]);
+    }
+
+    /// Lets time pass while only the balancers `live` report, and applies the leader's changes to the roster.
+    fn run(&mut self, seconds: u64, live: &[&str]) {
+        for _ in 0..seconds {
+            self.pass(1);
+            live.iter().for_each(|id| self.ack(id, &[]));
+            for (command, _) in self.tracker.roster_changes(self.now) {
+                self.apply(command);
+            }
+        }
+    }
+
+    fn close(&mut self, id: &str) {
+        self.seq += 1;
+        let ack = Acknowledgement { id: id.into(), seq: self.seq, ..Acknowledgement::default() };
+        let details = Details { is_closing: true, ..Details::default() };
+        self.report_details(&ack, details);
+    }
+
+    pub(super) fn report_details(&mut self, ack: &Acknowledgement, details: Details) {
+        let extension = Extension { details, ..Extension::default() };
+        let record = |tracker: &mut Tracker| tracker.acknowledge(&self.catalog, ack, self.now);
+        let (receipt, _) =
+            self.tracker.acknowledge_with(&self.catalog, ack, Some(&extension), record).expect("valid");
+        assert_eq!(receipt, Receipt::Accepted);
+    }
+
+    fn roster(&self) -> String {
+        let entries = self.catalog.roster().iter().map(|(id, it)| format!("{id} {:?}", it.phase()));
+        Vec::from_iter(entries).join(", ")
+    }
+}
+
+#[test]
+fn new_process_replaces_a_silent_one_at_its_place() {
+    // The places of the old and the new process, and for how many seconds both run.
+    for (old, new, together, expected) in [
+        (machine("a"), machine("a"), 0, "new Serving"),
+        (machine("a"), machine("b"), 0, "new Serving, old Lost"),
+        (machine("a"), machine("a"), 10, "new Serving, old Lost"),
+        (Place::Host, Place::Host, 10, "new Serving"),
+        (machine("a"), Place::Host, 0, "new Serving, old Lost"),
+    ] {
+        let mut leader = Leader::with_places();
+        leader.start("old", old.clone());
+        leader.start("new", new.clone());
+        leader.run(together, &["old", "new"]);
+        assert_eq!(leader.roster(), "new Serving, old Serving");
+        leader.run(20, &["new"]);
+        assert_eq!(leader.roster(), expected, "{old:?} {new:?} {together}");
+    }
+}
+
+#[test]
+fn balancer_that_was_closing_is_never_lost() {
+    for (place, expected) in [(machine("a"), ""), (Place::Host, "lb-1 Stopped")] {
+        let mut leader = Leader::with_places();
+        leader.start("lb-1", place);
+        leader.close("lb-1");
+        leader.run(1, &[]);
+        leader.tracker = Tracker::new(&leader.catalog, LOST_AFTER, leader.now, 0);
+        for _ in 0..20 {
+            leader.pass(1);
+            assert_eq!(leader.tracker.count(State::Lost), 0);
+        }
+        leader.run(1, &[]);
+        assert_eq!(leader.roster(), expected);
+        assert_eq!(leader.describe(&Barrier::Settings { revision: 0 }), "holds");
+    }
+}
+
+#[test]
+fn new_leader_knows_for_how_long_a_balancer_has_been_lost() {
+    let mut leader = Leader::with_places();
+    leader.start("gone", machine("a"));
+    leader.start("back", machine("b"));
+    leader.run(15, &[]);
+    let almost_a_day = REMOVE_AFTER - LOST_AFTER - Duration::from_secs(5);
+    leader.tracker = Tracker::new(&leader.catalog, LOST_AFTER, leader.now, almost_a_day.as_millis() as u64);
+    assert_eq!(leader.tracker.count(State::Lost), 2);
+    leader.run(4, &["back"]);
+    assert_eq!(leader.roster(), "back Serving, gone Lost");
+    leader.run(1, &["back"]);
+    assert_eq!(leader.roster(), "back Serving");
+}
+
+#[test]
+fn balancer_without_a_place_joins_again() {
+    let mut leader = Leader::new(0, &["lb"]);
+    leader.apply(Command::SetFeatureLevel { level: LEVEL_9 });
+    let ack = Acknowledgement { id: "lb".into(), seq: 9, ..Acknowledgement::default() };
+    assert_eq!(leader.send(&ack), Receipt::NotJoined);
+}
