@@ -18,14 +18,17 @@ mod layout;
 mod requests;
 mod time;
 
-pub(crate) use commands::{Access, Action, Command, Deploy, Setting, State};
-pub(crate) use faults::{Damage, Effect, Fault};
+pub(crate) use commands::{Access, Action, Command, Deploy, HostState, Setting, State};
+pub(crate) use faults::{Damage, Departure, Effect, Fault};
 pub(crate) use kinds::{Kind, PART_INTERVAL};
 pub(crate) use layout::{
-    CALLER_NAME, FIRST_VERSION, Flaw, Host, Layout, MAIL_HOSTS, Placement, Role, Sdk, Service,
+    CALLER_NAME, FIRST_VERSION, Flaw, Host, Layout, MAIL_HOSTS, NEW_HOST, PRIMARY_HOST, Placement, Role, Sdk,
+    Service,
 };
 pub(crate) use requests::{Client, Delivery, Ending, Page, Request, Session};
-pub(crate) use time::{At, COMMAND_TIMEOUT, DRAIN_GRACE, NEVER, RECONNECT_AFTER, REQUEST_TIMEOUT, SECOND};
+pub(crate) use time::{
+    At, COMMAND_TIMEOUT, DRAIN_GRACE, LEASE, NEVER, RECONNECT_AFTER, REQUEST_TIMEOUT, SECOND,
+};
 
 /// The file name, next to the history.
 pub(crate) const FILE: &str = "site.json";
@@ -53,6 +56,31 @@ pub(crate) struct SiteLog {
 }
 
 impl SiteLog {
+    /// The hosts of the site, including one that has left or joined during the run.
+    pub fn all_hosts(&self) -> Vec<Host> {
+        let has_joined = self.faults.iter().any(|fault| matches!(fault.effect, Effect::Join { .. }));
+        (1..=self.layout.hosts).chain(has_joined.then_some(NEW_HOST)).collect()
+    }
+
+    /// The hosts that had begun to join at `time`, and had not begun to leave.
+    pub fn hosts_at(&self, time: u64) -> Vec<Host> {
+        let mut hosts: Vec<Host> = (1..=self.layout.hosts).collect();
+        for fault in self.faults.iter().filter(|fault| fault.during.start <= time) {
+            match fault.effect {
+                Effect::Join { .. } => hosts.push(NEW_HOST),
+                Effect::Leave { host, .. } => hosts.retain(|it| *it != host),
+                _ => {}
+            }
+        }
+        hosts
+    }
+
+    /// The hosts that should run `service` at `time`.
+    pub fn hosts_running(&self, service: Service, time: u64) -> Vec<Host> {
+        let hosts = self.hosts_at(time).into_iter().chain(MAIL_HOSTS);
+        hosts.filter(|host| self.layout.runs(service, *host)).collect()
+    }
+
     pub fn deliveries_of(&self, request: &Request) -> &[Delivery] {
         self.deliveries.get(&request.id).map_or(&[], Vec::as_slice)
     }
@@ -158,7 +186,10 @@ pub(crate) struct Instance {
     pub host: Host,
     pub port: u16,
     pub is_up: bool,
+    /// Whether the instance itself is known to be in maintenance.
     pub is_in_maintenance: bool,
+    /// Whether the drain of its host hides the instance's own status.
+    pub is_host_drained: bool,
 }
 
 /// A balancer's own list of instances.

@@ -7,9 +7,11 @@
 //! kept        Kept             acknowledged keys that are missing
 //! settings    True, Private    responses that contradict the operator's settings
 //! releases    True, P3, P8     copies and responses that contradict the result of a deploy
+//! roster      True             results that name a balancer which has been replaced
 //! settled     Settled          differences from the registry after the faults
 //! diagnosed   Diagnosed        wrong results of `doctor`
 //! excuses                      the reasons for which a request may fail
+//! drains                       which drains are orders, and which copies inherit a status
 //! model                        what a balancer can know at a given time
 //! ```
 
@@ -20,15 +22,17 @@ use serde::Serialize;
 
 use super::{Report, coverage};
 use crate::history::{CheckedCounts, History};
-use crate::site_log::{Action, At, Client, Command, Effect, Role, SECOND, Service, SiteLog};
+use crate::site_log::{Action, At, Client, Command, Effect, NEW_HOST, Role, SECOND, Service, SiteLog};
 
 mod deliveries;
 mod diagnosed;
+mod drains;
 mod excuses;
 mod kept;
 mod model;
 mod promoted;
 mod releases;
+mod roster;
 mod served;
 mod settings;
 mod settled;
@@ -37,6 +41,7 @@ mod tests;
 mod verdicts;
 
 pub(crate) use diagnosed::unfounded_problems;
+pub(crate) use drains::{DEATH_NOTICED, has_min_ready};
 pub(crate) use settled::{differences, may_be_drained, may_be_paused};
 pub use verdicts::Excuse;
 use verdicts::Verdicts;
@@ -91,6 +96,7 @@ fn check(log: &SiteLog) -> Verdicts {
     kept::check(log, &mut verdicts);
     settings::check(log, &mut verdicts);
     releases::check(log, &mut verdicts);
+    roster::check(log, &mut verdicts);
     settled::check(log, &mut verdicts);
     diagnosed::check(log, &harmed, &mut verdicts);
     verdicts
@@ -101,7 +107,9 @@ fn missed(log: &SiteLog) -> Vec<String> {
     let seconds = ((log.turmoil.end - log.turmoil.start) / SECOND) as usize;
     let commands = || log.commands.iter().filter(|command| command.during.start >= log.turmoil.start);
     let deploys = commands().filter(|command| command.deploy.is_some()).count();
-    let settings = commands().filter(|it| matches!(it.action, Action::Set(..)) && it.has_succeeded()).count();
+    let settings = commands()
+        .filter(|it| matches!(it.action, Action::Set(..) | Action::SetHost(..)) && it.has_succeeded())
+        .count();
     let refused = log.requests.iter().filter(|it| it.client == Client::Outsider && it.copy.is_none()).count();
     let mut counts = vec![
         ("commands ran".to_owned(), commands().count(), seconds / 15),
@@ -124,6 +132,11 @@ fn missed(log: &SiteLog) -> Vec<String> {
             let served = of_both.filter(|request| request.is_served()).count();
             counts.push((format!("requests for {service} were served by {via}"), served, seconds / 8));
         }
+    }
+    if log.all_hosts().contains(&NEW_HOST) {
+        let via = Role::Balancer(NEW_HOST);
+        let served = log.requests.iter().filter(|it| it.via == via && it.is_served()).count();
+        counts.push((format!("requests were served by {via}"), served, 1));
     }
     for kind in &log.layout.traffic {
         // Deploys may cut all of the longest requests, so a response that has begun is enough.

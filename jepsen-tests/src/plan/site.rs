@@ -7,15 +7,17 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::rng;
-use crate::site_log::{Kind, Layout, MAIL_HOSTS, Placement, Role, Sdk, Service};
+use crate::site_log::{Effect, Host, Kind, Layout, MAIL_HOSTS, Placement, Role, Sdk, Service};
 
+mod changes;
 mod commands;
 mod faults;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use commands::{
-    Invocation, POLICY, Step, TCP_PORT, make_internal, opening, protect, publish, rollback,
+    Invocation, POLICY, PRIMARY_TAG, Step, TCP_PORT, drain_host, make_internal, opening, protect, publish,
+    resume_host, rollback,
 };
 pub(crate) use faults::Planned;
 
@@ -30,12 +32,23 @@ pub(crate) struct Plan {
     pub cautious: Vec<Range<Duration>>,
 }
 
+impl Plan {
+    pub fn leaving_host(&self) -> Option<Host> {
+        self.faults.iter().find_map(|fault| match fault.effect {
+            Effect::Leave { host, .. } => Some(host),
+            _ => None,
+        })
+    }
+}
+
 pub(crate) fn plan(seed: u64, limit: Duration) -> Plan {
-    let layout = layout(seed);
+    let mut layout = layout(seed);
+    add_primary(seed, &mut layout);
     let mut operators: Vec<Vec<Step>> =
         Service::SUPERVISED.into_iter().map(|service| commands::releases(seed, service, limit)).collect();
     operators.push(commands::settings(seed, &layout, limit));
-    let faults = faults::schedule(seed, &layout, limit);
+    let mut faults = faults::schedule(seed, &layout, limit);
+    changes::add(seed, &layout, limit, &mut faults);
     // Some seeds still test that a pause or a stop outlasts such a fault.
     let is_cautious = rng(seed, "caution").u8(..8) > 0;
     let cautious =
@@ -77,7 +90,20 @@ fn layout(seed: u64) -> Layout {
         deadline_s: if rng.u8(..4) == 0 { 20 } else { 10 },
         has_one_worker,
         buffers_requests: has_one_worker || rng.bool(),
+        has_primary: false,
         sdk: sdk(seed),
+    }
+}
+
+fn add_primary(seed: u64, layout: &mut Layout) {
+    let mut rng = rng(seed, "primary");
+    let has_replica = layout.placement(Service::Pay).hosts > 1;
+    layout.has_primary = has_replica && layout.uses_tcp_port() && rng.u8(..4) > 0;
+    // A database usually cannot run twice.
+    if layout.has_primary && rng.bool() {
+        for placement in layout.placements.iter_mut().filter(|it| it.service == Service::Pay) {
+            placement.stops_first = true;
+        }
     }
 }
 

@@ -14,6 +14,7 @@
 //! ctl         runs `registryctl`, and reads its results
 //! operator    executes the planned commands, and probes the registry
 //! faults      injects the planned faults
+//! changes     the steps of the lasting changes among them
 //! survey      waits for the site to settle
 //! context     what all of these share
 //! ```
@@ -40,6 +41,7 @@ use crate::site_log::{Role, Service, SiteLog};
 
 pub mod app;
 pub mod caller;
+mod changes;
 mod context;
 mod ctl;
 mod exchange;

@@ -38,6 +38,10 @@ impl Command {
         self.exit == Some(6) && !may_have_waited
     }
 
+    pub fn is(&self, verb: &str) -> bool {
+        self.words.first().is_some_and(|first| first == verb)
+    }
+
     /// Returns the value of `flag`, which is empty for a flag without one.
     pub fn flag(&self, flag: &str) -> Option<&str> {
         let mut flags = self.words.iter().map(|word| word.split_once('=').unwrap_or((word, "")));
@@ -74,6 +78,8 @@ pub(crate) enum Action {
     Rollback(Service),
     Promote(Service),
     Set(Service, Setting),
+    /// `hosts drain`, `hosts resume` or `hosts remove`.
+    SetHost(Host, HostState),
     /// Writes a backup or a snapshot.
     Save {
         is_written: bool,
@@ -94,7 +100,8 @@ pub(crate) enum Setting {
     Internal(bool),
     /// `--max-requests`, or 0 for no limit.
     Limit(u32),
-    /// The status of the instance at this port.
+    MinReady(u32),
+    /// The own status of the instance at this port, which is independent of its host's drain.
     Status {
         host: Host,
         port: u16,
@@ -119,6 +126,13 @@ pub(crate) enum State {
     Running,
     Paused { max_hold_s: u64 },
     Stopped,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum HostState {
+    InService,
+    Drained,
+    Removed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::kinds::Kind;
-use super::layout::{Host, Role, Service};
+use super::layout::{Host, NEW_HOST, Role, Service};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fault {
@@ -45,6 +45,44 @@ pub(crate) enum Effect {
     StopCopy(Host),
     /// A second caller starts, picks a copy of each service, and exits without `close`.
     CallerExit,
+    /// The host's balancer gets SIGTERM, exits at the time `exited`, and starts again at the end of the fault.
+    Stop {
+        host: Host,
+        exited: u64,
+    },
+    /// The host's balancer is killed, and starts with an empty state directory at the end of the fault. With
+    /// `is_removed`, the operator runs `balancers remove` meanwhile.
+    Wipe {
+        host: Host,
+        is_removed: bool,
+    },
+    /// The host's supervisors are killed. Until they start again, another program listens at the ports of their copies.
+    ReusePorts(Host),
+    /// The host leaves for good. The fault ends when it is removed and off.
+    Leave {
+        host: Host,
+        has_node: bool,
+        how: Departure,
+    },
+    /// [`NEW_HOST`] joins. The fault ends when its balancer is ready.
+    Join {
+        has_node: bool,
+    },
+}
+
+/// The state of a host when the operator removes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Departure {
+    /// `hosts drain` has succeeded before the fault, and the host is turned off.
+    Drained,
+    Dead,
+    /// The host cannot reach the other nodes. It keeps running for a while after its removal.
+    CutOff,
+}
+
+fn roles_of(host: Host, has_node: bool) -> Vec<Role> {
+    let node = has_node.then_some(Role::Node(host));
+    node.into_iter().chain([Role::Balancer(host), Role::Services(host)]).collect()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +111,13 @@ impl Effect {
             Self::Upgrade(_) => "upgrade",
             Self::StopCopy(_) => "stop-copy",
             Self::CallerExit => "exit",
+            Self::Stop { .. } => "stop",
+            Self::Wipe { .. } => "wipe",
+            Self::ReusePorts(_) => "reuse-ports",
+            Self::Leave { how: Departure::Drained, .. } => "remove-drained",
+            Self::Leave { how: Departure::Dead, .. } => "remove-dead",
+            Self::Leave { how: Departure::CutOff, .. } => "remove-cut-off",
+            Self::Join { .. } => "join",
         }
     }
 
@@ -83,10 +128,18 @@ impl Effect {
             Self::Crash(roles) | Self::Rewind { roles, .. } => roles.clone(),
             Self::Freeze(role) | Self::HungDisk(role) | Self::ExpiredToken(role) => vec![*role],
             Self::CallerExit => vec![Role::Caller],
-            Self::KillCopies(_, host) | Self::StopCopy(host) => vec![Role::Services(*host)],
-            Self::FullDisk(host) => vec![Role::Node(*host), Role::Balancer(*host), Role::Services(*host)],
+            Self::KillCopies(_, host) | Self::StopCopy(host) | Self::ReusePorts(host) => {
+                vec![Role::Services(*host)]
+            }
+            Self::FullDisk(host) => roles_of(*host, true),
+            Self::Leave { host, has_node, .. } => roles_of(*host, *has_node),
+            Self::Join { has_node } => roles_of(NEW_HOST, *has_node),
             Self::Stranger(host) => vec![Role::Node(*host)],
-            Self::FatalRequest(host, _) | Self::Restart(host) | Self::Upgrade(host) => {
+            Self::FatalRequest(host, _)
+            | Self::Restart(host)
+            | Self::Upgrade(host)
+            | Self::Stop { host, .. }
+            | Self::Wipe { host, .. } => {
                 vec![Role::Balancer(*host)]
             }
         };
@@ -102,7 +155,20 @@ impl Effect {
 
     /// Returns whether the fault kills the processes of `role`.
     pub fn kills(&self, role: Role) -> bool {
-        matches!(self, Self::Crash(roles) | Self::Rewind { roles, .. } if roles.contains(&role))
+        match self {
+            // Turning a drained host off must fail no request.
+            Self::Leave { how: Departure::Drained, .. } => false,
+            Self::Crash(_)
+            | Self::Rewind { .. }
+            | Self::Wipe { .. }
+            | Self::ReusePorts(_)
+            | Self::Leave { .. } => self.roles().contains(&role),
+            _ => false,
+        }
+    }
+
+    pub fn rewinds_node(&self) -> bool {
+        matches!(self, Self::Rewind { roles, .. } if roles.iter().any(|role| role.is_node()))
     }
 
     /// Returns whether the fault may keep `role` from working with the registry.
@@ -142,7 +208,12 @@ impl Effect {
             | Self::Restart(_)
             | Self::Upgrade(_)
             | Self::StopCopy(_)
-            | Self::CallerExit => self.clone(),
+            | Self::CallerExit
+            | Self::Stop { .. }
+            | Self::Wipe { .. }
+            | Self::ReusePorts(_)
+            | Self::Leave { .. }
+            | Self::Join { .. } => self.clone(),
         }
     }
 }

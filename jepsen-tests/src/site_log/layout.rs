@@ -15,10 +15,14 @@ pub(crate) const FIRST_VERSION: &str = "v0";
 
 /// The machines that each run a copy of `mail`. They have not joined the cluster, and run nothing else.
 pub(crate) const MAIL_HOSTS: RangeInclusive<Host> = 4..=5;
+/// The host that joins during some runs.
+pub(crate) const NEW_HOST: Host = 6;
+/// The host whose copy of `pay` has the tag `primary`. It is not the first, whose drain is refused if it has the only node.
+pub(crate) const PRIMARY_HOST: Host = 2;
 /// The name under which the registry knows the callers.
 pub(crate) const CALLER_NAME: &str = "site-caller";
 
-/// Every host has a balancer, and the first hosts have the nodes.
+/// The site at the start of a run. Every host has a balancer, and the first hosts have the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Layout {
     pub hosts: Host,
@@ -34,6 +38,8 @@ pub(crate) struct Layout {
     pub has_one_worker: bool,
     /// Whether the public route of `web` is set with `--buffer-requests`.
     pub buffers_requests: bool,
+    /// Whether the TCP port of `pay` leads only to the copy on [`PRIMARY_HOST`]. The other copies are replicas.
+    pub has_primary: bool,
     pub sdk: Sdk,
 }
 
@@ -64,8 +70,27 @@ impl Layout {
         *self.placements.iter().find(|it| it.service == service).expect("the service is supervised")
     }
 
-    pub fn hosts_of(&self, service: Service) -> RangeInclusive<Host> {
-        if service == Service::Mail { MAIL_HOSTS } else { 1..=self.placement(service).hosts }
+    /// Returns whether `host` runs `service` while it belongs to the site.
+    pub fn runs(&self, service: Service, host: Host) -> bool {
+        match (service, host) {
+            (Service::Mail, _) => MAIL_HOSTS.contains(&host),
+            (Service::Web, NEW_HOST) => true,
+            (Service::Pay, NEW_HOST) => self.placement(service).hosts > 1,
+            _ => host <= self.placement(service).hosts,
+        }
+    }
+
+    pub fn is_primary(&self, service: Service, host: Host) -> bool {
+        self.has_primary && service == Service::Pay && host == PRIMARY_HOST
+    }
+
+    /// Returns whether a request of this kind may go to the copies of `service` on `host`.
+    pub fn may_serve(&self, service: Service, kind: Kind, host: Host) -> bool {
+        if self.has_primary && kind.is_tcp() {
+            self.is_primary(service, host)
+        } else {
+            self.runs(service, host)
+        }
     }
 
     pub fn copies_per_host(&self, service: Service) -> usize {
@@ -91,9 +116,10 @@ impl fmt::Display for Layout {
         }
         let worker = if self.has_one_worker { "; web has one worker" } else { "" };
         let buffers = if self.buffers_requests { "; --buffer-requests" } else { "" };
+        let primary = if self.has_primary { "; pay has a primary" } else { "" };
         write!(
             f,
-            "; --deadline {}s{worker}{buffers}; traffic: {:?}; {:?}",
+            "; --deadline {}s{worker}{buffers}{primary}; traffic: {:?}; {:?}",
             self.deadline_s, self.traffic, self.sdk
         )
     }

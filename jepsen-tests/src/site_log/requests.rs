@@ -130,6 +130,8 @@ pub(crate) enum Ending {
     Shortened,
     /// The body is not the one that a copy makes for this request.
     Wrong,
+    /// The response is that of the program which has taken the port of a dead copy.
+    Foreign,
     /// The client saw an error of the connection or the stream.
     Broken,
     TimedOut,

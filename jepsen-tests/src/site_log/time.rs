@@ -12,6 +12,8 @@ pub(crate) const COMMAND_TIMEOUT: u64 = 40 * SECOND;
 /// The balancers' `reconnectAfter` and `drainGrace`.
 pub(crate) const RECONNECT_AFTER: u64 = 2 * SECOND;
 pub(crate) const DRAIN_GRACE: u64 = 10 * SECOND;
+/// The TTL of the copies' registrations.
+pub(crate) const LEASE: u64 = 10 * SECOND;
 
 /// Formats a time as seconds.
 pub(crate) struct At(pub u64);

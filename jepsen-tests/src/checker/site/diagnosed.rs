@@ -1,12 +1,16 @@
-//! Diagnosed: `doctor` fails while users are harmed, and passes on a healthy site. It never fails because of a caller.
+//! Diagnosed: `doctor` fails while users are harmed, a host's balancer is down or the TCP port lacks its primary. It passes
+//! on a healthy site, and never fails because of a caller.
 
 use std::ops::Range;
 
-use super::model::overlap;
+use super::model::{
+    PROPAGATION, RECOVERY, View, concluded, known_down, may_be_out_of_service, overlap, stops_first,
+};
 use super::settled::differences;
 use super::verdicts::Verdicts;
 use crate::site_log::{
-    At, CALLER_NAME, Client, Diagnosis, Effect, Flaw, Problem, Request, Role, SECOND, Service, SiteLog,
+    At, CALLER_NAME, Client, Diagnosis, Effect, Flaw, PRIMARY_HOST, Problem, Request, Role, SECOND, Service,
+    Setting, SiteLog, State,
 };
 
 /// `doctor` must notice failures that have lasted this long.
@@ -33,6 +37,13 @@ pub(super) fn check(log: &SiteLog, harmed: &[&Request], verdicts: &mut Verdicts)
             At(diagnosis.during.end)
         );
         verdicts.report("Diagnosed", Some(period), what);
+    }
+    let mut clean = log.diagnoses.iter().filter(|it| it.exit == Some(0));
+    let missing =
+        |during: &Range<u64>| missing_balancer(log, during).or_else(|| missing_primary(log, during));
+    if let Some((during, what)) = clean.find_map(|it| Some((&it.during, missing(&it.during)?))) {
+        let what = format!("at {}, doctor exited with 0, although {what}", At(during.end));
+        verdicts.report("Diagnosed", Some(during.start.saturating_sub(PROPAGATION)..during.end), what);
     }
     let mut problems = log.diagnoses.iter().flat_map(|diagnosis| &diagnosis.problems);
     if let Some(Problem { check, message, .. }) = problems.find(|it| it.message.contains(CALLER_NAME)) {
@@ -62,6 +73,36 @@ pub(crate) fn unfounded_problems<'a>(log: &SiteLog, diagnosis: &'a Diagnosis) ->
     diagnosis.problems.iter().filter(|problem| problem.check != "traffic" || !may_have_failed).collect()
 }
 
+fn missing_balancer(log: &SiteLog, during: &Range<u64>) -> Option<String> {
+    let mut down = log.faults.iter().filter_map(|fault| known_down(log, fault, during));
+    let host = down.find(|host| !may_be_out_of_service(log, *host, during.clone()))?;
+    Some(format!("{} was down, and its host was not drained", Role::Balancer(host)))
+}
+
+/// Describes a TCP port that had no instance before, during and after the period, because its primary was drained.
+fn missing_primary(log: &SiteLog, during: &Range<u64>) -> Option<String> {
+    let service = Service::Pay;
+    let connections = || log.requests.iter().filter(|it| it.kind.is_tcp());
+    let before = connections().rfind(|it| it.during.end + PROPAGATION < during.start)?;
+    let after = connections().find(|it| it.during.start > during.end)?;
+    let period = before.during.start..after.during.end;
+    let mut within = connections().filter(|it| period.contains(&it.during.start));
+    let is_unserved = within.all(|it| it.status.is_none() && log.copy_of(it).is_none());
+
+    let view = View { log, service, observer: Role::Operator, during: period.clone() };
+    let internal =
+        |setting| if let Setting::Internal(is_internal) = setting { Some(is_internal) } else { None };
+    let mut holding = log.commands.iter().filter(|it| stops_first(log, service, it));
+    let is_open = !view.possible(false, internal).values.contains(&false)
+        && view.states().values.iter().all(|state| *state == State::Running)
+        && !holding.any(|it| overlap(&(it.during.start..concluded(log, service, it)), &period));
+    let lately = period.start.saturating_sub(RECOVERY)..period.end;
+    let is_calm =
+        !log.faults.iter().any(|it| it.effect.separates(Role::Operator) && overlap(&it.during, &lately));
+    (log.layout.has_primary && is_unserved && is_open && is_calm && view.may_be_drained(PRIMARY_HOST))
+        .then(|| "the TCP port had no primary".to_owned())
+}
+
 /// The writes that surround the period must have failed too, so that the failure covers all of it.
 fn failing_writes(log: &SiteLog, period: &Range<u64>) -> Option<String> {
     let first = log.writes.iter().rposition(|write| write.during.start <= period.start)?;
@@ -70,7 +111,9 @@ fn failing_writes(log: &SiteLog, period: &Range<u64>) -> Option<String> {
 }
 
 fn failing_requests(log: &SiteLog, harmed: &[&Request], period: &Range<u64>) -> Option<String> {
-    let mut pairs = (1..=log.layout.hosts)
+    let mut pairs = log
+        .all_hosts()
+        .into_iter()
         .map(Role::Balancer)
         .flat_map(|balancer| Service::ALL.map(|service| (balancer, service)));
     let (balancer, service) = pairs.find(|(balancer, service)| {

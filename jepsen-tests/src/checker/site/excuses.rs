@@ -2,15 +2,18 @@
 
 use std::ops::Range;
 
-use super::model::{PROPAGATION, View, caught_up, concluded, overlap, stops_first};
+use super::drains::{has_guard_failed, is_drained_by_order};
+use super::model::{
+    PROPAGATION, SLACK, View, absences, caught_up, concluded, may_be_out_of_service, overlap, restartable,
+    stops_first,
+};
 use super::verdicts::Excuse;
 use crate::site_log::{
-    Access, Action, Command, DRAIN_GRACE, Damage, Effect, Ending, Fault, Flaw, Host, Kind, Page, Process,
-    RECONNECT_AFTER, REQUEST_TIMEOUT, Request, Role, SECOND, Service, Session, Setting, SiteLog, State,
+    Access, Action, Command, DRAIN_GRACE, Damage, Departure, Effect, Ending, Fault, Flaw, Host, HostState,
+    Kind, LEASE, MAIL_HOSTS, Page, Process, RECONNECT_AFTER, REQUEST_TIMEOUT, Request, Role, SECOND, Service,
+    Session, Setting, SiteLog, State,
 };
 
-/// The tolerance for the order of two events that different processes observe.
-const SLACK: u64 = 2 * SECOND;
 /// The time until a crashed copy is replaced: the supervisor's longest delay, a slow start and a health check.
 const REPLACEMENT: u64 = 20 * SECOND;
 /// The time until health checks have noticed that a link is cut, or that it works again.
@@ -27,6 +30,9 @@ const PICK_TIMEOUT: u64 = 5 * SECOND;
 pub(super) fn excuse(log: &SiteLog, request: &Request, service: Service) -> Option<Excuse> {
     let failure = Failure { log, request, service };
     match (request.status, request.session) {
+        _ if request.ending == Ending::Foreign => {
+            may_reach_reused_port(log, request).then_some(Excuse::PortReused)
+        }
         _ if request.via == Role::Caller => failure.excuse_for_call(),
         (Some(200), _) => failure.excuse_for_cut(),
         (Some(401), Some(session)) => failure.may_have_moved(session).then_some(Excuse::SessionMoved),
@@ -51,7 +57,7 @@ impl Failure<'_> {
             None if self.may_all_be_drained() || self.is_held_by_deploy(&self.request.during) => {
                 Some(Excuse::Ordered)
             }
-            None => self.log.copies.iter().any(|it| self.follows_crash_of(it)).then_some(Excuse::CopyCrashed),
+            None => self.follows_crash().then_some(Excuse::CopyCrashed),
         }
     }
 
@@ -59,8 +65,63 @@ impl Failure<'_> {
         self.request.copy.is_some_and(|copy| Flaw::of(&self.log.copies[copy].version) == Some(Flaw::Fails))
     }
 
+    fn may_serve(&self, host: Host) -> bool {
+        self.log.layout.may_serve(self.service, self.request.kind, host)
+    }
+
+    /// The hosts whose copies may get such a request at some time of the run.
+    fn hosts(&self) -> Vec<Host> {
+        self.log.all_hosts().into_iter().chain(MAIL_HOSTS).filter(|host| self.may_serve(*host)).collect()
+    }
+
     fn may_all_be_drained(&self) -> bool {
-        self.log.layout.hosts_of(self.service).all(|host| self.view().may_be_drained(host))
+        is_drained_by_order(&self.view(), &self.hosts())
+    }
+
+    /// A crash is not the cause if a guarded drain has taken the copy that was left.
+    fn follows_crash(&self) -> bool {
+        let mut crashed = self.log.copies.iter().filter(|copy| self.follows_crash_of(copy)).peekable();
+        crashed.peek().is_some()
+            && (crashed.any(|copy| self.is_open_at_crash_of(copy))
+                || !has_guard_failed(&self.view(), &self.hosts()))
+    }
+
+    /// The program at a dead copy's port drops its requests when the fault ends.
+    fn is_open_at_end_of_reuse(&self, fault: &Fault) -> bool {
+        matches!(fault.effect, Effect::ReusePorts(_))
+            && self.request.during.end + SLACK > fault.during.end
+            && self.log.copy_of(self.request).is_none()
+            && may_reach_reused_port(self.log, self.request)
+    }
+
+    /// Returns whether the copies on `host` may have lost their leases, while the balancer cannot keep them.
+    fn may_have_dropped(&self, host: Host) -> bool {
+        let services = Role::Services(host);
+        let via = self.request.via;
+        self.log.faults.iter().any(|fault| {
+            let start = fault.during.start;
+            let expired = match fault.effect {
+                Effect::Links(..)
+                | Effect::Freeze(_)
+                | Effect::ExpiredToken(_)
+                | Effect::Leave { how: Departure::CutOff, .. }
+                    if fault.effect.roles().contains(&services) && fault.effect.separates(services) =>
+                {
+                    start + LEASE / 2
+                }
+                _ if fault.effect.rewinds_node() => start,
+                _ => return false,
+            };
+            let is_fresh_start = |it: &Fault| {
+                matches!(it.effect, Effect::Wipe { .. } | Effect::Join { .. })
+                    && it.effect.roles().contains(&via)
+                    && overlap(&it.during, &(start..self.request.during.end))
+            };
+            let registered = caught_up(self.log, &[via, services], fault.during.end, 0);
+            overlap(&(expired..registered), &self.request.during)
+                && (self.log.layout.is_primary(self.service, host)
+                    || self.log.faults.iter().any(is_fresh_start))
+        })
     }
 
     /// For a request that got an error or no response.
@@ -78,8 +139,14 @@ impl Failure<'_> {
             Some(Excuse::PastDeadline)
         } else if self.log.faults.iter().any(|fault| self.meets_faulty_link(fault)) {
             Some(Excuse::CopyUnreachable)
-        } else if self.log.copies.iter().any(|copy| self.follows_crash_of(copy)) {
+        } else if self.hosts().into_iter().any(|host| self.may_have_dropped(host))
+            && !self.has_in_rotation(|_| true)
+        {
+            Some(Excuse::LeaseExpired)
+        } else if self.follows_crash() {
             Some(Excuse::CopyCrashed)
+        } else if self.log.faults.iter().any(|fault| self.is_open_at_end_of_reuse(fault)) {
+            Some(Excuse::PortReused)
         } else {
             commands().any(|command| self.is_ignored_by(command)).then_some(Excuse::BalancerIgnored)
         }
@@ -100,6 +167,9 @@ impl Failure<'_> {
             Some(Excuse::PastDeadline)
         } else if self.has_faulty_link(copy.host, during) {
             Some(Excuse::CopyUnreachable)
+        } else if self.request.kind.is_tcp() && self.may_have_dropped(copy.host) {
+            // The balancer closes the connections of an instance that no longer has the tag.
+            Some(Excuse::LeaseExpired)
         } else if self.request.ending == Ending::TimedOut && self.is_ordered() {
             Some(Excuse::Ordered)
         } else {
@@ -200,6 +270,9 @@ impl Failure<'_> {
         if !self.is_restart(fault) || !is_refused || !self.is_before_return(fault) {
             return false;
         }
+        if matches!(fault.effect, Effect::Stop { .. }) {
+            return true;
+        }
         let Range { start, end } = fault.during;
         let awaited = self.log.requests.iter().filter(|it| {
             let is_stream = it.kind.reconnects() && it.status.is_some();
@@ -210,7 +283,7 @@ impl Failure<'_> {
     }
 
     fn is_restart(&self, fault: &Fault) -> bool {
-        matches!(fault.effect, Effect::Restart(host) if Role::Balancer(host) == self.request.via)
+        matches!(fault.effect, Effect::Restart(host) | Effect::Stop { host, .. } if Role::Balancer(host) == self.request.via)
     }
 
     fn view(&self) -> View<'_> {
@@ -269,10 +342,23 @@ impl Failure<'_> {
                 fault.during.start..caught_up(self.log, &[self.request.via], fault.during.end, 0);
             fault.effect.separates(self.request.via) && overlap(&until_back, &self.request.during)
         };
-        overrides
-            && !command.was_refused()
-            && overlap(&self.period_of(command), &self.request.during)
-            && self.log.faults.iter().any(is_cut_off)
+        let is_ignored =
+            overrides && self.log.faults.iter().any(is_cut_off) || self.is_passed_over_by(command);
+        is_ignored && !command.was_refused() && overlap(&self.period_of(command), &self.request.during)
+    }
+
+    /// A stopped balancer refuses no replacement. Copies are kept for it only if they can overlap and its host is in service.
+    fn is_passed_over_by(&self, command: &Command) -> bool {
+        let Role::Balancer(host) = self.request.via else { return false };
+        command.replaces(self.service)
+            && absences(self.log, self.request.via).any(|absence| {
+                let replacing = command.during.start..concluded(self.log, self.service, command);
+                let is_drained =
+                    || may_be_out_of_service(self.log, host, absence.start..self.request.during.end);
+                overlap(&absence, &replacing)
+                    && overlap(&absence, &self.request.during)
+                    && (stops_first(self.log, self.service, command) || is_drained())
+            })
     }
 
     /// The responses of the service through the same balancer, with the copies that made them.
@@ -286,7 +372,9 @@ impl Failure<'_> {
     /// operator has drained it in between.
     fn has_in_rotation(&self, is_such: impl Fn(&Process) -> bool) -> bool {
         let Range { start, end } = self.request.during;
-        let is_such = |copy: &Process| is_such(copy) && !self.view().may_be_drained(copy.host);
+        let is_such = |copy: &Process| {
+            is_such(copy) && self.may_serve(copy.host) && !self.view().may_be_drained(copy.host)
+        };
         let used = |period: Range<u64>| -> Vec<Option<usize>> {
             let within =
                 self.responses().filter(|(it, copy)| period.contains(&it.during.start) && is_such(copy));
@@ -315,7 +403,7 @@ impl Failure<'_> {
         let Range { start, end } = fault.during;
         // Health checks can pass on a link that is slow or loses only large packets.
         let is_detected = *damage == Damage::Cut && self.request.during.start > start + DETECTION;
-        self.log.layout.hosts_of(self.service).any(is_faulty)
+        self.hosts().into_iter().any(is_faulty)
             && overlap(&(start..end + DETECTION), &self.request.during)
             && !(is_detected && self.has_in_rotation(|copy| !is_faulty(copy.host)))
     }
@@ -329,7 +417,10 @@ impl Failure<'_> {
     }
 
     fn follows_crash_of(&self, copy: &Process) -> bool {
-        let Some(crashed) = copy.ended.filter(|_| copy.service == self.service) else { return false };
+        if copy.service != self.service || !self.may_serve(copy.host) {
+            return false;
+        }
+        let Some(crashed) = copy.ended else { return false };
         let Some(restartable) = restartable(self.log, copy) else { return false };
         if self.is_open_at_crash_of(copy) {
             if !self.request.kind.is_idempotent() {
@@ -360,13 +451,35 @@ impl Failure<'_> {
     }
 }
 
-/// If `copy` has crashed or was killed by a fault, returns the time from which a supervisor can replace it.
-pub(super) fn restartable(log: &SiteLog, copy: &Process) -> Option<u64> {
-    let ended = copy.ended?;
-    let kills = |fault: &&Fault| {
-        let hits = fault.effect.kills(Role::Services(copy.host))
-            || fault.effect == Effect::KillCopies(copy.service, copy.host);
-        hits && (fault.during.start..fault.during.end + SLACK).contains(&ended)
-    };
-    log.faults.iter().find(kills).map(|fault| fault.during.end).or(copy.has_crashed.then_some(ended))
+/// Returns whether the balancer or caller may still take the program at a dead copy's port for that copy.
+///
+/// It drops the copy when the lease ends, provided that it has had a connection refused in the last TTL.
+pub(super) fn may_reach_reused_port(log: &SiteLog, request: &Request) -> bool {
+    log.faults.iter().any(|fault| {
+        let Effect::ReusePorts(host) = fault.effect else { return false };
+        let crashed = fault.during.start;
+        let expired = crashed + LEASE + PROPAGATION;
+        let is_delayed = caught_up(log, &[request.via], crashed, LEASE + PROPAGATION) > expired;
+        let forgets = |it: &Fault| {
+            matches!(it.effect, Effect::Upgrade(host) if Role::Balancer(host) == request.via)
+                && overlap(&it.during, &(crashed..expired))
+        };
+        let renews = |command: &Command| {
+            let may_renew = match command.action {
+                Action::Restore { .. } => true,
+                Action::Set(_, Setting::Status { host: it, is_up, .. }) => it == host && is_up,
+                // The host's node hands the leadership over.
+                Action::SetHost(_, HostState::Drained) => {
+                    log.layout.nodes > 1 && command.during.start < expired
+                }
+                _ => false,
+            };
+            may_renew && !command.was_refused() && overlap(&command.during, &(crashed..request.during.end))
+        };
+        overlap(&fault.during, &request.during)
+            && (request.during.start < expired
+                || is_delayed
+                || log.faults.iter().any(forgets)
+                || log.commands.iter().any(renews))
+    })
 }

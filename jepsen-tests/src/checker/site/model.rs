@@ -5,9 +5,12 @@
 use std::ops::Range;
 
 use crate::site_log::{
-    Action, Command, Effect, NEVER, Role, SECOND, Service, Setting, SiteLog, State, Survey,
+    Action, Command, Effect, Fault, Host, HostState, NEVER, NEW_HOST, Process, Role, SECOND, Service,
+    Setting, SiteLog, State, Survey,
 };
 
+/// The tolerance for the order of two events that different processes observe.
+pub(super) const SLACK: u64 = 2 * SECOND;
 /// The time for a change to reach a balancer while nothing is wrong. It takes milliseconds on an idle machine.
 pub(super) const PROPAGATION: u64 = 5 * SECOND;
 /// The time after a fault for an election, for TCP's retransmissions and for the pauses between a client's attempts.
@@ -20,11 +23,78 @@ pub(super) fn overlap(one: &Range<u64>, other: &Range<u64>) -> bool {
 /// Returns the time by which news of the time `since` must have passed between `roles` and the registry. Without
 /// faults, that takes `usual`.
 pub(super) fn caught_up(log: &SiteLog, roles: &[Role], since: u64, usual: u64) -> u64 {
-    let in_the_way = log.faults.iter().filter(|fault| roles.iter().any(|role| fault.effect.separates(*role)));
+    caught_up_after(log.faults.iter(), roles, since, usual)
+}
+
+fn caught_up_after<'a>(
+    faults: impl Iterator<Item = &'a Fault>,
+    roles: &[Role],
+    since: u64,
+    usual: u64,
+) -> u64 {
+    let in_the_way = faults.filter(|fault| roles.iter().any(|role| fault.effect.separates(*role)));
     in_the_way.fold(since + usual, |time, fault| match fault.during.start <= time {
         true => time.max(fault.during.end + RECOVERY),
         false => time,
     })
+}
+
+/// The periods in which `balancer` is stopped, or may not have reached the registry since. Nothing waits for it then.
+pub(super) fn absences(log: &SiteLog, balancer: Role) -> impl Iterator<Item = Range<u64>> {
+    let is_stop =
+        move |it: &&Fault| matches!(it.effect, Effect::Stop { host, .. } if Role::Balancer(host) == balancer);
+    log.faults.iter().filter(is_stop).map(move |stop| {
+        let others = log.faults.iter().filter(|fault| *fault != stop);
+        stop.during.start..caught_up_after(others, &[balancer], stop.during.end, PROPAGATION)
+    })
+}
+
+/// If `fault` keeps a balancer down for the whole period, and the registry must know that, returns the balancer's host.
+pub(super) fn known_down(log: &SiteLog, fault: &Fault, during: &Range<u64>) -> Option<Host> {
+    let (host, since) = match fault.effect {
+        Effect::Stop { host, exited } => (host, exited),
+        Effect::Wipe { host, .. } => (host, fault.during.start),
+        _ => return None,
+    };
+    let is_down = since + PROPAGATION <= during.start && during.end <= fault.during.end;
+    (is_down && is_only_fault(log, fault, host, during.end)).then_some(host)
+}
+
+/// Returns whether nothing but `fault` has separated the balancer of `host` from the registry, from before its start
+/// until the time `end`.
+pub(super) fn is_only_fault(log: &SiteLog, fault: &Fault, host: Host, end: u64) -> bool {
+    let period = fault.during.start.saturating_sub(RECOVERY)..end;
+    let mut others = log.faults.iter().filter(|it| *it != fault);
+    !others.any(|it| it.effect.separates(Role::Balancer(host)) && overlap(&it.during, &period))
+}
+
+/// Like [`known_down`], but only for a balancer that has stopped gracefully.
+pub(super) fn known_stopped(log: &SiteLog, fault: &Fault, during: &Range<u64>) -> Option<Host> {
+    if matches!(fault.effect, Effect::Stop { .. }) { known_down(log, fault, during) } else { None }
+}
+
+/// The time by which the registry and `observer` must know the copies of the new host.
+pub(super) fn arrived(log: &SiteLog, observer: Role) -> u64 {
+    let join = log.faults.iter().find(|fault| matches!(fault.effect, Effect::Join { .. }));
+    join.map_or(NEVER, |join| caught_up(log, &[observer, Role::Services(NEW_HOST)], join.during.end, 0))
+}
+
+/// Returns whether `host` may be drained or removed at some moment of the period.
+pub(super) fn may_be_out_of_service(log: &SiteLog, host: Host, during: Range<u64>) -> bool {
+    // The state of a host is the same for every service.
+    let view = View { log, service: Service::Web, observer: Role::Operator, during };
+    view.host_states(host).values.iter().any(|state| *state != HostState::InService)
+}
+
+/// If `copy` has crashed or was killed by a fault, returns the time from which a supervisor can replace it.
+pub(super) fn restartable(log: &SiteLog, copy: &Process) -> Option<u64> {
+    let ended = copy.ended?;
+    let kills = |fault: &&Fault| {
+        let hits = fault.effect.kills(Role::Services(copy.host))
+            || fault.effect == Effect::KillCopies(copy.service, copy.host);
+        hits && (fault.during.start..fault.during.end + SLACK).contains(&ended)
+    };
+    log.faults.iter().find(kills).map(|fault| fault.during.end).or(copy.has_crashed.then_some(ended))
 }
 
 /// Returns the time at which the replacement that `command` began is known to have ended.
@@ -81,13 +151,43 @@ impl<'a> View<'a> {
         self.possible(0, |it| if let Setting::Limit(limit) = it { Some(limit) } else { None })
     }
 
-    /// Returns whether an instance on `host` may be drained.
-    pub fn may_be_drained(&self, host: u8) -> bool {
-        let is_up = |setting| match setting {
-            Setting::Status { host: it, is_up, .. } if it == host => Some(is_up),
+    /// No restore changes the state of a host.
+    pub fn host_states(&self, host: Host) -> Possible<'a, HostState> {
+        let state = |command: &Command| match command.action {
+            Action::SetHost(it, state) if it == host => Some(state),
             _ => None,
         };
-        self.possible(true, is_up).values.contains(&false)
+        self.written(|_| false, HostState::InService, state)
+    }
+
+    /// The `drain` and `maintenance` commands that may keep an instance on `host` out of rotation.
+    pub fn instance_drains(&self, host: Host) -> Vec<&'a Command> {
+        let drain = |command: &'a Command| match command.action {
+            Action::Set(service, Setting::Status { host: it, is_up, .. })
+                if service == self.service && it == host =>
+            {
+                Some((!is_up).then_some(command))
+            }
+            _ => None,
+        };
+        self.written(|_| true, None, drain).values.into_iter().flatten().collect()
+    }
+
+    /// The same, and the commands that may keep the whole host out of service.
+    pub fn drains(&self, host: Host) -> Vec<&'a Command> {
+        let drain = |command: &'a Command| match command.action {
+            Action::SetHost(it, state) if it == host => {
+                Some((state != HostState::InService).then_some(command))
+            }
+            _ => None,
+        };
+        let of_host = self.written(|_| false, None, drain).values.into_iter().flatten();
+        of_host.chain(self.instance_drains(host)).collect()
+    }
+
+    /// Returns whether a command may keep an instance on `host` out of rotation.
+    pub fn may_be_drained(&self, host: Host) -> bool {
+        !self.drains(host).is_empty()
     }
 
     /// Returns the values of the setting that `pick` selects. A restore may bring back an older one.
@@ -102,13 +202,22 @@ impl<'a> View<'a> {
         initial: T,
         pick: impl Fn(Setting) -> Option<T>,
     ) -> Possible<'a, T> {
-        let write = |command: &'a Command| match command.action {
-            Action::Set(service, setting) if service == self.service && !command.was_refused() => {
-                pick(setting).map(|value| (value, command))
-            }
+        self.written(counts, initial, |command| match command.action {
+            Action::Set(service, setting) if service == self.service => pick(setting),
             _ => None,
-        };
-        let writes: Vec<(T, &Command)> = self.log.commands.iter().filter_map(write).collect();
+        })
+    }
+
+    /// Like [`Self::possible_after`], but `value_of` returns the value that a command writes.
+    pub fn written<T: Copy>(
+        &self,
+        counts: impl Fn(&Command) -> bool,
+        initial: T,
+        value_of: impl Fn(&'a Command) -> Option<T>,
+    ) -> Possible<'a, T> {
+        let accepted = self.log.commands.iter().filter(|command| !command.was_refused());
+        let writes: Vec<(T, &Command)> =
+            accepted.filter_map(|command| Some((value_of(command)?, command))).collect();
         let in_force =
             |at: u64| writes.iter().rposition(|(_, it)| it.has_succeeded() && self.applied(it) <= at);
         let mut last = in_force(self.during.start);
@@ -135,7 +244,9 @@ impl<'a> View<'a> {
 
     /// The time from which the effect of a successful command must hold at the observer.
     fn applied(&self, command: &Command) -> u64 {
-        let is_confirmed = command.has("--wait") && !command.named.contains(&self.observer);
+        let is_confirmed = command.has("--wait")
+            && !command.named.contains(&self.observer)
+            && !absences(self.log, self.observer).any(|absence| overlap(&absence, &command.during));
         match is_confirmed || self.observer == Role::Operator {
             true => command.during.end,
             false => caught_up(self.log, &[self.observer], command.during.end, PROPAGATION),

@@ -1,6 +1,6 @@
 //! Promoted: a deploy or restart of a good release succeeds, unless something disturbs it.
 
-use super::model::{RECOVERY, View, concluded, overlap};
+use super::model::{RECOVERY, View, concluded, known_stopped, overlap};
 use super::verdicts::Verdicts;
 use crate::site_log::{
     Action, At, COMMAND_TIMEOUT, Command, Effect, Fault, Flaw, Process, Role, Service, SiteLog, State,
@@ -36,10 +36,14 @@ fn is_good(log: &SiteLog, service: Service, command: &Command) -> bool {
 fn is_disturbed(log: &SiteLog, service: Service, command: &Command) -> bool {
     let during = &command.during;
     let recently = during.start.saturating_sub(RECOVERY)..during.end;
+    let hosts = log.hosts_at(during.start);
+    // A stopped balancer delays and refuses nothing, provided that another one is left.
+    let is_harmless_stop = |it: &Fault| hosts.len() > 1 && known_stopped(log, it, during).is_some();
     // An upgrade must go unnoticed, and a fatal request counts by the copies that it crashes.
     let is_fault = |it: &Fault| {
         !matches!(it.effect, Effect::Upgrade(_) | Effect::FatalRequest(..))
             && !it.effect.is_of_sdk()
+            && !is_harmless_stop(it)
             && overlap(&it.during, &recently)
     };
     let crashes = |it: &Process| {
@@ -57,5 +61,5 @@ fn is_disturbed(log: &SiteLog, service: Service, command: &Command) -> bool {
         || log.copies.iter().any(crashes)
         || log.commands.iter().any(is_in_the_way)
         || view.states().values.iter().any(|state| *state != State::Running)
-        || (1..=log.layout.hosts).any(|host| view.may_be_drained(host))
+        || hosts.iter().any(|host| view.may_be_drained(*host))
 }

@@ -2,13 +2,15 @@
 //!
 //! - True: after exit code 0, only the winning version runs and responds, with the current variables. The hosts and
 //!   balancers that the result names are exempt.
+//! - True: the result names a stopped balancer, and no copy is kept for one that cannot have known it.
 //! - P3: a host stops its old version only after the new one is recorded.
 //! - P8: without faults, a version that fails every request is not promoted once it has been judged.
 
-use super::excuses::restartable;
-use super::model::overlap;
+use super::model::{arrived, known_stopped, may_be_out_of_service, overlap, restartable};
 use super::verdicts::Verdicts;
-use crate::site_log::{At, Command, Deploy, Effect, Flaw, Host, Process, Role, SECOND, Service, SiteLog};
+use crate::site_log::{
+    At, Command, Deploy, Effect, Flaw, Host, NEW_HOST, Process, Role, SECOND, Service, SiteLog,
+};
 
 /// The time that the harness may take to notice that a copy has ended. Every drain lasts longer.
 const NOTICE: u64 = SECOND / 4;
@@ -23,6 +25,7 @@ pub(super) fn check(log: &SiteLog, verdicts: &mut Verdicts) {
             if claim.holds_until() > command.during.end {
                 claim.check_hosts(verdicts);
                 claim.check_leftovers(verdicts);
+                claim.check_stopped_balancers(verdicts);
                 claim.check_responses(verdicts);
                 claim.check_promotion(verdicts);
             }
@@ -67,8 +70,14 @@ impl Claim<'_> {
     }
 
     fn unnamed_hosts(&self) -> impl Iterator<Item = Host> {
-        let hosts = 1..=self.log.layout.placement(self.service).hosts;
-        hosts.filter(|host| !self.command.named.contains(&Role::Services(*host)))
+        self.hosts().into_iter().filter(|host| !self.command.named.contains(&Role::Services(*host)))
+    }
+
+    /// The hosts that ran the service during the whole deploy.
+    fn hosts(&self) -> Vec<Host> {
+        let mut hosts = self.log.hosts_running(self.service, self.command.during.end);
+        hosts.retain(|host| *host != NEW_HOST || arrived(self.log, Role::Operator) < self.deploy.began);
+        hosts
     }
 
     fn copies(&self, host: Host) -> impl Iterator<Item = &Process> {
@@ -112,15 +121,18 @@ impl Claim<'_> {
     /// Before the first fault, a result has no reason to name a host, so every host must have stopped the loser.
     fn check_leftovers(&self, verdicts: &mut Verdicts) {
         let ((winner, loser), end) = (self.deploy.winner_and_loser(), self.command.during.end);
-        let names_balancer = self.command.named.iter().any(|role| matches!(role, Role::Balancer(_)));
-        if winner == loser || self.deploy.has_standby || names_balancer || self.is_repetition() {
+        if winner == loser || self.deploy.has_standby || self.is_repetition() {
             return;
         }
         let follows_fault = self.log.faults.iter().any(|it| !it.effect.is_of_sdk() && it.during.start < end);
-        let is_exempt = |host: Host| follows_fault && self.command.named.contains(&Role::Services(host));
+        let hosts = self.hosts();
+        let is_exempt = |host: Host| {
+            !hosts.contains(&host) || follows_fault && self.command.named.contains(&Role::Services(host))
+        };
         let is_left = |copy: &&Process| {
             let is_loser = copy.service == self.service && copy.version == loser;
-            is_loser && !is_exempt(copy.host) && copy.runs_at(end) && copy.runs_at(end + NOTICE)
+            let is_running = copy.runs_at(end) && copy.runs_at(end + NOTICE);
+            is_loser && is_running && !is_exempt(copy.host) && !self.may_be_kept(copy)
         };
         if let Some(copy) = self.log.copies.iter().find(is_left) {
             let what =
@@ -129,9 +141,33 @@ impl Claim<'_> {
         }
     }
 
+    /// Returns whether the result names a balancer that may know `copy`.
+    fn may_be_kept(&self, copy: &Process) -> bool {
+        let life = copy.started..self.command.during.end;
+        let was_stopped = |host: Host| {
+            self.log.faults.iter().any(|fault| known_stopped(self.log, fault, &life) == Some(host))
+        };
+        self.command.named.iter().any(|role| matches!(role, Role::Balancer(host) if !was_stopped(*host)))
+    }
+
+    fn check_stopped_balancers(&self, verdicts: &mut Verdicts) {
+        if self.deploy.promoted.is_none() || self.is_repetition() {
+            return;
+        }
+        let during = self.deploy.began..self.command.during.end;
+        for host in self.log.faults.iter().filter_map(|fault| known_stopped(self.log, fault, &during)) {
+            let balancer = Role::Balancer(host);
+            if !self.command.named.contains(&balancer)
+                && !may_be_out_of_service(self.log, host, during.clone())
+            {
+                self.report(verdicts, format!("did not name {balancer}, which was stopped"));
+            }
+        }
+    }
+
     /// A rollback is not judged.
     fn is_rollback(&self) -> bool {
-        self.command.words.first().is_some_and(|verb| verb == "rollback")
+        self.command.is("rollback")
     }
 
     /// Returns whether a fault may have kept news of the new copies from the leader.
@@ -173,10 +209,7 @@ impl Claim<'_> {
         let Deploy { from, to, began, promoted, .. } = self.deploy;
         let Some(promoted) = promoted.filter(|_| from != to && !self.is_repetition()) else { return };
         let is_obvious = Flaw::of(to) == Some(Flaw::Fails) && !Flaw::breaks(from) && self.deploy.is_judged;
-        if is_obvious
-            && !self.is_disturbed()
-            && self.command.words.first().is_some_and(|verb| verb == "deploy")
-        {
+        if is_obvious && !self.is_disturbed() && self.command.is("deploy") {
             let what =
                 format!("at {}, {} promoted {to}, which fails every request", At(promoted), self.command);
             verdicts.report("P8", None, what);

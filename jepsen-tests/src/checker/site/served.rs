@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::excuses::excuse;
+use super::excuses::{excuse, may_reach_reused_port};
+use super::model::{PROPAGATION, may_be_out_of_service};
 use super::verdicts::{Excuse, Verdicts};
-use crate::site_log::{At, Client, Ending, Kind, Request, Role, SECOND, Service, SiteLog};
+use crate::site_log::{At, Client, Ending, Kind, LEASE, Request, Role, SECOND, Service, SiteLog};
 
 /// Failures that are closer together than this are reported as one violation.
 const GAP: u64 = 5 * SECOND;
@@ -16,7 +17,12 @@ const QUEUE_TIMEOUT: u64 = SECOND;
 pub(super) fn check<'a>(log: &'a SiteLog, verdicts: &mut Verdicts) -> Vec<&'a Request> {
     let mut harmed = Vec::new();
     let mut unexcused: BTreeMap<(Role, Service), Vec<&Request>> = BTreeMap::new();
+    let mut misdirected: BTreeMap<Role, Vec<&Request>> = BTreeMap::new();
     for request in &log.requests {
+        if request.ending == Ending::Foreign && !may_reach_reused_port(log, request) {
+            misdirected.entry(request.via).or_default().push(request);
+            continue;
+        }
         if let Some(what) = deception(log, request) {
             verdicts.report("Whole", None, format!("{request} {what}"));
             continue;
@@ -26,7 +32,13 @@ pub(super) fn check<'a>(log: &'a SiteLog, verdicts: &mut Verdicts) -> Vec<&'a Re
             continue;
         }
         let excuse = excuse(log, request, service);
-        if !matches!(excuse, Some(Excuse::Ordered | Excuse::Reconnects | Excuse::SessionMoved)) {
+        let is_intended = match (excuse, request.via) {
+            (Some(Excuse::BalancerRestarted), Role::Balancer(host)) => {
+                may_be_out_of_service(log, host, request.during.clone())
+            }
+            _ => matches!(excuse, Some(Excuse::Ordered | Excuse::Reconnects | Excuse::SessionMoved)),
+        };
+        if !is_intended {
             harmed.push(request);
         }
         match (excuse, log.copy_of(request)) {
@@ -37,6 +49,16 @@ pub(super) fn check<'a>(log: &'a SiteLog, verdicts: &mut Verdicts) -> Vec<&'a Re
             }
             (None, _) => unexcused.entry((request.via, service)).or_default().push(request),
         }
+    }
+    for requests in misdirected.values() {
+        let what = format!(
+            "another program at a dead copy's port answered {} requests after the end of the lease, first {}",
+            requests.len(),
+            requests[0]
+        );
+        // The lease may have been prolonged by a stall.
+        let first = &requests[0].during;
+        verdicts.report("Whole", Some(first.start.saturating_sub(LEASE + PROPAGATION)..first.end), what);
     }
     for ((via, service), mut requests) in unexcused {
         requests.sort_by_key(|request| request.during.start);

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use super::drains::{Ancestor, ancestors, inherited};
 use super::model::{Possible, View, overlap};
 use super::verdicts::Verdicts;
 use crate::site_log::{
-    Access, Action, At, Client, Command, Page, Process, Request, Role, SECOND, Service, Setting, SiteLog,
-    State,
+    Access, Action, At, Client, Command, HostState, Page, Process, Request, Role, SECOND, Service, Setting,
+    SiteLog, State,
 };
 
 /// A response that no possible value of a setting explains.
@@ -18,13 +19,15 @@ struct Contradiction<'a> {
 
 pub(super) fn check(log: &SiteLog, verdicts: &mut Verdicts) {
     let mut reported = BTreeSet::new();
+    let ancestors = ancestors(log);
     for request in &log.requests {
         let copy = request.copy.map(|copy| &log.copies[copy]);
         let Some(service) = copy.map(|copy| copy.service).or(request.page.service()) else { continue };
         let observer = request.via;
         let view = View { log, service, observer, during: request.during.clone() };
-        let found = match copy {
-            Some(copy) => exposure(&view, request).or_else(|| contradiction(&view, request, copy)),
+        let found = match request.copy {
+            Some(copy) => exposure(&view, request)
+                .or_else(|| contradiction(&view, request, &log.copies[copy], &ancestors[copy])),
             None => refusal(&view, request),
         };
         let Some(Contradiction { rule, what, basis }) = found else { continue };
@@ -84,16 +87,27 @@ fn exposure<'a>(view: &View<'a>, request: &Request) -> Option<Contradiction<'a>>
 }
 
 /// Checks True for a request that reached `copy`.
-fn contradiction<'a>(view: &View<'a>, request: &Request, copy: &Process) -> Option<Contradiction<'a>> {
+fn contradiction<'a>(
+    view: &View<'a>,
+    request: &Request,
+    copy: &Process,
+    ancestors: &[Ancestor],
+) -> Option<Contradiction<'a>> {
     let what = || format!("sent a request for {} to {copy}", request.page);
     let status = |setting| match setting {
         Setting::Status { host, port, is_up } if (host, port) == (copy.host, copy.port) => Some(is_up),
         _ => None,
     };
-    let drain = unless(view.possible(true, status), |is_up| *is_up, "True", what);
+    let drain = unless(view.possible(true, status), |is_up| *is_up, "True", what)
+        .or_else(|| unless(inherited(view, copy, ancestors), |is_up| *is_up, "True", what))
+        .or_else(|| unless(view.host_states(copy.host), |it| *it == HostState::InService, "True", what));
     // Only balancers apply routes, pauses and limits.
     if request.via == Role::Caller {
         return drain;
+    }
+    if !view.log.layout.may_serve(copy.service, request.kind, copy.host) {
+        let what = format!("sent a connection for the primary to {copy}");
+        return Some(Contradiction { rule: "True", what, basis: None });
     }
     let route = || match request.page {
         Page::Guarded(_) => {

@@ -23,9 +23,9 @@ pub(crate) fn may_be_paused(log: &SiteLog, service: Service, at: u64) -> bool {
     registry(log, service, at).states().values.iter().any(|state| *state != State::Running)
 }
 
-/// Returns whether a command of the operator can explain that an instance on `host` is not up.
+/// Returns whether a command of the operator can explain that the own status of an instance on `host` is not up.
 pub(crate) fn may_be_drained(log: &SiteLog, service: Service, host: Host, at: u64) -> bool {
-    registry(log, service, at).may_be_drained(host)
+    !registry(log, service, at).instance_drains(host).is_empty()
 }
 
 /// Describes everything that distinguishes the surveyed site from a settled one.
@@ -41,7 +41,7 @@ pub(crate) fn differences(log: &SiteLog, survey: &Survey) -> Vec<String> {
         found.extend(is_deploying.then(|| format!("a deploy of {service} has not ended")));
         found.extend(is_paused.then(|| format!("{service} is paused")));
         let copies = || running.iter().filter(|copy| copy.service == *service);
-        for host in log.layout.hosts_of(*service) {
+        for host in log.hosts_running(*service, survey.at) {
             let count = copies().filter(|copy| copy.host == host && copy.version == *version).count();
             if count != log.layout.copies_per_host(*service) {
                 found.push(format!("{} runs {count} copies of {service} {version}", Role::Services(host)));

@@ -10,6 +10,8 @@ use crate::site_log::{
     SECOND, Service, ServiceView, Session, Setting, SiteLog, State, Survey, Write,
 };
 
+mod changes;
+
 const ADMIN: Page = Page::Guarded(Web);
 /// The indexes of the first copies: `web` on both hosts, and `pay` on the first.
 const WEB_1: usize = 0;
@@ -210,6 +212,7 @@ impl Site {
             port: it.port,
             is_up: true,
             is_in_maintenance: false,
+            is_host_drained: false,
         };
         let instances: Vec<Instance> = self.0.copies[..=PAY].iter().map(instance).collect();
         let known: Vec<(String, bool)> = instances.iter().map(|it| (it.id.clone(), true)).collect();

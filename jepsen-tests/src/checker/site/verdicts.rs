@@ -10,8 +10,8 @@ use crate::checker::Findings;
 /// Why a failed request does not violate Served or Whole. `docs/reference/guarantees.md` lists these for users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Excuse {
-    /// The operator has stopped the service, removed its route, drained all its copies, or held the request for longer
-    /// than it can wait.
+    /// The operator has stopped the service, removed its route, taken its last copy away with a command that has no
+    /// guard, or held the request for longer than it can wait.
     Ordered,
     /// A broken release made the response.
     BrokenRelease,
@@ -24,9 +24,10 @@ pub enum Excuse {
     BalancerCrashed,
     /// The link between the balancer and a copy is faulty, and health checks cannot have moved the traffic away.
     CopyUnreachable,
-    /// The operator replaced copies that cannot overlap, although the balancer was cut off from the registry.
+    /// The operator replaced copies that cannot overlap, although the balancer was cut off from the registry or
+    /// stopped. Or they replaced any copies while the balancer was stopped and its host was drained.
     BalancerIgnored,
-    /// The balancer accepted no connection, because it was finishing its requests after SIGTERM or starting again.
+    /// The balancer accepted no connection, because it was finishing its requests after SIGTERM, stopped or starting again.
     BalancerRestarted,
     /// A WebSocket, the event stream of a GET or a quiet TCP connection was ended by a drain or a restart.
     Reconnects,
@@ -34,6 +35,11 @@ pub enum Excuse {
     PastDeadline,
     /// The copy that had the session in its memory was being replaced, or was drained, dead or unreachable.
     SessionMoved,
+    /// A copy cannot renew its lease, and the balancer cannot keep it: a tag selects it, or the balancer has started
+    /// without state since.
+    LeaseExpired,
+    /// Another program has the port of a dead copy, whose supervisor is dead too, and the balancer cannot know that.
+    PortReused,
 }
 
 #[derive(Debug, Default)]

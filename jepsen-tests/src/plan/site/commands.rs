@@ -5,13 +5,18 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use super::changes::LIMIT_MIN;
 use crate::plan::rng;
-use crate::site_log::{Access, Action, FIRST_VERSION, Flaw, Host, Layout, Page, Service, Setting, State};
+use crate::site_log::{
+    Access, Action, FIRST_VERSION, Flaw, Host, HostState, Layout, Page, Service, Setting, State,
+};
 
 /// The name of the balancers' access policy.
 pub(crate) const POLICY: &str = "office";
 /// The TCP port of `pay`, in a site whose clients use it.
 pub(crate) const TCP_PORT: u16 = 6400;
+/// The tag to which that port leads, in a site with a primary.
+pub(crate) const PRIMARY_TAG: &str = "primary";
 /// The time for which the operator makes a service unavailable. The requests of that time prove little.
 const OUTAGE_MS: Range<u64> = 500..2_000;
 const OPENING_VERSION: &str = "v1";
@@ -27,12 +32,14 @@ pub(crate) enum Step {
         service: Service,
         crashes: bool,
     },
-    /// Runs the command with the id of an instance on the host, if another host can serve.
+    /// Runs the command with the id of an instance on the host, if another host can serve or `minReady` guards the command.
     Drain(Service, Host, Invocation),
     /// Undoes the drain on the host.
     Up(Service, Host),
-    /// Runs `hosts drain` for the host, if all instances are up.
+    /// Runs `hosts drain` for the host. With `--force`, it does so only if all instances are up.
     DrainHost(Host, Invocation),
+    /// If a host's copies of the service are dead, tries to drain another host of the service for a moment.
+    DrainSurvivor(Service),
     /// Runs `hosts resume` until the host is no longer drained.
     ResumeHost(Host, Invocation),
     /// Runs the command with the name of a new file.
@@ -62,6 +69,10 @@ impl Invocation {
         Self::new(Action::Set(service, setting), verb, &[service.name()])
     }
 
+    pub fn has(&self, flag: &str) -> bool {
+        self.flags.iter().any(|it| it == flag)
+    }
+
     pub fn with(mut self, flag: impl Into<String>) -> Self {
         self.flags.push(flag.into());
         self
@@ -84,7 +95,26 @@ pub(crate) fn publish(layout: &Layout, action: Action) -> Invocation {
 /// The command that makes `pay` internal.
 pub(crate) fn make_internal(layout: &Layout) -> Invocation {
     let command = Invocation::set(Service::Pay, Setting::Internal(true), "service set").with("--internal");
-    if layout.uses_tcp_port() { command.with(format!("--tcp-port={TCP_PORT}")) } else { command }
+    if !layout.uses_tcp_port() {
+        return command;
+    }
+    let command = command.with(format!("--tcp-port={TCP_PORT}"));
+    if layout.has_primary { command.with(format!("--tcp-tag={PRIMARY_TAG}")) } else { command }
+}
+
+/// The clients keep using the host's balancer, so this drain ends at its deadline.
+pub(crate) fn drain_host(host: Host) -> Invocation {
+    let action = Action::SetHost(host, HostState::Drained);
+    Invocation::new(action, "hosts drain", &[&format!("host-{host}")]).with("--deadline=2s")
+}
+
+pub(crate) fn resume_host(host: Host) -> Invocation {
+    let action = Action::SetHost(host, HostState::InService);
+    Invocation::new(action, "hosts resume", &[&format!("host-{host}")]).with("--deadline=10s")
+}
+
+fn set_min_ready(service: Service, count: u32) -> Invocation {
+    Invocation::set(service, Setting::MinReady(count), "service set").with(format!("--min-ready={count}"))
 }
 
 /// The deploy that precedes the faults, so that every run checks one that no fault can excuse.
@@ -216,7 +246,7 @@ impl Draw {
         let own = [("--manual", 12), ("--min-requests=5", 15), ("--no-pin", 30), ("--max-errors=10%", 20)];
         let command =
             self.vary(command, &[&REPLACEMENT_FLAGS[..], &own, &[("--max-latency=15s", 20)]].concat());
-        let waits = command.flags.iter().any(|flag| flag == "--manual");
+        let waits = command.has("--manual");
         self.steps.push(Step::Run(command));
         if waits {
             self.wait(300..3_000);
@@ -253,8 +283,13 @@ impl Draw {
 /// The steps of the operator who changes the settings of both services, and makes and restores backups.
 pub(super) fn settings(seed: u64, layout: &Layout, limit: Duration) -> Vec<Step> {
     let mut draw = Draw::new(seed, "settings");
+    let mut upkeep = Draw::new(seed, "upkeep");
     draw.limit(layout, Service::Web);
     while draw.waited <= limit {
+        if limit >= LIMIT_MIN {
+            upkeep.upkeep(layout);
+            draw.steps.append(&mut upkeep.steps);
+        }
         draw.wait(300..2_000);
         let service = draw.pick(&[Service::Web, Service::Web, Service::Pay]);
         let kind = draw.pick(&[
@@ -288,8 +323,14 @@ pub(super) fn settings(seed: u64, layout: &Layout, limit: Duration) -> Vec<Step>
             "hosts drain" => draw.drain_host(layout),
             "backup" => draw.backup(),
             _ => {
-                let flag = draw.pick(&["--min-ready=0", "--min-ready=1", "--min-drain=0s", "--min-drain=2s"]);
-                draw.change(Invocation::new(Action::Other, "service set", &[service.name()]).with(flag));
+                let set = Invocation::new(Action::Other, "service set", &[service.name()]);
+                let command = match draw.rng.usize(..4) {
+                    0 => set_min_ready(service, 0),
+                    1 => set_min_ready(service, 1),
+                    2 => set.with("--min-drain=0s"),
+                    _ => set.with("--min-drain=2s"),
+                };
+                draw.change(command);
             }
         }
     }
@@ -337,7 +378,8 @@ impl Draw {
             command = command.with(self.pick(&["--tcp-port=6400", "--tcp-port=6401", "--tcp-port=none"]));
         }
         if self.uses("--tcp-tag", 40) {
-            command = command.with("--tcp-tag=none");
+            let tag = if layout.has_primary { PRIMARY_TAG } else { "none" };
+            command = command.with(format!("--tcp-tag={tag}"));
         }
         self.change(command);
     }
@@ -361,7 +403,7 @@ impl Draw {
             0 => self.vary(Invocation::new(Action::Other, "maintenance", &[]), &[]),
             _ => self.awaited(Invocation::new(Action::Other, "drain", &[])),
         };
-        let waits = command.flags.iter().any(|flag| flag == "--wait");
+        let waits = command.has("--wait");
         if waits && self.uses("--ignore-lost-balancers", 30) {
             command = command.with("--ignore-lost-balancers");
         }
@@ -370,14 +412,59 @@ impl Draw {
         self.steps.push(Step::Up(service, host));
     }
 
-    /// The clients keep using the host's balancer, so the drain ends at its deadline.
     fn drain_host(&mut self, layout: &Layout) {
         let host = self.rng.u8(1..=layout.hosts);
-        let command = |verb| Invocation::new(Action::Other, verb, &[&format!("host-{host}")]);
-        let drain = self.vary(command("hosts drain").with("--deadline=2s"), &[("--force", 30)]);
+        let drain = self.vary(drain_host(host), &[("--force", 30)]);
         self.steps.push(Step::DrainHost(host, drain));
         self.wait(1_000..8_000);
-        self.steps.push(Step::ResumeHost(host, command("hosts resume").with("--deadline=10s")));
+        self.steps.push(Step::ResumeHost(host, resume_host(host)));
+    }
+
+    /// Draws the drains that depend on what else is serving.
+    fn upkeep(&mut self, layout: &Layout) {
+        let service = self.pick(&Service::SUPERVISED);
+        let hosts = layout.placement(service).hosts;
+        if self.uses("survivor", 100) {
+            self.steps.push(Step::DrainSurvivor(service));
+        }
+        if self.uses("guarded drains", 10) {
+            self.drain_all_guarded(service, hosts);
+        }
+        // The first host often has the only node or the only copy of `pay`, so that its drain is refused.
+        if hosts > 1 && self.uses("maintenance and hosts drain", 15) {
+            let host = self.rng.u8(2..=hosts);
+            self.overlap_drains(service, host);
+        }
+    }
+
+    /// Asks for the drain of every host's copy. `minReady` must keep the last one.
+    fn drain_all_guarded(&mut self, service: Service, hosts: Host) {
+        self.steps.push(Step::Run(set_min_ready(service, 1)));
+        let mut hosts: Vec<Host> = (1..=hosts).collect();
+        self.rng.shuffle(&mut hosts);
+        for host in &hosts {
+            let drain = Invocation::new(Action::Other, "drain", &[]).with("--wait").with("--deadline=2s");
+            let drain = self.vary(drain, &[("--force", 15)]);
+            self.steps.push(Step::Drain(service, *host, drain));
+        }
+        self.wait(1_000..3_000);
+        self.steps.extend(hosts.into_iter().map(|host| Step::Up(service, host)));
+        self.steps.push(Step::Run(set_min_ready(service, 0)));
+    }
+
+    /// Begins a maintenance and a drain of its host in either order, and usually ends the drain first.
+    fn overlap_drains(&mut self, service: Service, host: Host) {
+        let maintenance = Invocation::new(Action::Other, "maintenance", &[]);
+        let mut first = [Step::Drain(service, host, maintenance), Step::DrainHost(host, drain_host(host))];
+        self.rng.shuffle(&mut first);
+        let mut last = [Step::ResumeHost(host, resume_host(host)), Step::Up(service, host)];
+        if self.rng.u8(..4) == 0 {
+            last.reverse();
+        }
+        for step in first.into_iter().chain(last) {
+            self.steps.push(step);
+            self.wait(500..6_000);
+        }
     }
 
     fn route(&mut self, layout: &Layout, service: Service) {

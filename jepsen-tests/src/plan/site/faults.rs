@@ -12,15 +12,15 @@ use crate::plan::rng;
 use crate::site_log::{self, COMMAND_TIMEOUT, Damage, Effect, Layout, MAIL_HOSTS, Role, Service};
 
 /// The time without faults at the start, in which the first commands begin.
-const CALM_MS: u64 = 3_000;
+pub(super) const CALM_MS: u64 = 3_000;
 /// The long fault outlasts the 30 s after which `doctor` must notice failures.
 const LONG_MS: Range<u64> = 45_000..52_000;
 /// Shorter than a lease.
-const SHORT_MS: Range<u64> = 2_000..8_000;
+pub(super) const SHORT_MS: Range<u64> = 2_000..8_000;
 /// Leases expire, and balancers count as lost.
 const MEDIUM_MS: Range<u64> = 12_000..28_000;
 /// The time that a balancer gets to start before it is sent a signal.
-const STARTUP: Duration = Duration::from_secs(5);
+pub(super) const STARTUP: Duration = Duration::from_secs(5);
 /// The time that is reserved for a restart, an upgrade or a fatal request. Each ends by itself.
 const EVENT_MS: u64 = 12_000;
 
@@ -40,6 +40,8 @@ impl Planned {
         let short = Duration::from_millis(SHORT_MS.end);
         match self.effect {
             _ if !self.effect.separates(Role::Operator) => None,
+            // The other nodes are a majority.
+            Effect::Leave { .. } | Effect::Join { .. } => None,
             // An outage that is in the copied data comes back, and the operator does not know it.
             Effect::Rewind { .. } => Some(start.saturating_sub(2 * short)..start),
             _ => (end - start > short).then(|| start.saturating_sub(short)..end),

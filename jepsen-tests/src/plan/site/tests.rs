@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Plan, Step, plan};
-use crate::site_log::{Effect, Role};
+use crate::site_log::{Effect, NEW_HOST, Role, Service};
 
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -28,6 +28,7 @@ fn faults_end_in_time_and_touch_only_roles_that_exist() {
             let is_of_host = fault.effect.roles().len() == 3 && !matches!(fault.effect, Effect::Links(..));
             let exists = |role: &Role| {
                 role.uses_sdk()
+                    || role.host() == Some(NEW_HOST)
                     || role.host().is_none_or(|host| {
                         host <= if role.is_node() && !is_of_host { layout.nodes } else { layout.hosts }
                     })
@@ -53,7 +54,7 @@ fn twenty_consecutive_seeds_have_a_long_fault_of_every_kind() {
 fn twenty_seeds_use_every_command_and_flag() {
     let (mut used, mut kills) = (BTreeSet::new(), 0);
     // About this many steps of each operator fit into a run.
-    let steps = (1..=20).flat_map(|seed| plan(seed, LIMIT).operators).flat_map(|it| it.into_iter().take(40));
+    let steps = (1..=20).flat_map(|seed| plan(seed, LIMIT).operators).flat_map(|it| it.into_iter().take(60));
     for step in steps {
         let (Step::Run(it)
         | Step::Insist(it)
@@ -89,5 +90,38 @@ fn twenty_seeds_have_every_kind_of_traffic_and_event() {
     assert_eq!(blocked.len(), 4, "{blocked:?}");
     for name in ["restart", "upgrade", "fatal-request", "stop-copy", "exit"] {
         assert!(plans.iter().flat_map(|plan| &plan.faults).any(|it| it.effect.name() == name), "{name}");
+    }
+}
+
+#[test]
+fn forty_seeds_have_every_lasting_change() {
+    let plans: Vec<Plan> = (1..=40).map(|seed| plan(seed, LIMIT)).collect();
+    let has = |plan: &Plan, name: &str| plan.faults.iter().any(|it| it.effect.name() == name);
+    for name in ["stop", "wipe", "reuse-ports", "remove-drained", "remove-dead", "remove-cut-off", "join"] {
+        assert!(plans.iter().any(|plan| has(plan, name)), "{name}");
+    }
+    assert!(plans.iter().any(|plan| plan.leaving_host().is_some() && has(plan, "join")));
+    let with_primary = plans.iter().filter(|plan| plan.layout.has_primary);
+    let stops_first: BTreeSet<bool> =
+        with_primary.map(|plan| plan.layout.placement(Service::Pay).stops_first).collect();
+    assert_eq!(stops_first.len(), 2);
+}
+
+#[test]
+fn no_signal_is_planned_for_a_balancer_that_is_away() {
+    for seed in 0..300 {
+        let faults = plan(seed, LIMIT).faults;
+        for away in &faults {
+            let (host, returns) = match away.effect {
+                Effect::Stop { host, .. } | Effect::Wipe { host, .. } => (host, away.during.end),
+                Effect::Leave { host, .. } => (host, LIMIT),
+                _ => continue,
+            };
+            let signals = [Effect::Restart(host), Effect::Upgrade(host)];
+            for signal in faults.iter().filter(|it| signals.contains(&it.effect)) {
+                let is_apart = signal.during.end < away.during.start || returns < signal.during.start;
+                assert!(is_apart, "seed {seed}: {signal:?} and {away:?}");
+            }
+        }
     }
 }

@@ -22,7 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use crate::site_log::{Delivery, Edit, Flaw, Process, Role, Service, SiteLog};
+use crate::site_log::{Delivery, Edit, Flaw, NEW_HOST, Process, Role, Service, SiteLog};
 
 mod handler;
 
@@ -76,11 +76,12 @@ pub async fn serve(args: &Args) -> anyhow::Result<()> {
     harness.write_all(format!("{}\n", serde_json::to_string(&me)?).as_bytes()).await?;
     harness.set_nodelay(true)?;
     let (mut harness, reports) = harness.into_split();
+    let balancers = [1, 2, 3, NEW_HOST].map(Role::Balancer);
     let handler = Arc::new(Handler {
         index: harness.read_u64().await? as usize,
         fails: flaw == Some(Flaw::Fails),
         workers: Semaphore::new(if args.one_worker { 1 } else { Semaphore::MAX_PERMITS }),
-        in_flight: (1..=3).map(Role::Balancer).chain([Role::Caller]).map(|via| (via, Arc::new(()))).collect(),
+        in_flight: balancers.into_iter().chain([Role::Caller]).map(|via| (via, Arc::new(()))).collect(),
         harness: reports.into(),
     });
     if me.service == Service::Mail {

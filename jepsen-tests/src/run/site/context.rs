@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::Context as _;
 use cluster::internal::CLIENT_VARIABLES;
 use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::super::disk::{self, Disk};
@@ -25,7 +26,7 @@ use crate::kernel::machine::{LIBRARY, MACHINE_ENV, Machine};
 use crate::plan::links;
 use crate::plan::power_loss::Fs;
 use crate::plan::site::Plan;
-use crate::site_log::{Effect, FILE, Host, Layout, MAIL_HOSTS, Role, Service, SiteLog};
+use crate::site_log::{Effect, FILE, Host, Layout, NEW_HOST, Role, Service, SiteLog};
 
 pub(super) const HTTP_PORT: u16 = 8080;
 /// The ports that `init` and `join` choose.
@@ -85,7 +86,7 @@ pub(super) fn network_host(role: Role) -> links::Host {
         Role::Node(host) => first_of(host),
         Role::Balancer(host) => first_of(host) + 1,
         Role::Services(host) => first_of(host) + 2,
-        Role::Caller => first_of(MAIL_HOSTS.end() + 1),
+        Role::Caller => first_of(NEW_HOST + 1),
     }
 }
 
@@ -107,6 +108,13 @@ pub(super) struct Site<'a> {
     pub help: Mutex<BTreeMap<&'static str, String>>,
     /// Where `up` has passed over an older copy that was not up. A rollback may make that one the newest again.
     pub passed_over: Mutex<BTreeSet<(Service, Host)>>,
+    pub leaving_host: Option<Host>,
+    /// Cancelled when that host begins to leave. Its clients then go away, and the operators leave it alone.
+    pub departure: CancellationToken,
+    /// Cancelled when the new host is ready for clients.
+    pub arrival: CancellationToken,
+    /// Held during a command that drains or resumes a host, so that a departure can wait for it.
+    pub host_command: tokio::sync::Mutex<()>,
     exe: PathBuf,
     _recording_copies: AbortOnDropHandle<()>,
 }
@@ -137,10 +145,15 @@ impl<'a> Site<'a> {
             reports,
             help: Mutex::default(),
             passed_over: Mutex::default(),
+            leaving_host: plan.leaving_host(),
+            departure: CancellationToken::new(),
+            arrival: CancellationToken::new(),
+            host_command: tokio::sync::Mutex::default(),
             exe: exe.canonicalize().with_context(|| format!("cannot open {}", exe.display()))?,
             _recording_copies: AbortOnDropHandle::new(tokio::spawn(recording)),
         };
-        std::fs::create_dir_all(&site.dir)?;
+        // The operator keeps the variables of the new host current before it joins.
+        std::fs::create_dir_all(site.root(NEW_HOST))?;
         std::fs::write(site.dir.join("machine.so"), LIBRARY)?;
         for fault in &plan.faults {
             match fault.effect {
@@ -173,6 +186,20 @@ impl<'a> Site<'a> {
         Ok(())
     }
 
+    /// The present hosts.
+    pub fn hosts(&self) -> Vec<Host> {
+        self.log.with(|log| log.hosts_at(self.log.now()))
+    }
+
+    pub fn is_leaving(&self, host: Host) -> bool {
+        self.leaving_host == Some(host) && self.departure.is_cancelled()
+    }
+
+    /// Returns whether the host's supervisors have tokens from `install`, which `hosts remove` revokes.
+    pub fn installs_services(&self, host: Host) -> bool {
+        host == NEW_HOST || self.leaving_host == Some(host)
+    }
+
     pub fn root(&self, host: Host) -> PathBuf {
         self.dir.join(format!("host-{host}"))
     }
@@ -192,6 +219,21 @@ impl<'a> Site<'a> {
             Role::Balancer(host) => self.etc(host, "balancer/registry.token"),
             _ => self.dir.join(format!("{role}.token")),
         }
+    }
+
+    pub fn supervisor_token_file(&self, host: Host, service: Service) -> PathBuf {
+        if self.installs_services(host) {
+            self.etc(host, &format!("services/{service}.token"))
+        } else {
+            self.token_file(Role::Services(host))
+        }
+    }
+
+    /// The files with all tokens of `role`.
+    pub fn token_files(&self, role: Role) -> BTreeSet<PathBuf> {
+        let Role::Services(host) = role else { return [self.token_file(role)].into() };
+        let services = Service::SUPERVISED.into_iter().filter(|service| self.layout.runs(*service, host));
+        services.map(|service| self.supervisor_token_file(host, service)).collect()
     }
 
     pub fn expired_token_file(&self) -> PathBuf {

@@ -13,7 +13,7 @@ use tracing::info;
 
 use super::context::Site;
 use crate::plan::site::Invocation;
-use crate::site_log::{At, COMMAND_TIMEOUT, Command, Deploy, Role};
+use crate::site_log::{Action, At, COMMAND_TIMEOUT, Command, Deploy, NEW_HOST, Role};
 
 #[cfg(test)]
 mod tests;
@@ -106,7 +106,8 @@ pub(super) async fn execute(site: &Site<'_>, invocation: &Invocation) -> anyhow:
         Role::Balancer(host) => mentions(&remarks, &format!("host-{host}")),
         _ => mentions(&remarks, &site.address(*role).to_string()),
     };
-    let roles = (1..=site.layout.hosts).flat_map(|host| [Role::Balancer(host), Role::Services(host)]);
+    let hosts = (1..=site.layout.hosts).chain([NEW_HOST]);
+    let roles = hosts.flat_map(|host| [Role::Balancer(host), Role::Services(host)]);
     let named = roles.filter(is_named).collect();
     let deploy = deploy(&result, |unix_ms| site.log.time_of(unix_ms));
     let message = match (exit, result["reason"].as_str()) {
@@ -114,7 +115,9 @@ pub(super) async fn execute(site: &Site<'_>, invocation: &Invocation) -> anyhow:
         (_, Some(reason)) => reason.to_owned(),
         _ => complaint(&stderr),
     };
-    Ok(Command { action: *action, words, during, exit, named, deploy, message })
+    // A drain that `minReady` has held back leaves its instance up.
+    let action = if result["outcome"] == "budget_not_met" { Action::Other } else { *action };
+    Ok(Command { action, words, during, exit, named, deploy, message })
 }
 
 async fn help(site: &Site<'_>, verb: &'static str) -> anyhow::Result<String> {

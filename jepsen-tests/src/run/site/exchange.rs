@@ -15,6 +15,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
@@ -23,7 +24,9 @@ use tokio_tungstenite::tungstenite::handshake::client::generate_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::wire::{Body, COPY, GRPC_STATUS, IN_FLIGHT, ORDER, Order, full, grpc_message, paced, streamed};
+use super::wire::{
+    Body, COPY, FOREIGN, GRPC_STATUS, IN_FLIGHT, ORDER, Order, full, grpc_message, paced, streamed,
+};
 use crate::site_log::{Ending, Kind, Request};
 
 /// The size of each part of an upload. The whole is too large for a balancer to keep for a retry.
@@ -33,6 +36,22 @@ pub(super) async fn connect(namespace: &str, to: SocketAddr) -> anyhow::Result<T
     let stream = in_netns(namespace, TcpSocket::new_v4)??.connect(to).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
+}
+
+/// Sends a GET with these header lines, and returns the head and the body of the response.
+pub(super) async fn get(
+    namespace: &str,
+    to: SocketAddr,
+    path: &str,
+    headers: &str,
+) -> anyhow::Result<(String, String)> {
+    let mut stream = connect(namespace, to).await?;
+    let request = format!("GET {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n{headers}\r\n", to.ip());
+    stream.write_all(request.as_bytes()).await?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    let (head, body) = response.split_once("\r\n\r\n").context("the connection was closed")?;
+    Ok((head.to_owned(), body.to_owned()))
 }
 
 /// The length of a request's body. That of every third POST needs several large packets.
@@ -118,6 +137,9 @@ impl Exchange<'_> {
     async fn read(&mut self, response: Response<Incoming>) -> anyhow::Result<Ending> {
         let headers = response.headers();
         self.record.status = Some(status(&response));
+        if headers.contains_key(FOREIGN) {
+            return Ok(Ending::Foreign);
+        }
         self.record.copy = number(headers, COPY);
         self.record.in_flight = number(headers, IN_FLIGHT).unwrap_or_default() as u32;
         if let Some(cookie) = text(headers, SET_COOKIE.as_str()) {

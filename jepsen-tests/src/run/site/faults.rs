@@ -8,17 +8,17 @@ use std::time::Duration;
 use anyhow::Context as _;
 use cluster::Pid;
 use nix::sys::signal::Signal;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use super::context::{Site, network_host};
 use super::load::Visit;
-use super::{ctl, hosts};
+use super::{changes, ctl, hosts};
 use crate::history::{Phase, Target};
 use crate::plan::links::Rule;
 use crate::plan::machines::Machine;
 use crate::plan::site::Planned;
-use crate::site_log::{Damage, Effect, Fault, Host, NEVER, Role};
+use crate::site_log::{Action, Damage, Departure, Effect, Fault, Host, HostState, NEVER, Role};
 
 /// A link that loses large packets still passes those of this size, which include every heartbeat.
 const SMALL_PACKET_BYTES: usize = 1_200;
@@ -26,6 +26,8 @@ const SMALL_PACKET_BYTES: usize = 1_200;
 const REBOOT: Duration = Duration::from_secs(1);
 /// A node checks a token when a stream opens, so an expired token begins with this time of connection resets.
 const RESETS: Duration = Duration::from_secs(2);
+/// The time for which a cut-off host keeps running after its removal, during which it must get no requests.
+const RUNNING_AFTER_REMOVAL: Duration = Duration::from_secs(10);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The name under which the coverage check requires the fault.
@@ -43,11 +45,13 @@ pub(super) struct Nemesis<'a> {
     site: &'a Site<'a>,
     /// The rules in force, by the number of their fault. Several faults may share a link.
     rules: Mutex<BTreeMap<usize, (Rule, Links)>>,
+    /// Held while a host leaves or joins, because the manual removes a host before it adds the replacement.
+    membership: tokio::sync::Mutex<()>,
 }
 
 impl<'a> Nemesis<'a> {
     pub fn new(site: &'a Site<'a>) -> Self {
-        Self { site, rules: Mutex::default() }
+        Self { site, rules: Mutex::default(), membership: tokio::sync::Mutex::default() }
     }
 
     /// Waits for the time of the fault, which counts from `origin`. Returns when the fault has ended.
@@ -63,6 +67,17 @@ impl<'a> Nemesis<'a> {
             self.copy_data(roles).await?;
             log.sleep_until(end - REBOOT.as_nanos() as u64).await;
             end = log.now() + REBOOT.as_nanos() as u64;
+        }
+        let _alone = match effect {
+            Effect::Leave { .. } | Effect::Join { .. } => Some(self.membership.lock().await),
+            _ => None,
+        };
+        if let Effect::Leave { host, how, .. } = effect {
+            site.departure.cancel();
+            // The drain precedes the fault, so that the fault excuses nothing meanwhile.
+            if how == Departure::Drained {
+                Box::pin(changes::drain_for_good(site, host, end)).await?;
+            }
         }
         info!("fault: {effect}");
         let number = log.with(|content| {
@@ -149,14 +164,84 @@ impl<'a> Nemesis<'a> {
                 processes.start(&[Role::Node(*host)])?;
             }
             Effect::ExpiredToken(role) => {
-                let valid = std::fs::read(site.token_file(*role))?;
-                replace(&site.token_file(*role), &std::fs::read(site.expired_token_file())?)?;
+                let mut valid = Vec::new();
+                for file in site.token_files(*role) {
+                    valid.push((std::fs::read(&file)?, file.clone()));
+                    replace(&file, &std::fs::read(site.expired_token_file())?)?;
+                }
                 let links: Links = site.layout.node_roles().into_iter().map(|node| (*role, node)).collect();
                 self.set_rule(number, Rule { reset: 100, ..Rule::default() }, &links);
                 sleep(RESETS).await;
                 self.set_rule(number, Rule::default(), &links);
                 ends.await;
-                replace(&site.token_file(*role), &valid)?;
+                valid.iter().try_for_each(|(token, file)| replace(file, token))?;
+            }
+            Effect::Stop { host, .. } => {
+                processes.stop(Role::Balancer(*host)).await;
+                let stopped = Effect::Stop { host: *host, exited: site.log.now() };
+                site.log.with(|log| log.faults[number].effect = stopped);
+                ends.await;
+                processes.start(&[Role::Balancer(*host)])?;
+            }
+            Effect::Wipe { host, is_removed } => {
+                let role = Role::Balancer(*host);
+                processes.kill(&[role]);
+                changes::empty_directory(&site.data(role))?;
+                if *is_removed {
+                    site.log.sleep_until(site.log.now().midpoint(end)).await;
+                    // The balancer returns on time even if the registry does not respond.
+                    let left = Duration::from_nanos(end.saturating_sub(site.log.now()));
+                    timeout(left, Box::pin(changes::remove_balancer(site, *host))).await.unwrap_or(Ok(()))?;
+                }
+                ends.await;
+                processes.start(&[role])?;
+            }
+            Effect::ReusePorts(host) => Box::pin(changes::reuse_ports(site, *host, end)).await?,
+            Effect::Leave { host, how, .. } => {
+                Box::pin(self.leave(number, *host, &effect.roles(), *how, end)).await?;
+            }
+            Effect::Join { has_node } => {
+                Box::pin(hosts::add_new_host(site, *has_node)).await?;
+                site.arrival.cancel();
+            }
+        }
+        Ok(())
+    }
+
+    /// Turns a host off and removes it. The operator notices a dead or cut-off host at the time `noticed`.
+    async fn leave(
+        &self,
+        number: usize,
+        host: Host,
+        roles: &[Role],
+        how: Departure,
+        noticed: u64,
+    ) -> anyhow::Result<()> {
+        let site = self.site;
+        let removal = Action::SetHost(host, HostState::Removed);
+        match how {
+            Departure::Drained => {
+                site.processes.stop(Role::Balancer(host)).await;
+                site.processes.remove(roles);
+                // The drain has already taken the host out of service.
+                changes::remove_host(site, host, Action::Other).await?;
+            }
+            Departure::Dead => {
+                site.processes.remove(roles);
+                site.log.sleep_until(noticed).await;
+                changes::remove_host(site, host, removal).await?;
+            }
+            Departure::CutOff => {
+                let nodes = site.layout.node_roles().into_iter().filter(|node| !roles.contains(node));
+                let links: Links = nodes
+                    .flat_map(|node| roles.iter().flat_map(move |it| [(*it, node), (node, *it)]))
+                    .collect();
+                self.set_rule(number, Rule::CUT, &links);
+                site.log.sleep_until(noticed).await;
+                changes::remove_host(site, host, removal).await?;
+                sleep(RUNNING_AFTER_REMOVAL).await;
+                site.processes.remove(roles);
+                self.set_rule(number, Rule::default(), &links);
             }
         }
         Ok(())
@@ -188,7 +273,9 @@ impl<'a> Nemesis<'a> {
         }
         let status = ctl::run(self.site, &["cluster", "status"], LEADER_TIMEOUT).await.ok()?.json();
         let leader = status["members"].as_array()?.iter().find(|member| member["role"] == "leader")?;
-        leader["name"].as_str()?.strip_prefix("host-")?.parse().ok()
+        let host = leader["name"].as_str()?.strip_prefix("host-")?.parse().ok()?;
+        // The new host lacks the means to inject faults of its disk.
+        (host <= self.site.layout.nodes).then_some(host)
     }
 }
 

@@ -14,10 +14,10 @@ use super::processes::Running;
 use super::{app, caller, ctl, exchange, operator, survey};
 use crate::checker::site::differences;
 use crate::plan::links::Rule;
-use crate::plan::site::{Invocation, POLICY, make_internal, protect, publish};
+use crate::plan::site::{Invocation, POLICY, PRIMARY_TAG, make_internal, protect, publish};
 use crate::site_log::{
-    Action, CALLER_NAME, DRAIN_GRACE, FIRST_VERSION, Host, MAIL_HOSTS, Page, Placement, RECONNECT_AFTER,
-    Role, SECOND, Service,
+    Action, CALLER_NAME, DRAIN_GRACE, FIRST_VERSION, Host, MAIL_HOSTS, NEW_HOST, Page, Placement,
+    RECONNECT_AFTER, Role, SECOND, Service,
 };
 
 /// Longer than the defaults, so that a busy machine causes few elections and idle nodes take little CPU time.
@@ -30,6 +30,7 @@ const DRAIN: &str = "--drain=700ms";
 /// With these settings, one slow request makes a copy with one worker fail its health checks.
 const QUICK_CHECKS: &str = "healthCheckInterval: 1s\nhealthCheckTimeout: 1s\n";
 const MAIL_PORT: &str = "9000";
+const READINESS_URL: &str = "/.well-known/flux/ready";
 const RETRY: Duration = Duration::from_millis(200);
 
 pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
@@ -42,10 +43,14 @@ pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
     .await?;
     std::fs::write(site.expired_token_file(), ctl::text(&expired["token"]))?;
     for host in 1..=site.layout.hosts {
-        // `install` gives such names, by which `hosts drain` finds the address of a host's services.
-        let name = format!("web.host-{host}.site");
-        let token = until_done(site, &[&["token", "create", &name], &grants[..]].concat()).await?;
-        std::fs::write(site.token_file(Role::Services(host)), ctl::text(&token["token"]))?;
+        if site.installs_services(host) {
+            install(site, host).await?;
+        } else {
+            // `install` gives such names, by which `hosts drain` finds the address of a host's services.
+            let name = format!("web.host-{host}.site");
+            let token = until_done(site, &[&["token", "create", &name], &grants[..]].concat()).await?;
+            std::fs::write(site.token_file(Role::Services(host)), ctl::text(&token["token"]))?;
+        }
         start_balancer(site, host)?;
     }
     for placement in &site.layout.placements {
@@ -72,6 +77,37 @@ pub(super) async fn set_up(site: &Site<'_>) -> anyhow::Result<()> {
     until_caller_picks(site).await?;
     let is_blocked = site.layout.sdk.without_http2.is_empty() || site.network.dropped() > 0;
     anyhow::ensure!(is_blocked, "the network has not recognized the SDK's attempts to use HTTP/2");
+    Ok(())
+}
+
+/// Adds the new host to the running site, and returns once its balancer is ready.
+pub(super) async fn add_new_host(site: &Site<'_>, has_node: bool) -> anyhow::Result<()> {
+    join(site, NEW_HOST, has_node).await?;
+    install(site, NEW_HOST).await?;
+    start_balancer(site, NEW_HOST)?;
+    for placement in site.layout.placements.iter().filter(|it| site.layout.runs(it.service, NEW_HOST)) {
+        start_supervisor(site, NEW_HOST, placement)?;
+    }
+    let deadline = retries_end(site);
+    let namespace = site.namespace(Role::Operator);
+    let address = (site.address(Role::Balancer(NEW_HOST)), HTTP_PORT).into();
+    loop {
+        let response = timeout(ctl::PATIENCE, exchange::get(&namespace, address, READINESS_URL, "")).await;
+        if matches!(response, Ok(Ok((head, _))) if head.starts_with("HTTP/1.1 200")) {
+            return Ok(());
+        }
+        anyhow::ensure!(Instant::now() < deadline, "the new balancer is not ready");
+        sleep(RETRY).await;
+    }
+}
+
+/// Gets the tokens of a host's services. With `--root`, `install` starts nothing.
+async fn install(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
+    let program = std::env::current_exe()?.to_string_lossy().into_owned();
+    for service in Service::SUPERVISED.into_iter().filter(|service| site.layout.runs(*service, host)) {
+        let words = ["install", service.name(), "--version", FIRST_VERSION, "--", &program];
+        repeat(site, (Role::Node(host), &site.root(host)), &words).await?;
+    }
     Ok(())
 }
 
@@ -133,13 +169,7 @@ async fn form_cluster(site: &Site<'_>) -> anyhow::Result<()> {
     set_up_host(site, 1, &site.root(1), &["init"]).await?;
     start_node(site, 1, &[])?;
     for host in 2..=layout.hosts {
-        let roles =
-            if host <= layout.nodes { "--roles=node,balancer,services" } else { "--roles=balancer,services" };
-        let invitation = ctl::text(&until_done(site, &["invite", roles]).await?["invitation"]);
-        set_up_host(site, host, &site.root(host), &["join", &invitation]).await?;
-        if host <= layout.nodes {
-            start_node(site, host, &[])?;
-        }
+        join(site, host, host <= layout.nodes).await?;
     }
     let deadline = Instant::now() + READY_WITHIN;
     loop {
@@ -158,6 +188,16 @@ async fn form_cluster(site: &Site<'_>) -> anyhow::Result<()> {
     (1..=layout.nodes).filter(|_| layout.is_plain).try_for_each(|host| start_node(site, host, &PLAIN_FLAGS))
 }
 
+async fn join(site: &Site<'_>, host: Host, has_node: bool) -> anyhow::Result<()> {
+    let roles = if has_node { "--roles=node,balancer,services" } else { "--roles=balancer,services" };
+    let invitation = ctl::text(&until_done(site, &["invite", roles]).await?["invitation"]);
+    set_up_host(site, host, &site.root(host), &["join", &invitation]).await?;
+    if has_node {
+        start_node(site, host, &[])?;
+    }
+    Ok(())
+}
+
 /// Runs `init` or `join`. A host has the address of its node, even if it runs none.
 async fn set_up_host(site: &Site<'_>, host: Host, root: &Path, words: &[&str]) -> anyhow::Result<()> {
     let address = site.address(Role::Node(host));
@@ -171,9 +211,15 @@ async fn until_done(site: &Site<'_>, words: &[&str]) -> anyhow::Result<Value> {
     repeat(site, (Role::Operator, &site.root(1)), words).await
 }
 
-/// Repeats a command until it succeeds, because the nodes may still be starting.
+/// The time until which a step that must succeed is repeated. It is well after the last fault.
+pub(super) fn retries_end(site: &Site<'_>) -> Instant {
+    let turmoil_left = site.log.with(|log| log.turmoil.end).saturating_sub(site.log.now());
+    Instant::now() + Duration::from_nanos(turmoil_left) + READY_WITHIN
+}
+
+/// Repeats a command until it succeeds, because the nodes may still be starting or may have a fault.
 async fn repeat(site: &Site<'_>, place: (Role, &Path), words: &[&str]) -> anyhow::Result<Value> {
-    let deadline = Instant::now() + READY_WITHIN;
+    let deadline = retries_end(site);
     loop {
         let output = ctl::run_at(site, place, words, ctl::PATIENCE).await?;
         if output.exit == Some(0) {
@@ -231,8 +277,13 @@ pub(super) async fn start_stranger(site: &Site<'_>, host: Host, name: &str) -> a
 
 fn start_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
     let (role, file) = (Role::Balancer(host), site.etc(host, "balancer.yaml"));
-    let mut config =
-        format!("workers: 1\npolicies: {{ {POLICY}: {{ allow: [{}] }} }}\n", site.address(Role::Operator));
+    let written =
+        std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+    let mut config = "workers: 1\n".to_owned();
+    // The invitation of a host that joins later carries the policy.
+    if !written.lines().any(|line| line.starts_with("policies:")) {
+        config += &format!("policies: {{ {POLICY}: {{ allow: [{}] }} }}\n", site.address(Role::Operator));
+    }
     // The sum of these two is shorter than an idle connection, which an upgrade must keep in spite of them.
     config += &format!("keepAliveTimeout: 1s\ndrainGrace: {}s\n", DRAIN_GRACE / SECOND);
     // A request at a copy that has become unreachable is repeated before its client gives up.
@@ -247,9 +298,7 @@ fn start_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
         "{{ match: {{ host: {} }}, service: web, strategy: sticky_sessions }}",
         Page::Account.address().0
     );
-    for line in
-        std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?.lines()
-    {
+    for line in written.lines() {
         config += &match line.split(':').next().unwrap_or_default() {
             "metrics" => {
                 line.replace(&site.address(Role::Node(host)).to_string(), &site.address(role).to_string())
@@ -276,7 +325,11 @@ fn start_supervisor(site: &Site<'_>, host: Host, placement: &Placement) -> anyho
     let state = site.data(role).join(service.name());
     std::fs::create_dir_all(&state)?;
     let mut command = site.command(role, "registryctl")?;
-    command.arg("--root").arg(site.root(host)).arg("--token-file").arg(site.token_file(role));
+    command
+        .arg("--root")
+        .arg(site.root(host))
+        .arg("--token-file")
+        .arg(site.supervisor_token_file(host, service));
     command.args(["run", service.name(), "--follow", "--restart=always", "--version", FIRST_VERSION, DRAIN]);
     command.arg(format!("--host={}", site.address(role))).arg(format!("--copies={}", placement.copies));
     command.arg("--state-dir").arg(state).arg("--env-file").arg(site.variables_file(host, service));
@@ -284,6 +337,9 @@ fn start_supervisor(site: &Site<'_>, host: Host, placement: &Placement) -> anyho
     command.arg(format!("--deadline={}s", site.layout.deadline_s));
     if service == Service::Pay && site.layout.traffic.iter().any(|kind| kind.is_grpc()) {
         command.arg("--meta=protocol=h2c");
+    }
+    if service == Service::Pay && site.layout.has_primary {
+        command.args(["--tag", if site.layout.is_primary(service, host) { PRIMARY_TAG } else { "replica" }]);
     }
     command.arg("--").arg(std::env::current_exe()?).arg("app");
     if service == Service::Web && site.layout.has_one_worker {

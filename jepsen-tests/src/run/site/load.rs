@@ -19,8 +19,8 @@ use super::wire::Order;
 use crate::plan::rng;
 use crate::plan::site::TCP_PORT;
 use crate::site_log::{
-    Client, Ending, Host, Kind, PART_INTERVAL, Page, Process, REQUEST_TIMEOUT, Request, Role, Service,
-    Session,
+    Client, Ending, Host, Kind, NEW_HOST, PART_INTERVAL, Page, Process, REQUEST_TIMEOUT, Request, Role,
+    Service, Session,
 };
 
 /// Each balancer and the caller get ten short requests a second. None waits for the previous one.
@@ -60,11 +60,17 @@ pub(super) fn short_clients(site: &Site<'_>, stop: &CancellationToken) -> Vec<Ta
     let task =
         |name: String, round: &[Visit], every| (name, repeat(round.to_vec(), every, stop.clone()).boxed());
     let mut tasks = Vec::new();
-    for via in (1..=site.layout.hosts).map(Role::Balancer) {
+    for host in (1..=site.layout.hosts).chain([NEW_HOST]) {
+        let via = Role::Balancer(host);
         let round = ROUND.map(|way| Visit::to_page(site, via, Kind::Get, way));
-        tasks.push(task(format!("the clients of {via}"), &round, EVERY));
+        tasks.push(while_listed(site, host, task(format!("the clients of {via}"), &round, EVERY), stop));
         let mail = Visit::to_page(site, via, Kind::Get, (Client::Allowed, Page::Mail));
-        tasks.push(task(format!("the mail client of {via}"), &[mail], MAIL_EVERY));
+        tasks.push(while_listed(
+            site,
+            host,
+            task(format!("the mail client of {via}"), &[mail], MAIL_EVERY),
+            stop,
+        ));
     }
     let mut calls = [Page::Internal, Page::Mail, Page::Internal, Page::Mail, Page::Internal]
         .map(|page| Visit::to_page(site, Role::Caller, Kind::Get, (Client::Local, page)));
@@ -80,15 +86,29 @@ pub(super) fn long_clients(site: &Site<'_>, seed: u64, stop: &CancellationToken)
     let mut tasks = Vec::new();
     for &kind in &site.layout.traffic {
         let blocks = site.layout.has_one_worker && kind == Kind::SlowGet;
-        let balancers = if blocks { 1 } else { site.layout.hosts };
-        for host in 1..=balancers {
+        let balancers = if blocks { 1 } else { usize::MAX };
+        for host in (1..=site.layout.hosts).chain([NEW_HOST]).take(balancers) {
             let name = format!("the {kind:?} client of {}", Role::Balancer(host));
             let pause_ms = if blocks { BLOCKING_PAUSE_MS } else { PAUSE_MS };
             let task = one_at_a_time(Visit::new(site, host, kind), pause_ms, rng(seed, &name), stop.clone());
-            tasks.push((name, task.boxed()));
+            tasks.push(while_listed(site, host, (name, task.boxed()), stop));
         }
     }
     tasks
+}
+
+/// Runs a client only while DNS would list its host. The open requests of a host that leaves are abandoned.
+fn while_listed(site: &Site<'_>, host: Host, (name, client): Task, stop: &CancellationToken) -> Task {
+    let arrival = site.arrival.clone();
+    let departure =
+        if site.leaving_host == Some(host) { site.departure.clone() } else { CancellationToken::new() };
+    let stop = stop.clone();
+    let task = async move {
+        if host != NEW_HOST || stop.run_until_cancelled(arrival.cancelled()).await.is_some() {
+            departure.run_until_cancelled(client).await;
+        }
+    };
+    (name, task.boxed())
 }
 
 async fn repeat(round: Vec<Visit>, every: Duration, stop: CancellationToken) {

@@ -10,10 +10,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::context::Site;
 use super::{app, ctl};
-use crate::checker::site::may_be_drained;
-use crate::plan::site::{Invocation, Step, rollback};
+use crate::checker::site::{DEATH_NOTICED, has_min_ready, may_be_drained};
+use crate::plan::site::{Invocation, Step, drain_host, resume_host, rollback};
 use crate::site_log::{
-    Action, Command, Diagnosis, Edit, Host, Instance, MAIL_HOSTS, Problem, Role, Service, Setting, Write,
+    Action, Diagnosis, Edit, Host, Instance, MAIL_HOSTS, NEW_HOST, Problem, Role, Service, Setting, Write,
 };
 
 const WRITE_EVERY: Duration = Duration::from_secs(3);
@@ -21,6 +21,8 @@ const DOCTOR_EVERY: Duration = Duration::from_secs(5);
 /// Every second write needs several large packets.
 const WRITE_BYTES: [usize; 2] = [10, 3_000];
 const RETRY: Duration = Duration::from_secs(1);
+/// The time for which a host stays drained while another host's copies are dead.
+const SURVIVOR_DRAINED: Duration = Duration::from_secs(2);
 
 /// Executes `steps` until `stop`. A command that replaces copies shares `deploys`, and a restore takes it alone,
 /// because the manual forbids a deploy during a restore. No outage begins while `is_cautious` holds.
@@ -61,19 +63,19 @@ pub(super) async fn work(
                 up(site, *service, *host, &instances(site).await.unwrap_or_default()).await?;
             }
             Step::DrainHost(host, command) => {
-                if instances(site)
-                    .await
-                    .is_ok_and(|all| all.iter().all(|it| it.is_up || it.service == Service::Mail))
-                {
-                    change_host(site, *host, false, command).await?;
+                let is_well = |it: &Instance| it.is_up || it.service == Service::Mail;
+                if !command.has("--force") || instances(site).await.is_ok_and(|all| all.iter().all(is_well)) {
+                    change_host(site, *host, command).await?;
                 }
             }
-            Step::ResumeHost(host, command) => {
-                while is_drained(site, *host).await != Some(false) && !stop.is_cancelled() {
-                    change_host(site, *host, true, command).await?;
-                    sleep(RETRY).await;
+            Step::DrainSurvivor(service) => {
+                let Some(host) = survivor(site, *service) else { continue };
+                if change_host(site, host, &drain_host(host)).await? != Some(6) {
+                    sleep(SURVIVOR_DRAINED).await;
+                    resume(site, host, &resume_host(host), stop).await?;
                 }
             }
+            Step::ResumeHost(host, command) => resume(site, *host, command, stop).await?,
             Step::Save(command) => {
                 let file = format!("saved-{number}");
                 let mut saved =
@@ -121,7 +123,7 @@ pub(super) fn edit(site: &Site<'_>, service: Service, crashes: bool) -> std::io:
     let generation =
         site.log.with(|log| log.edits.iter().filter(|edit| edit.service == service).count() as u32);
     let mut edit = Edit { service, generation, crashes, at: 0 };
-    for host in 1..=site.layout.hosts {
+    for host in (1..=site.layout.hosts).chain([NEW_HOST]) {
         let file = site.variables_file(host, service);
         std::fs::write(file.with_extension("new"), app::variables(&edit))?;
         std::fs::rename(file.with_extension("new"), file)?;
@@ -140,13 +142,15 @@ pub(super) async fn instances(site: &Site<'_>) -> anyhow::Result<Vec<Instance>> 
         // The record of an expired instance that was drained has only a URL.
         let (address, port) = record["url"].as_str()?.strip_prefix("http://")?.split_once(':')?;
         let is_at = |host: &Host| address == site.address(Role::Services(*host)).to_string();
+        let is_host_drained = record["metadata"]["flux.maintenance"] == "host";
         Some(Instance {
             id: ctl::text(&record["id"]),
             service: Service::named(record["service"].as_str()?)?,
-            host: (1..=site.layout.hosts).chain(MAIL_HOSTS).find(is_at)?,
+            host: (1..=site.layout.hosts).chain(MAIL_HOSTS).chain([NEW_HOST]).find(is_at)?,
             port: port.parse().ok()?,
             is_up: record["status"] == "up",
-            is_in_maintenance: record["status"] == "maintenance",
+            is_in_maintenance: record["status"] == "maintenance" && !is_host_drained,
+            is_host_drained,
         })
     };
     Ok(records.iter().filter_map(instance).collect())
@@ -161,14 +165,20 @@ fn set_status(instance: &Instance, is_up: bool, command: &Invocation) -> Invocat
     }
 }
 
-/// A careful operator drains an instance only if all are up, and some are on another host.
+/// Unless `minReady` guards the command, a careful operator drains an instance only if some are on another host, and all
+/// are up. Those on its own host may be in maintenance.
 async fn drain(site: &Site<'_>, service: Service, host: Host, command: &Invocation) -> anyhow::Result<()> {
     let mut instances = instances(site).await.unwrap_or_default();
     instances.retain(|instance| instance.service == service);
     let hosts: BTreeSet<Host> = instances.iter().map(|instance| instance.host).collect();
+    let is_well = |it: &Instance| it.is_up || it.host == host && (it.is_in_maintenance || it.is_host_drained);
+    let is_safe = hosts.len() > 1 && instances.iter().all(is_well);
+    let now = site.log.now();
+    let is_guarded = command.has("--wait")
+        && !command.has("--force")
+        && site.log.with(|log| has_min_ready(log, service, now..now));
     if let Some(instance) = instances.iter().rfind(|instance| instance.host == host)
-        && hosts.len() > 1
-        && instances.iter().all(|instance| instance.is_up)
+        && (is_safe || is_guarded)
     {
         ctl::invoke(site, &set_status(instance, false, command)).await?;
     }
@@ -217,24 +227,40 @@ pub(super) async fn is_drained(site: &Site<'_>, host: Host) -> Option<bool> {
     Some(own["drained"] == true)
 }
 
-/// Runs `hosts drain` or `hosts resume`, and records it for each service. A refusal excuses no failed request.
-pub(super) async fn change_host(
+/// Runs `hosts drain` or `hosts resume`, unless the host is leaving. Returns the exit code.
+async fn change_host(site: &Site<'_>, host: Host, command: &Invocation) -> anyhow::Result<Option<i32>> {
+    if site.is_leaving(host) {
+        return Ok(None);
+    }
+    let _running = site.host_command.lock().await;
+    ctl::invoke(site, command).await
+}
+
+async fn resume(
     site: &Site<'_>,
     host: Host,
-    is_up: bool,
-    invocation: &Invocation,
+    command: &Invocation,
+    stop: &CancellationToken,
 ) -> anyhow::Result<()> {
-    let command = ctl::execute(site, invocation).await?;
-    let actions = match command.exit {
-        Some(6) => vec![Action::Other],
-        _ => Service::SUPERVISED
-            .map(|service| Action::Set(service, Setting::Status { host, port: 0, is_up }))
-            .into(),
-    };
-    site.log.with(|log| {
-        log.commands.extend(actions.into_iter().map(|action| Command { action, ..command.clone() }))
-    });
+    while !site.is_leaving(host) && is_drained(site, host).await != Some(false) && !stop.is_cancelled() {
+        change_host(site, host, command).await?;
+        sleep(RETRY).await;
+    }
     Ok(())
+}
+
+/// If the copies of `service` on some host have been dead for a while, returns the last host that has one.
+fn survivor(site: &Site<'_>, service: Service) -> Option<Host> {
+    let now = site.log.now();
+    site.log.with(|log| {
+        let is_alive = |host: &Host| {
+            let mut copies = log.copies.iter().filter(|it| it.service == service && it.host == *host);
+            copies.any(|copy| copy.ended.is_none_or(|ended| now < ended + DEATH_NOTICED))
+        };
+        let (alive, dead): (Vec<Host>, Vec<Host>) =
+            log.hosts_running(service, now).into_iter().partition(is_alive);
+        if dead.is_empty() { None } else { alive.last().copied() }
+    })
 }
 
 /// Writes one new key after another until `stop`.

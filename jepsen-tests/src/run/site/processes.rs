@@ -125,6 +125,12 @@ impl Processes {
 
     /// Stops the processes of `role` gracefully, and starts the role again as soon as they have exited.
     pub async fn restart(&self, role: Role) -> anyhow::Result<()> {
+        self.stop(role).await;
+        self.start(&[role])
+    }
+
+    /// Stops the processes of `role` gracefully. They stay down until [`Self::start`].
+    pub async fn stop(&self, role: Role) {
         // This keeps `keep_running` from starting it.
         self.units().iter_mut().filter(|unit| unit.role == role).for_each(|unit| unit.stops += 1);
         self.signal(&[role], Signal::SIGTERM);
@@ -132,7 +138,12 @@ impl Processes {
             // `start` kills a process that stays, and the checkers see the outage.
             pid.wait_exit(SIGNAL_TIMEOUT).await;
         }
-        self.start(&[role])
+    }
+
+    /// Kills the processes of `roles` for good.
+    pub fn remove(&self, roles: &[Role]) {
+        self.signal(roles, Signal::SIGKILL);
+        self.units().retain(|unit| !roles.contains(&unit.role));
     }
 
     /// Asks the newest process of a balancer to upgrade in place, and waits until the balancer has several processes.

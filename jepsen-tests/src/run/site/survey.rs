@@ -7,16 +7,15 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::context::{ADMIN_PORT, Site};
 use super::{ctl, exchange, operator};
 use crate::checker::site::{differences, may_be_paused, unfounded_problems};
-use crate::plan::site::{Invocation, make_internal, protect, rollback};
+use crate::plan::site::{Invocation, make_internal, protect, resume_host, rollback};
 use crate::site_log::{
-    Action, BalancerView, Diagnosis, Effect, FIRST_VERSION, Flaw, Host, Process, Role, Service, ServiceView,
-    Setting, SiteLog, State, Survey,
+    Action, BalancerView, Diagnosis, FIRST_VERSION, Flaw, Host, Process, Role, Service, ServiceView, Setting,
+    SiteLog, State, Survey,
 };
 
 /// The time that the site has to settle after the last fault or repair. A lease and a balancer's silence both end
@@ -57,7 +56,7 @@ async fn try_to_take(site: &Site<'_>) -> anyhow::Result<Survey> {
     let entries = keys["entries"].as_array().context("`kv list` has no entries")?;
     survey.keys = entries.iter().map(|entry| ctl::text(&entry["key"])).collect();
     survey.instances = operator::instances(site).await?;
-    for host in 1..=site.layout.hosts {
+    for host in site.hosts() {
         let view = timeout(ADMIN_TIMEOUT, ask_balancer(site, host)).await.context("timed out").flatten();
         survey
             .balancers
@@ -69,13 +68,10 @@ async fn try_to_take(site: &Site<'_>) -> anyhow::Result<Survey> {
 async fn ask_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<BalancerView> {
     let token = std::fs::read_to_string(site.etc(host, "balancer/admin.token"))?;
     let namespace = site.namespace(Role::Balancer(host));
-    let mut stream = exchange::connect(&namespace, (Ipv4Addr::LOCALHOST, ADMIN_PORT).into()).await?;
-    let headers = format!("host: 127.0.0.1\r\nconnection: close\r\nauthorization: Bearer {}", token.trim());
-    stream.write_all(format!("GET /v1/endpoints HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes()).await?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await?;
-    let (head, body) = response.split_once("\r\n\r\n").context("the connection was closed")?;
-    let list: Value = serde_json::from_str(body).with_context(|| head.to_owned())?;
+    let headers = format!("authorization: Bearer {}\r\n", token.trim());
+    let address = (Ipv4Addr::LOCALHOST, ADMIN_PORT).into();
+    let (head, body) = exchange::get(&namespace, address, "/v1/endpoints", &headers).await?;
+    let list: Value = serde_json::from_str(&body).context(head)?;
     let endpoints = list["endpoints"].as_array().context("no endpoints")?.iter();
     let is_up = |endpoint: &Value| endpoint["state"] != "draining" && endpoint["state"] != "maintenance";
     Ok(BalancerView { host, instances: endpoints.map(|it| (ctl::text(&it["id"]), is_up(it))).collect() })
@@ -107,18 +103,17 @@ pub(super) async fn settle(site: &Site<'_>) -> anyhow::Result<()> {
 /// Undoes what the operator's own commands have left behind. Returns whether there was anything to do.
 async fn repair(site: &Site<'_>, survey: &Survey, round: u32, waited: Duration) -> anyhow::Result<bool> {
     let mut has_acted = false;
-    for host in 1..=site.layout.hosts {
+    for host in site.hosts() {
         if operator::is_drained(site, host).await == Some(true) {
-            let resume = Invocation::new(Action::Other, "hosts resume", &[&format!("host-{host}")]);
-            operator::change_host(site, host, true, &resume.with("--deadline=10s")).await?;
+            ctl::invoke(site, &resume_host(host)).await?;
             has_acted = true;
         }
     }
     for view in &survey.services {
         let service = view.service;
-        let (is_pause_own, has_bad_variables) = site
-            .log
-            .with(|log| (may_be_paused(log, service, survey.at), may_have_bad_variables(log, service)));
+        let (is_pause_own, has_bad_variables) = site.log.with(|log| {
+            (may_be_paused(log, service, survey.at), may_have_bad_variables(log, service, survey.at))
+        });
         let command = if view.is_paused && is_pause_own {
             Some(Invocation::set(service, Setting::State(State::Running), "service resume"))
         } else if view.is_deploying {
@@ -129,7 +124,7 @@ async fn repair(site: &Site<'_>, survey: &Survey, round: u32, waited: Duration) 
                 Invocation::new(Action::Deploy(service), "deploy", &[service.name(), &format!("fix{round}")]);
             Some(deploy.with("--steps=100").with("--hold=500ms"))
         } else {
-            for host in 1..=site.layout.hosts {
+            for host in site.hosts() {
                 has_acted |= operator::up(site, service, host, &survey.instances).await?;
             }
             None
@@ -143,13 +138,13 @@ async fn repair(site: &Site<'_>, survey: &Survey, round: u32, waited: Duration) 
 }
 
 /// Returns whether a host lacks copies, and the last one that it started had variables that make it crash.
-fn may_have_bad_variables(log: &SiteLog, service: Service) -> bool {
+fn may_have_bad_variables(log: &SiteLog, service: Service, at: u64) -> bool {
     let is_bad = |copy: &Process| {
         log.edits
             .iter()
             .any(|edit| (edit.service, edit.generation, edit.crashes) == (service, copy.generation, true))
     };
-    (1..=log.layout.hosts).any(|host| {
+    log.hosts_at(at).into_iter().any(|host| {
         let copies = || log.copies.iter().filter(|copy| (copy.service, copy.host) == (service, host));
         let last = copies().next_back();
         let lasting = copies().filter(|copy| copy.ended.is_none() && !is_bad(copy));
@@ -164,8 +159,7 @@ fn may_have_bad_variables(log: &SiteLog, service: Service) -> bool {
 /// Does what the manual says after `doctor` has reported a rollback of the registry: protects the routes and the internal
 /// service again, and clears the alarm. An alarm without that cause stays.
 async fn acknowledge_rollback(site: &Site<'_>, diagnosis: &Diagnosis) -> anyhow::Result<()> {
-    let is_cause = |effect: &Effect| matches!(effect, Effect::Rewind { roles, .. } if roles.iter().any(|it| it.is_node()));
-    let has_cause = site.log.with(|log| log.faults.iter().any(|fault| is_cause(&fault.effect)));
+    let has_cause = site.log.with(|log| log.faults.iter().any(|fault| fault.effect.rewinds_node()));
     if has_cause && diagnosis.problems.iter().any(|problem| problem.check == "rollback") {
         for command in Service::SUPERVISED.map(protect) {
             ctl::invoke(site, &command).await?;

@@ -19,6 +19,8 @@ pub(super) const ORDER: &str = "x-test-order";
 /// The response headers with [`crate::site_log::Request::copy`] and [`crate::site_log::Request::in_flight`].
 pub(super) const COPY: &str = "x-test-copy";
 pub(super) const IN_FLIGHT: &str = "x-test-in-flight";
+/// The response header of the program that has taken the port of a dead copy.
+pub(super) const FOREIGN: &str = "x-test-foreign";
 pub(super) const GRPC_STATUS: &str = "grpc-status";
 
 pub(super) type Body = UnsyncBoxBody<Bytes, Infallible>;
