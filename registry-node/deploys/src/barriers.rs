@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use self::{budget::ReadySets, tables::Served};
 pub use self::{
-    budget::{Budget, DrainPlan},
+    budget::{Budget, DrainKind, DrainPlan},
     deploys::Readiness,
     log::{BarrierFilter, BarrierList, BarrierLog, BarrierRecord, BarrierState, Confirmation, LISTED_MAX},
     roster::{AbsentBalancer, absent_balancers},

@@ -1,7 +1,7 @@
 //! The first step of a drain on the leader: waits for the budget and proposes the change of status.
 
 use registry_catalog::{Command, InstanceId, Outcome, Proposal, Record};
-use registry_deploys::barriers::{Barrier, DrainPlan, Failure};
+use registry_deploys::barriers::{Barrier, DrainKind, DrainPlan, Failure};
 use tokio::time::Instant;
 
 use super::{Inner, Response, Term};
@@ -37,12 +37,13 @@ impl Inner {
             reg_rev: record.reg_rev,
             service: record.service().clone(),
         };
+        let kind = DrainKind::of(force, &cause.why);
         let (mut wakeups, mut confirmed, mut logged) = (self.wakeups(), false, None);
         loop {
             let now = Instant::now();
             let (plan, budget) = self.look(term, |Term { tracker, log, .. }, catalog| {
                 let now = now.into_std();
-                let plan = tracker.plan_drain(catalog, id, reg_rev, force, now);
+                let plan = tracker.plan_drain(catalog, id, reg_rev, kind, now);
                 let record = match &plan {
                     Ok(DrainPlan::Done(record) | DrainPlan::Propose(record, _) | DrainPlan::Wait(record)) => {
                         record
@@ -65,7 +66,11 @@ impl Inner {
                 match &plan {
                     Ok(DrainPlan::Propose(..)) => tracker.begin_proposal(record.mod_rev),
                     Ok(DrainPlan::Wait(_)) if is_first || confirmed => {
-                        log.budget_pending(barrier, budget.insert(tracker.budget(catalog, record, now)), now);
+                        log.budget_pending(
+                            barrier,
+                            budget.insert(tracker.budget(catalog, record, kind, now)),
+                            now,
+                        );
                     }
                     _ => {}
                 }

@@ -11,6 +11,7 @@ use std::{
 };
 
 use failpoints::Bug;
+use flux_records::{FOLLOWER_KEY, GENERATION_KEY, SUPERVISOR_KEY};
 use registry_catalog::{Catalog, InstanceId, Record, ServiceName, Status, tables::Table};
 use serde::{Deserialize, Serialize};
 
@@ -76,17 +77,58 @@ impl ReadySets {
     }
 }
 
+/// Which instances a drain must not count as staying.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DrainKind {
+    /// It ignores `min_ready`.
+    Forced,
+    /// A registration drains its own instance, and only that leaves.
+    Own,
+    /// A supervisor passes an operator's drain on to the copies that are replacing the instance, so those leave too.
+    Operator,
+}
+
+impl DrainKind {
+    /// Reads a request. It has no field for its sender, but the SDK of every release gives this reason for its own drains.
+    pub fn of(force: bool, why: &str) -> DrainKind {
+        match why {
+            _ if force => DrainKind::Forced,
+            "shutting down" => DrainKind::Own,
+            _ => DrainKind::Operator,
+        }
+    }
+
+    /// Returns a test for the instances that the drain of `record` takes out of rotation.
+    fn leaving<'a>(self, catalog: &Catalog, record: &'a Record) -> impl Fn(&Record) -> bool + use<'a> {
+        let metadata = &record.spec.metadata;
+        let is_passed_on = self == DrainKind::Operator
+            && metadata.get(SUPERVISOR_KEY).is_some()
+            && metadata.get(FOLLOWER_KEY).is_some()
+            && catalog.counts_for_budget(record.service())(record);
+        move |other| {
+            let shares = |key| other.spec.metadata.get(key) == metadata.get(key);
+            let is_same_release = || other.spec.version == record.spec.version && shares(GENERATION_KEY);
+            other.spec.id == record.spec.id
+                || (is_passed_on
+                    && other.reg_rev > record.reg_rev
+                    && shares(FOLLOWER_KEY)
+                    && !is_same_release())
+        }
+    }
+}
+
 impl Tracker {
-    /// Decides the next step of a drain. `force` ignores `min_ready`.
+    /// Decides the next step of a drain.
     pub fn plan_drain(
         &mut self,
         catalog: &Catalog,
         id: &InstanceId,
         reg_rev: Option<u64>,
-        force: bool,
+        kind: DrainKind,
         now: Instant,
     ) -> Result<DrainPlan, Failure> {
         let record = catalog.incarnation(id, reg_rev).map_err(|refusal| Failure::of(id, refusal))?;
+        let force = kind == DrainKind::Forced;
         // `hosts drain` forces the drain of each instance in order to wait for it, which must not change its own status.
         let status = if force { record.spec.status } else { catalog.own_status(&record.spec) };
         if status != Status::Up {
@@ -101,23 +143,23 @@ impl Tracker {
             return Ok(DrainPlan::Propose(record, Some(Vec::new())));
         }
         let set = self.ready_set(catalog, record.service(), now);
-        if set.objection(catalog, &record).is_some() {
-            return Ok(DrainPlan::Wait(record));
+        let leaves = kind.leaving(catalog, &record);
+        if set.objection(catalog, &record, &leaves).is_some() {
+            return Ok(DrainPlan::Wait(record.clone()));
         }
-        let others = set.ready.iter().filter(|other| other.spec.id != *id).map(|other| other.mod_rev);
-        Ok(DrainPlan::Propose(record, Some(others.take(min_ready + SPARE).collect())))
+        let others = set.ready.iter().filter(|other| !leaves(other)).map(|other| other.mod_rev);
+        Ok(DrainPlan::Propose(record.clone(), Some(others.take(min_ready + SPARE).collect())))
     }
 
     /// Explains a [`DrainPlan::Wait`].
-    pub fn budget(&mut self, catalog: &Catalog, record: &Record, now: Instant) -> Budget {
+    pub fn budget(&mut self, catalog: &Catalog, record: &Record, kind: DrainKind, now: Instant) -> Budget {
         let unreported = self.connected(record.service()).filter(|entry| catalog_report(entry).is_none());
         let unreported = unreported.map(|entry| entry.participant.name.clone()).collect();
         let set = self.ready_set(catalog, record.service(), now);
         let mut ready = Vec::new();
-        if set.objection(catalog, record) != Some(Need::Route) {
-            ready.extend(
-                set.ready.iter().map(|other| other.spec.id.clone()).filter(|id| *id != record.spec.id),
-            );
+        let leaves = kind.leaving(catalog, record);
+        if set.objection(catalog, record, &leaves) != Some(Need::Route) {
+            ready.extend(set.ready.iter().filter(|other| !leaves(other)).map(|other| other.spec.id.clone()));
         }
         Budget {
             min_ready: catalog.settings().min_ready(record.service()),
@@ -193,8 +235,13 @@ impl Tracker {
 
 impl ReadySet {
     /// Returns the need for which the drain of `record` must wait.
-    fn objection(&self, catalog: &Catalog, record: &Record) -> Option<Need> {
-        let shortages = self.supply.shortages(|other| other.spec.id == record.spec.id, &[]);
+    fn objection(
+        &self,
+        catalog: &Catalog,
+        record: &Record,
+        leaves: impl Fn(&Record) -> bool,
+    ) -> Option<Need> {
+        let shortages = self.supply.shortages(leaves, &[]);
         let has = |wanted: fn(&Shortage) -> bool| shortages.iter().any(wanted);
         if has(|it| it.need == Need::MinReady) && catalog.counts_for_budget(record.service())(record) {
             return Some(Need::MinReady);

@@ -109,7 +109,9 @@ impl Leader {
     }
 
     fn plan(&mut self, name: &str) -> DrainPlan {
-        self.tracker.plan_drain(&self.catalog, &id(name), None, false, self.now).expect("it is registered")
+        self.tracker
+            .plan_drain(&self.catalog, &id(name), None, DrainKind::Operator, self.now)
+            .expect("it is registered")
     }
 
     fn decision(&mut self, name: &str) -> &'static str {
@@ -279,13 +281,38 @@ fn only_a_settled_participant_releases_a_drain() {
 }
 
 #[test]
+fn operators_drain_does_not_count_the_copy_that_would_inherit_it() {
+    use flux_records::{FOLLOWER_KEY, GENERATION_KEY, SUPERVISOR_KEY};
+    for (follower, generation, expected) in
+        [("h1", "2", "wait"), ("h1", "1", "guarded"), ("h2", "2", "guarded")]
+    {
+        let mut leader = Leader::new(1, &["p"]);
+        for (name, follower, generation) in [("a", "h1", "1"), ("b", follower, generation)] {
+            let mut spec = Spec::new(id(name), web(), "http://h");
+            let metadata = [(SUPERVISOR_KEY, "run"), (FOLLOWER_KEY, follower), (GENERATION_KEY, generation)];
+            spec.metadata = metadata.into_iter().collect();
+            leader.apply(Command::Register { spec: spec.into(), expected: None });
+        }
+        leader.set_status("c", Status::Maintenance);
+        leader.ack("p", &[]);
+        assert_eq!(
+            [leader.decision("a"), leader.decision("b")],
+            [expected, "guarded"],
+            "{follower} {generation}"
+        );
+        let own = leader.tracker.plan_drain(&leader.catalog, &id("a"), None, DrainKind::Own, leader.now);
+        assert!(matches!(own, Ok(DrainPlan::Propose(..))));
+    }
+}
+
+#[test]
 fn each_instance_counts_as_progress_once() {
     let mut leader = Leader::new(9, &["p"]);
     let since_progress = |leader: &mut Leader| {
         let DrainPlan::Wait(record) = leader.plan("a") else { panic!("the budget is not met") };
         leader
             .tracker
-            .budget(&leader.catalog, &record, leader.now)
+            .budget(&leader.catalog, &record, DrainKind::Operator, leader.now)
             .since_progress
             .map(|since| since.as_secs())
     };

@@ -3,7 +3,7 @@
 use registry_catalog::{Refusal, SettingsChange};
 
 use super::*;
-use crate::barriers::DrainPlan;
+use crate::barriers::{DrainKind, DrainPlan};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -358,7 +358,8 @@ fn min_ready_counts_only_versions_with_a_share() {
     let change = SettingsChange { min_ready: Some(1), ..SettingsChange::default() };
     world.apply(Command::SetSettings { service: web(), change });
     let may_drain = |world: &mut World, instance: &str| {
-        let plan = world.tracker.plan_drain(&world.catalog, &id(instance), None, false, world.now);
+        let plan =
+            world.tracker.plan_drain(&world.catalog, &id(instance), None, DrainKind::Operator, world.now);
         matches!(plan, Ok(DrainPlan::Propose(..)))
     };
     for (phase, share, expected) in [
