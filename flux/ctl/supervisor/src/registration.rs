@@ -124,7 +124,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         self.inherited = self.slot.inherited(&self.instance);
         let record = self.instance.clone().status(self.inherited.0).weight(self.inherited.1);
         self.state = State::Registered(self.session.client.resume_registration(record));
-        self.slot.offer(self.release, &self.instance);
+        self.offer();
     }
 
     /// Returns whether the instance is registered, and makes later registrations keep what an operator has set.
@@ -137,6 +137,10 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     pub fn reg_rev(&self) -> Option<u64> {
         let State::Registered(registration) = &self.state else { return None };
         Some(registration.reg_rev())
+    }
+
+    fn offer(&self) {
+        self.slot.offer(self.release, &self.instance, self.reg_rev().unwrap_or(0));
     }
 
     /// Returns whether a balancer that has been absent since `revision` may know the copy.
@@ -183,7 +187,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             let registration = result.map_err(failed)?;
             self.known_since = self.known_since.min(registration.reg_rev());
             self.state = State::Registered(registration);
-            self.slot.offer(self.release, &self.instance);
+            self.offer();
             self.log("healthy and registered");
         }
         Ok(())
@@ -241,8 +245,9 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     }
 
     /// Ends a drain. The new registration replaces the record, and fences off the drain's calls.
-    pub fn resume(&mut self) {
+    pub async fn resume(&mut self) {
         self.log("serving again");
+        self.slot.refresh(&self.session.client).await;
         self.begin_registration();
     }
 
@@ -356,7 +361,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             registration.adopt(renewed_status(&self.instance, status), weight).await;
             self.note_inherited(status, weight);
         }
-        self.slot.offer(self.release, &self.instance);
+        self.offer();
     }
 
     /// Waits briefly for a registration in progress, and then gives it up. Leaves the slot.

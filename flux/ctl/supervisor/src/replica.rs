@@ -159,7 +159,7 @@ impl<'a, 's> Replica<'a, 's> {
                     biased;
                     status = Box::pin(running.wait()) => Err(status),
                     () = resumed, if failure.is_none() => {
-                        entry.resume();
+                        Box::pin(entry.resume()).await;
                         continue;
                     }
                     cut = Box::pin(kept::drain(entry, &self.context, drain, &released)) => Ok(cut),

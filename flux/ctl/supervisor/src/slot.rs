@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flux_client::internal::{is_operators_drain, own_status, within};
-use flux_client::{Answer, Client, Error, ErrorKind, EventKind, History, Instance, Status};
+use flux_client::{Answer, Change, Client, Error, ErrorKind, EventKind, History, Instance, Status};
 use flux_records::drain::{MAINTENANCE_KEY, MaintenanceOwner};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -19,6 +19,9 @@ const READ_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The longest that a reading may delay a start or a stop.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How many changes are read of a holder that is leaving. Each command of an operator causes two.
+const CHANGES_MAX: u32 = 16;
 
 /// The part of a slot that outlasts the supervisor.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,11 +69,29 @@ impl Saved {
     }
 }
 
+/// Returns the status that an operator has last given, after `revision`, to an instance that drains itself.
+fn last_order(changes: &[Change], revision: u64) -> Option<Status> {
+    let ends_drain = |change: &&Change| {
+        let was_draining =
+            |it: &Instance| it.reg_rev == change.instance.reg_rev && own_status(it) == Status::Draining;
+        change.previous.as_ref().is_some_and(was_draining) && own_status(&change.instance) != Status::Draining
+    };
+    let orders =
+        changes.iter().filter(|it| it.revision > revision && (ends_drain(it) || is_operators_drain(it)));
+    orders.max_by_key(|change| change.revision).map(|it| own_status(&it.instance))
+}
+
 #[derive(Default)]
 pub(super) struct Slot {
     pub saved: RefCell<Saved>,
     /// The holder's instance, as its flags describe it.
     holder: RefCell<Option<Rc<Instance>>>,
+    /// The `reg_rev` of the holder's registration.
+    reg_rev: Cell<u64>,
+    /// The last holder, from the start of its own drain until the slot has a new one.
+    leaving: RefCell<Option<Rc<Instance>>>,
+    /// The `mod_rev` of the holder's record at the last reading.
+    read_at: Cell<u64>,
     /// The release whose copy should hold the slot.
     wanted: Cell<Option<u64>>,
     /// Whether the last attempt of this process to compare `saved` with the registry has succeeded.
@@ -110,12 +131,16 @@ impl Slot {
     }
 
     /// Makes a registered copy the holder, if its release is the wanted one.
-    pub fn offer(&self, release: u64, given: &Instance) {
+    pub fn offer(&self, release: u64, given: &Instance, reg_rev: u64) {
         self.was_registered.set(true);
         if self.wanted.get() == Some(release) && !self.is_held_by(&given.id) {
             self.holder.replace(Some(Rc::new(given.clone())));
+            self.leaving.take();
             self.is_current.set(true);
             self.saved.borrow_mut().id = Some(given.id.clone());
+        }
+        if self.is_held_by(&given.id) {
+            self.reg_rev.set(reg_rev);
         }
     }
 
@@ -154,7 +179,9 @@ impl Slot {
 
     /// Reads the holder's record. Without a response, the last reading stands.
     pub async fn refresh(&self, client: &Client) {
-        let Some(given) = self.holder.borrow().clone() else { return };
+        let Some(given) = self.holder.borrow().clone() else {
+            return Box::pin(self.follow_leaving(client)).await;
+        };
         let answer = within(client, READ_TIMEOUT, Box::pin(client.get(&given.id))).await;
         // A copy that has left meanwhile may be draining itself.
         if !self.holder.borrow().as_ref().is_some_and(|holder| Rc::ptr_eq(holder, &given)) {
@@ -162,8 +189,11 @@ impl Slot {
         }
         self.is_current.set(matches!(answer, Some(Ok(_))));
         let Some(Ok(Answer { value: record, .. })) = answer else { return };
+        self.read_at.set(record.mod_rev);
         let status = own_status(&record);
-        if record.url == given.url && self.inherited(&given) != (status, record.weight) {
+        // A registry that has returned to a snapshot may have the record of an earlier copy, which was draining itself.
+        let is_own_record = record.url == given.url && record.reg_rev >= self.reg_rev.get();
+        if is_own_record && self.inherited(&given) != (status, record.weight) {
             let mut saved = self.saved.borrow_mut();
             saved.set_status(status, &given);
             saved.weight = (record.weight != given.weight).then_some(record.weight);
@@ -171,11 +201,26 @@ impl Slot {
         }
     }
 
+    /// Applies an operator's changes to a holder that is draining itself. The record does not show them, because the drain
+    /// undoes an `up`.
+    async fn follow_leaving(&self, client: &Client) {
+        let Some(given) = self.leaving.borrow().clone() else { return };
+        let answer = within(client, READ_TIMEOUT, Box::pin(client.history(&given.id, CHANGES_MAX))).await;
+        if let Some(Ok(history)) = answer
+            && self.leaving.borrow().as_ref().is_some_and(|leaving| Rc::ptr_eq(leaving, &given))
+            && let Some(status) = last_order(&history.value.changes, self.read_at.get())
+        {
+            self.saved.borrow_mut().set_status(status, &given);
+        }
+    }
+
     /// Reads the record of `id` for the last time, if that is the holder.
     pub async fn leave(&self, client: &Client, id: &str) {
         if self.is_held_by(id) {
             self.refresh(client).await;
-            self.holder.borrow_mut().take_if(|holder| holder.id == id);
+            if let Some(holder) = self.holder.borrow_mut().take_if(|holder| holder.id == id) {
+                self.leaving.replace(Some(holder));
+            }
         }
     }
 
@@ -194,8 +239,6 @@ impl Slot {
 
 #[cfg(test)]
 mod tests {
-    use flux_client::Change;
-
     use super::*;
 
     /// The file has a maintenance and the weight 5. The record is registered, or its last change removed it.

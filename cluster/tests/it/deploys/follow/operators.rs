@@ -98,6 +98,21 @@ fn rollback_returns_to_the_process_that_is_still_draining() {
 }
 
 #[test]
+fn end_of_a_drain_applies_while_the_supervisor_drains_the_copy_itself() {
+    with_cluster(one_node("follow_up_in_drain"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1 --stop-first --deadline 5m").await;
+        let (id, download) = (instance(&site, "good1").await.id, hold_request(&site).await);
+        site.expect(0, &format!("drain {id}")).await;
+        site.logged(0, "has set: status draining").await;
+        site.deploy(0, "good2 --detach").await;
+        site.logged(0, "1 request in flight").await;
+        site.expect(0, &format!("up {id}")).await;
+        drop(download);
+        assert_eq!(instance(&site, "good2").await.status, Status::Up);
+    });
+}
+
+#[test]
 fn end_of_a_maintenance_outlasts_a_supervisor_that_missed_it() {
     with_cluster(one_node("follow_missed_up"), async |cluster| {
         let mut site = Site::start(cluster, 1, "--version good1").await;
