@@ -137,14 +137,14 @@ impl PauseTracker {
         self.readiness.set_drained(is_drained, Instant::now());
     }
 
-    /// Holds the requests of the services with a version on standby, after a rollback of the registry. That version may have
-    /// been the only one that ran, and the recorded one has yet to start.
-    pub fn hold_for_standby(&mut self, state: &mut State, now: Instant) {
-        let standbys = state.deploys().iter().filter(|(_, deploy)| deploy.is_standby);
-        let services: Vec<String> = standbys.map(|(service, _)| service.clone()).collect();
+    /// Holds the requests of those `services` that a rollback of the registry has left without a healthy endpoint.
+    pub fn hold_after_rollback(&mut self, services: Vec<String>, state: &mut State, now: Instant) {
         for service in services {
             if !self.rows.contains_key(&service) && !state.has_healthy_endpoint(&service) {
-                warn!(service, "only the version on standby may be running; holding the requests");
+                warn!(
+                    service,
+                    "a rollback of the registry has left no healthy instance; holding the requests"
+                );
                 let mode = Mode::Paused { max_hold_ms: LOST_PAUSE_MAX.as_millis() as u32 };
                 state.set_pause(&service, Some((mode, PauseOwner::Deploy)));
                 self.lost.insert(service, now + LOST_PAUSE_MAX);

@@ -1,5 +1,6 @@
 //! Applies the registry's changes of the catalog, the settings and the tables.
 
+use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
 use flux_client::internal::Feed;
@@ -21,7 +22,9 @@ impl Control {
         }
         self.unsaved |= !matches!(change, Change::Progress { .. });
         let is_reset = matches!(change, Change::Reset { .. });
+        let reverted = self.reverted_services(&change);
         self.apply_change(change, now);
+        self.pauses.hold_after_rollback(reverted, &mut self.state, now);
         if is_reset {
             let ids =
                 self.state.expired().take(notes::NOTES_MAX).map(|(it, _)| (it.id.clone(), it.incarnation));
@@ -31,6 +34,15 @@ impl Control {
         }
         self.unacknowledged = Some(self.state.revision());
         self.announce_catalog(now);
+    }
+
+    /// Returns the services in which `change` brings back an earlier registration of an id, which may have been draining.
+    fn reverted_services(&self, change: &Change) -> Vec<String> {
+        let Change::Reset { records, .. } = change else { return Vec::new() };
+        let known: HashMap<_, _> = self.state.records().map(|it| (&it.id, it.incarnation)).collect();
+        let reverted =
+            records.iter().filter(|it| known.get(&it.id).is_some_and(|known| *known > it.incarnation));
+        Vec::from_iter(BTreeSet::from_iter(reverted.map(|it| it.service.clone())))
     }
 
     pub(super) fn apply_change(&mut self, mut change: Change, now: Instant) {
@@ -55,7 +67,10 @@ impl Control {
             self.report_tcp_deploys();
         }
         if history_lost {
-            self.pauses.hold_for_standby(&mut self.state, Instant::now());
+            // The version on standby may be the only one that runs.
+            let standbys = self.state.deploys().iter().filter(|(_, deploy)| deploy.is_standby);
+            let services = standbys.map(|(service, _)| service.clone()).collect();
+            self.pauses.hold_after_rollback(services, &mut self.state, Instant::now());
         }
         let limits = discovery::request_limits(&settings);
         self.unsaved |= limits != *self.state.request_limits();
