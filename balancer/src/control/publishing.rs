@@ -55,8 +55,8 @@ impl Control {
 
     /// Sets the `probed` flag once no endpoint of the table awaits a check. It may scan all endpoints, so it runs
     /// once per table and counts as part of the build time.
-    pub(super) fn update_probed(&self) {
-        let is_first = self.discovery.is_known() && !self.discovery.probed.initialized();
+    fn update_probed(&self) {
+        let is_first = self.discovery.received.initialized() && !self.discovery.probed.initialized();
         if is_first && !self.table.load().entries().any(Entry::awaits_check) {
             let _ = self.discovery.probed.set(());
         }

@@ -119,7 +119,6 @@ impl Control {
                 }
                 self.publish();
                 let _ = self.discovery.restored.set((Instant::now(), age));
-                self.update_probed();
             }
             Some(Err(error)) => warn!(%error, "cannot read the saved endpoints; starting without them"),
             Some(Ok(_)) | None => {}

@@ -5,12 +5,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{SetOnce, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-/// How long a start from the saved state waits to reach the registry, where a service may have been paused since.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
+/// How long a start from the saved state waits to reach the registry, whose instances and pauses may have changed since.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long it then waits for the pauses.
+/// How long the pauses may arrive after the catalog.
 const PAUSES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A cloneable view of the registry watch: whether a catalog is available, and how old it is.
@@ -20,7 +20,7 @@ pub struct DiscoveryStatus {
     pub(super) received: Arc<SetOnce<()>>,
     /// When the cached catalog was loaded, and its age at that time.
     pub(super) restored: Arc<OnceLock<(Instant, Duration)>>,
-    /// Set once every endpoint of the catalog has been probed.
+    /// Set once every endpoint of the registry's catalog has been probed.
     pub(super) probed: Arc<SetOnce<()>>,
     /// Cancelled once the workers have the registry's pauses, or the registry has refused to send them.
     pub(super) pauses_known: tokio_util::sync::CancellationToken,
@@ -47,21 +47,28 @@ impl DiscoveryStatus {
         self.received.wait().await;
     }
 
-    /// Waits until the published table first contains no endpoint that awaits its first probe.
+    /// Like [`DiscoveryStatus::received`], but returns `false` if the registry is unreachable and a saved catalog can serve.
+    pub async fn received_unless_down(&self) -> bool {
+        let mut status = self.status.clone();
+        let connected = async { status.wait_for(|status| status.connected).await.is_ok() };
+        let can_do_without = self.restored.get().is_some() && !self.received.initialized();
+        if can_do_without && timeout(CONNECT_TIMEOUT, connected).await != Ok(true) {
+            return false;
+        }
+        self.received().await;
+        true
+    }
+
+    /// Waits until the published table first has the registry's catalog, and no endpoint that awaits its first probe.
     pub async fn probed(&self) {
         self.probed.wait().await;
     }
 
-    /// Waits until the published table has the registry's pauses. Without a registry, the saved ones apply.
+    /// Waits until the published table has the registry's pauses. Without its catalog, the saved ones apply.
     pub async fn pauses(&self) {
-        let mut status = self.status.clone();
-        let connected = async { status.wait_for(|status| status.connected).await.is_ok() };
-        let give_up = async {
-            if self.received.initialized() || timeout(CONNECT_TIMEOUT, connected).await == Ok(true) {
-                sleep(PAUSES_TIMEOUT).await;
-            }
-        };
-        self.pauses_known.run_until_cancelled(give_up).await;
+        if self.received.initialized() {
+            let _ = timeout(PAUSES_TIMEOUT, self.pauses_known.cancelled()).await;
+        }
     }
 
     /// Returns the time since the last contact with the registry or, for a restored catalog, since it was saved.
@@ -90,13 +97,19 @@ impl DiscoveryStatus {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::sleep;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn start_from_the_saved_state_waits_for_the_pauses_of_a_reachable_registry() {
+    async fn start_from_the_saved_state_waits_for_the_catalog_and_pauses_of_a_reachable_registry() {
         const NEVER: u64 = 60_000;
-        for (connects_ms, arrive_ms, opens_ms) in [(100, 400, 400), (100, NEVER, 1_100), (NEVER, NEVER, 250)]
-        {
+        for (connects_ms, catalog_ms, pauses_ms, opens_ms) in [
+            (100, 200, 400, 400),
+            (600, 2_000, 2_000, 2_000),
+            (100, 200, NEVER, 1_200),
+            (NEVER, NEVER, NEVER, 1_000),
+        ] {
             let (connection, status) = watch::channel(flux_client::WatchStatus {
                 connected: false,
                 transport: flux_client::Transport::Auto,
@@ -115,13 +128,17 @@ mod tests {
                 access_error,
                 other_clusters,
             };
-            let (known, began) = (discovery.pauses_known.clone(), tokio::time::Instant::now());
+            discovery.restored.set((Instant::now(), Duration::ZERO)).expect("it is unset");
+            let (registry, began) = (discovery.clone(), tokio::time::Instant::now());
             tokio::spawn(async move {
                 sleep(Duration::from_millis(connects_ms)).await;
                 connection.send_modify(|status| status.connected = true);
-                sleep(Duration::from_millis(arrive_ms - connects_ms)).await;
-                known.cancel();
+                sleep(Duration::from_millis(catalog_ms - connects_ms)).await;
+                registry.received.set(()).expect("it is unset");
+                sleep(Duration::from_millis(pauses_ms - catalog_ms)).await;
+                registry.pauses_known.cancel();
             });
+            assert_eq!(discovery.received_unless_down().await, catalog_ms < NEVER);
             discovery.pauses().await;
             assert_eq!(began.elapsed(), Duration::from_millis(opens_ms));
         }

@@ -99,7 +99,7 @@ async fn probed_flag_waits_for_all_endpoints() {
 
 /// No probe result, and so no further table, follows such a catalog.
 #[tokio::test]
-async fn probed_flag_is_set_by_a_catalog_without_endpoints_to_probe() {
+async fn probed_flag_is_set_by_a_received_catalog_without_endpoints_to_probe() {
     let mut received = control(None);
     received.apply_update(reset(0, &[]), Instant::now());
     assert!(received.discovery.probed.initialized());
@@ -110,7 +110,7 @@ async fn probed_flag_is_set_by_a_catalog_without_endpoints_to_probe() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), "lb").unwrap();
     store.save(&store::Saved::new(7, received.state.records().map(drain).collect())).unwrap();
-    assert!(control(Some(store)).discovery.probed.initialized());
+    assert!(!control(Some(store)).discovery.probed.initialized(), "a saved catalog may be outdated");
 }
 
 /// Without a result, the endpoint would never be probed again.

@@ -340,12 +340,15 @@ fn worker_state(
     }
 }
 
-/// Cancels `open`, which lets the workers accept connections, once the first catalog has been health-checked or the
-/// startup timeouts have passed.
+/// Cancels `open`, which lets the workers accept connections, once the registry's catalog has been health-checked or the
+/// startup timeouts have passed. A saved catalog may list only copies that a deploy has stopped since.
 async fn open_when_ready(discovery: DiscoveryStatus, open: CancellationToken) {
     let _open_on_return = open.drop_guard();
-    if tokio::time::timeout(FIRST_CATALOG_TIMEOUT, discovery.known()).await.is_err() {
-        return warn!(waited = ?FIRST_CATALOG_TIMEOUT, "no catalog yet; requests are rejected until one arrives");
+    if tokio::time::timeout(FIRST_CATALOG_TIMEOUT, discovery.received_unless_down()).await != Ok(true) {
+        if !discovery.is_known() {
+            warn!(waited = ?FIRST_CATALOG_TIMEOUT, "no catalog yet; requests are rejected until one arrives");
+        }
+        return;
     }
     let _ = tokio::time::timeout(FIRST_PROBES_TIMEOUT, discovery.probed()).await;
     discovery.pauses().await;
