@@ -45,7 +45,10 @@ pub(super) fn check(log: &SiteLog, harmed: &[&Request], verdicts: &mut Verdicts)
         let what = format!("at {}, doctor exited with 0, although {what}", At(during.end));
         verdicts.report("Diagnosed", Some(during.start.saturating_sub(PROPAGATION)..during.end), what);
     }
-    let mut problems = log.diagnoses.iter().flat_map(|diagnosis| &diagnosis.problems);
+    // A caller can be the witness of a rollback without being its cause.
+    let was_rewound = log.faults.iter().any(|it| matches!(it.effect, Effect::Rewind { .. }));
+    let problems = log.diagnoses.iter().flat_map(|diagnosis| &diagnosis.problems);
+    let mut problems = problems.filter(|it| !(was_rewound && it.check == "rollback"));
     if let Some(Problem { check, message, .. }) = problems.find(|it| it.message.contains(CALLER_NAME)) {
         verdicts.report("Diagnosed", None, format!("doctor failed because of a caller: {check}: {message}"));
     }
@@ -116,12 +119,14 @@ fn failing_requests(log: &SiteLog, harmed: &[&Request], period: &Range<u64>) -> 
         .into_iter()
         .map(Role::Balancer)
         .flat_map(|balancer| Service::ALL.map(|service| (balancer, service)));
+    // The last slice shows that the failure outlasts the period. A fault that begins later cannot show that.
+    let next_fault = log.faults.iter().map(|it| it.during.start).filter(|start| *start >= period.end).min();
     let (balancer, service) = pairs.find(|(balancer, service)| {
         (period.start..period.end).step_by(SLICE as usize).all(|start| {
             let is_such = |it: &Request| {
                 (it.via, it.page.service()) == (*balancer, Some(*service))
                     && it.client != Client::Outsider
-                    && (start..start + SLICE).contains(&it.during.end)
+                    && (start..(start + SLICE).min(next_fault.unwrap_or(u64::MAX))).contains(&it.during.end)
             };
             let failed = harmed.iter().filter(|it| is_such(it)).count();
             failed > 0 && failed * 4 >= log.requests.iter().filter(|it| is_such(it)).count()
