@@ -52,9 +52,12 @@ class Site:
         self.node_of: dict[str, str] = {}
         self.port, self.token = free_port(), ""
 
-    def ctl(self, *arguments: str, host: str = "") -> Any:
+    def try_ctl(self, *arguments: str, host: str = "") -> subprocess.CompletedProcess[str]:
         argv = [os.environ["CLUSTER"], "registryctl", "--root", self.work / (host or self.hosts[0]), "-o", "json"]
-        result = subprocess.run([*argv, *arguments], capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+        return subprocess.run([*argv, *arguments], capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+
+    def ctl(self, *arguments: str, host: str = "") -> Any:
+        result = self.try_ctl(*arguments, host=host)
         assert result.returncode == 0, result.stderr
         return json.loads(result.stdout)
 
@@ -198,3 +201,20 @@ def test_the_route_follows_a_failover_and_a_switchover(site: Site) -> None:
     switchover = f"{site.apis['pg-2']}/switchover", {"leader": "pg-2", "candidate": "pg-1"}
     wait_until("Patroni switches over", lambda: request("POST", *switchover, timeout=DEADLINE_S).status == 200)
     await_primary("pg-1")
+
+
+def test_the_primarys_host_is_drained_only_after_a_switchover(site: Site) -> None:
+    host = site.node_of["pg-1"]
+    wait_until("pg-2 is the replica", lambda: site.has_role("pg-2", "replica"), 2 * DEADLINE_S)
+    with site.connect() as connection:
+        refused = site.try_ctl("hosts", "drain", host)
+        assert refused.returncode != 0 and "switchover" in refused.stdout + refused.stderr, refused
+        connection.execute("insert into orders default values")
+
+    switchover = f"{site.apis['pg-1']}/switchover", {"leader": "pg-1", "candidate": "pg-2"}
+    wait_until("Patroni switches over", lambda: request("POST", *switchover, timeout=DEADLINE_S).status == 200)
+    wait_until("the host is drained", lambda: site.try_ctl("hosts", "drain", host).returncode == 0, 2 * DEADLINE_S)
+    site.crash("pg-1")
+    site.nodes[host].kill()
+    with site.connect() as connection:
+        connection.execute("insert into orders default values")
