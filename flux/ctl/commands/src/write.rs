@@ -184,7 +184,7 @@ pub(crate) async fn set_status(
     if status == Status::Up {
         let (drained, instance) = (Box::pin(super::drains::drained(&session.client)).await, &answer.value);
         if let Some((host, _)) = drained.iter().find(|(_, drain)| super::drains::covers(drain, instance)) {
-            let what = format!("{id} gets no requests, because its host is drained");
+            let what = format!("{id} is set to up, but gets no requests, because its host is drained");
             return Err(CliError::Refused { what, hint: format!("run `registryctl hosts resume {host}`") });
         }
     }

@@ -106,8 +106,8 @@ fn route(UnservedRoutes { service, count: routes, problem, .. }: &UnservedRoutes
         severity: Severity::Problem,
         message: format!("{service}: {problem}{others}"),
         remedy: format!(
-            "start the service, or see `registryctl instances {service}`; if it is meant to be down, remove its routes, end \
-             internal calls with `service set {service} --internal=false`, or run `registryctl service stop {service}`"
+            "see `registryctl instances {service}`, and start the service or resume its host; if it is meant to be down, remove \
+             its routes, end internal calls with `service set {service} --internal=false`, or run `registryctl service stop {service}`"
         ),
     }
 }

@@ -117,11 +117,15 @@ async fn record(
         let losses = Vec::from_iter(objections.iter().map(|it| it.what.as_str()));
         let remedies = Vec::from_iter(BTreeSet::from_iter(objections.iter().map(|it| it.remedy)));
         return Err(CliError::Refused {
-            what: format!("cannot drain {}: {}", host.name, losses.join("; ")),
-            hint: format!(
-                "first {}, or accept the outage with --force, as a single database needs",
-                remedies.join(", and ")
-            ),
+            what: match earlier {
+                Some(_) => format!(
+                    "{} is already drained, but must not be stopped: {}",
+                    host.name,
+                    losses.join("; ")
+                ),
+                None => format!("cannot drain {}: {}", host.name, losses.join("; ")),
+            },
+            hint: format!("first {}, or accept the outage with --force", remedies.join(", and ")),
         });
     }
     objections.iter().for_each(|it| session.log(&format!("warning: {}", it.what)));

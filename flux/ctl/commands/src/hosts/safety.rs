@@ -22,7 +22,7 @@ pub(super) struct Objection {
 
 const OTHER_HOST: &str = "resume, repair or add another host";
 const SWITCHOVER: &str =
-    "let an instance on another host serve that route, as a switchover does for a database's primary";
+    "let an instance on another host take that traffic, as a switchover does for a database's primary";
 
 /// Lists what the site would lose if `host` got the row `own`.
 pub(super) async fn objections(
