@@ -86,15 +86,15 @@ class Cluster:
         rows = json.loads(self.first.run(f"{curl} https://10.0.0.1:8081/v1/tables/pauses/rows")).get("rows", [])
         return any(row["key"] == service and b'"paused"' in base64.b64decode(row["value"]) for row in rows)
 
-    def kill_upgrade(self, host: Host, point: str, service: str = "", flags: str = "") -> None:
+    def kill_upgrade(self, host: Host, point: str, service: str = "") -> None:
         install_package_again(host)
-        kill_at(host, point + service, f"{UPGRADE} {flags}")
+        kill_at(host, point + service, UPGRADE)
         self.kills.add(point)
 
-    def repeat_upgrade(self, host: Host, flags: str = "") -> None:
+    def repeat_upgrade(self, host: Host) -> None:
         """The repetition finishes the upgrade, keeps the program of `web` running, and leaves nothing behind."""
         before = programs(host, "web")
-        print(host.run(f"{UPGRADE} {flags} 2>&1"))
+        print(host.run(f"{UPGRADE} 2>&1"))
         assert not old_processes(host)
         assert programs(host, "web") == before
         assert {unit["state"] for unit in json.loads(host.run(f"{UPGRADE} -o json"))["units"]} == {"unchanged"}
@@ -136,23 +136,14 @@ class Cluster:
         assert programs(self.second, "solo") not in (set(), before)
         assert not self.is_paused("solo")
 
-    def kill_upgrade_that_has_paused(self) -> None:
-        """The other host's copy has another tag, so the command sets a pause, which outlives it."""
-        self.kill_upgrade(self.first, "upgrade-restart-", "tagged")
-        assert self.is_paused("tagged")
-        self.repeat_upgrade(self.first)
-        assert not self.is_paused("tagged")
-
-    def kill_upgrade_that_has_paused_without_a_node(self) -> None:
-        """Only the operator's token can end the pause, so a repetition without it must not report success."""
-        token = self.first.run("registryctl token create upgrade --grant register:flux-upgrade --grant operate:tagged --out -")
-        (self.second.root / "root/operator.token").write_text(token)
-        flags = "--operator-token-file operator.token"
-        self.kill_upgrade(self.second, "upgrade-restart-", "tagged", flags)
-        assert self.is_paused("tagged")
-        assert "registryctl service resume tagged" in failure(self.second, UPGRADE)
-        self.repeat_upgrade(self.second, flags)
-        assert not self.is_paused("tagged")
+    def upgrade_of_a_copy_that_a_port_selects(self) -> None:
+        """Each host's copy has its own tag. Only the first host's copy has requests that the other cannot take."""
+        self.first.run("registryctl service set tagged --internal --tcp-port 6432 --tcp-tag host-1 --wait")
+        for host in self.hosts:
+            install_package_again(host)
+            output = host.run(f"{UPGRADE} 2>&1")
+            assert ("holding the requests of tagged" in output) == (host is self.first), output
+            eventually("the pause ends", lambda: not self.is_paused("tagged"))
 
     def upgrade_to_a_program_that_rejects_the_flags(self) -> None:
         supervisor, file = self.second.unit("flux-run@web", "MainPID"), self.second.root / "etc/flux/services/web.env"
@@ -194,8 +185,7 @@ def main(base: str, work: str, packages: str) -> None:
         cluster.step(cluster.kill_upgrade_of_an_only_copy, "solo")
         for host in cluster.hosts:
             install_without_handover(host, "tagged", f"--tag {host.name}")
-        cluster.step(cluster.kill_upgrade_that_has_paused, "tagged")
-        cluster.step(cluster.kill_upgrade_that_has_paused_without_a_node, "tagged")
+        cluster.step(cluster.upgrade_of_a_copy_that_a_port_selects, "tagged")
         assert cluster.kills == kill_points(), f"these kill points need a step: {kill_points() - cluster.kills}"
         assert "flux-upgrade" not in cluster.first.run("registryctl instances")
         eventually("doctor finds no problem", lambda: "\n0 problems" in cluster.first.output("registryctl doctor"))
