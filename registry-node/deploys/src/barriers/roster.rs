@@ -92,11 +92,12 @@ impl Tracker {
         removals.into_iter().map(|(id, why)| leave(id, why)).chain(phases).collect()
     }
 
-    /// Returns the ids of the lost participants that are due for removal.
+    /// Returns the ids of the lost participants that are due for removal. Only the silence that this leader has seen counts,
+    /// because the time before it comes from wall clocks, which may jump.
     fn overdue(&self, now: Instant) -> Vec<&String> {
         let left = |entry: &Entry| {
             let limit = if entry.is_balancer() { REMOVE_AFTER } else { REMOVE_CLIENT_AFTER };
-            limit.saturating_sub(entry.silence(now))
+            limit.saturating_sub(now.saturating_duration_since(entry.heard))
         };
         let lost = self.entries.iter().filter(|(_, entry)| entry.state == State::Lost);
         let mut lost: Vec<_> = lost.map(|(id, entry)| (left(entry), id)).collect();

@@ -92,18 +92,16 @@ fn balancer_that_was_closing_is_never_lost() {
 }
 
 #[test]
-fn new_leader_knows_for_how_long_a_balancer_has_been_lost() {
+fn new_leader_knows_the_lost_balancers_but_a_jump_of_its_clock_removes_none() {
     let mut leader = Leader::with_places();
     leader.start("gone", machine("a"));
     leader.start("back", machine("b"));
     leader.run(15, &[]);
-    let almost_a_day = REMOVE_AFTER - LOST_AFTER - Duration::from_secs(5);
-    leader.tracker = Tracker::new(&leader.catalog, LOST_AFTER, leader.now, almost_a_day.as_millis() as u64);
+    leader.tracker =
+        Tracker::new(&leader.catalog, LOST_AFTER, leader.now, 2 * REMOVE_AFTER.as_millis() as u64);
     assert_eq!(leader.tracker.count(State::Lost), 2);
     leader.run(4, &["back"]);
     assert_eq!(leader.roster(), "back Serving, gone Lost");
-    leader.run(1, &["back"]);
-    assert_eq!(leader.roster(), "back Serving");
 }
 
 #[test]
