@@ -1,4 +1,4 @@
-//! Who serves without a host.
+//! Tests which services and routes would lack ready instances if a host were drained.
 
 use flux_records::{calls::CallsChange, drain::HostDrain};
 use registry_catalog::{

@@ -222,7 +222,7 @@ fn preparation_progress(deploy: &Deploy, view: &DeployView<'_>, assigned: &Assig
             None => pending.push(host),
         }
     }
-    // A return to an earlier version goes ahead if enough hosts can.
+    // A rollback continues if the other hosts can run enough copies.
     let is_fatal = deploy.undoes == 0
         || pending.is_empty() && able < fleet.catalog.settings().min_ready(fleet.service).max(1);
     if is_fatal && let Some(failure) = failure {
