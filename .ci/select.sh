@@ -15,7 +15,7 @@ suites_of_path() {
         Cargo.* | */Cargo.toml) echo "${slow[@]}" ;;
         # These suites take configurations and commands from the pages.
         docs/reference/dns.md | docs/reference/routes.md) echo clients ;;
-        docs/guides/state.md) echo systemd ;;
+        docs/guides/state.md | docs/guides/from-compose.md) echo systemd ;;
         docs/reference/manual-operation.md) echo system ;;
         docs/* | README.md | */README.md | LICENSE) ;;
         # The linters, the quick tests and the release suite cover these.

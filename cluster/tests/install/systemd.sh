@@ -13,6 +13,7 @@ scripts=(
     operations.py
     replacements.py
     state.py
+    from_compose.py
     remote_hosts.py
 )
 
