@@ -119,7 +119,8 @@ suites_on_own_networks() {
         step "hosts with systemd, OpenSSH and keepalived" cluster/tests/install/systemd.sh "$packages"
     fi
     if selected docker; then
-        step "deploys of containers with Docker" cluster/tests/external/containers/run.sh "$bin/cluster" deploys leftovers
+        step "deploys of containers with Docker" cluster/tests/external/containers/run.sh "$bin/cluster" \
+            deploys leftovers foreign_volumes network_aliases internal_networks
     fi
     if selected install; then
         step "installation on scratch machines" cluster/tests/install/run.sh "$packages"

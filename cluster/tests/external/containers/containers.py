@@ -51,6 +51,16 @@ class Host:
         wait_until(f"{self.path.name} has {text!r}", lambda: text in self.path.read_text(), TIMEOUT_S)
         return self
 
+    def refused(self, text: str) -> None:
+        """Expects an exit with this message before any health check."""
+
+        def has_started() -> bool:
+            return any(it in self.path.read_text() for it in ("waiting for the health check", "healthy and registered"))
+
+        wait_until(f"{self.path.name} has a result", lambda: self.process.poll() is not None or has_started(), TIMEOUT_S)
+        assert not has_started(), f"the container has started, instead of the refusal {text!r}"
+        assert self.process.returncode != 0 and text in self.path.read_text(), self.path.read_text()
+
     def stop(self) -> None:
         self.process.terminate()
         assert self.process.wait(TIMEOUT_S) == 0, "the stop failed"
@@ -214,6 +224,50 @@ def commands() -> None:
     run(*ctl, "install", "web", *flags, *RELEASE, "--entrypoint", "false")
     output = run(*ctl, "exec", "web", "--", "sh", "-c", "echo $BUILT $KEY $(id -u); exit 9", code=9)
     assert (output, images()) == ("good2 1 7\n", []), output
+
+
+def foreign_volumes() -> None:
+    """A copy must not write to a volume while a container that flux does not own can write to it."""
+
+    def start(name: str, volume: str, *flags: str) -> Host:
+        return Host(name, "--version", "good1", *flags, *RELEASE, "--volume", volume)
+
+    with cluster("foreign_volumes"):
+        for name, volume in [("writer", "written:/y"), ("reader", "read:/y:ro"), ("stopped", "left:/y")]:
+            run("docker", "run", "--detach", "--init", "--name", name, "--volume", volume, "localhost/base:1", "sleep", "600")
+        run("docker", "stop", "stopped")
+        allowed = [
+            start("overlap", "written:/x", "--overlap"),
+            start("reads-only", "written:/x:ro"),
+            start("beside-reader", "read:/x"),
+            start("after-stop", "left:/x"),
+        ]
+        for host in allowed:
+            host.logged("ready: confirmed")
+        for host in allowed:
+            host.stop()
+        start("second-writer", "written:/x").refused("the container writer is using the volume written")
+        run("docker", "rm", "--force", "writer", "reader", "stopped")
+
+
+def network_aliases() -> None:
+    with cluster("network_aliases"):
+        run("docker", "network", "create", "project")
+        flags = ["--version", "good1", *RELEASE, "--network", "project"]
+        plain, aliased = Host("no-alias", *flags), Host("alias", *flags, "--network-alias", "web")
+        for host in (plain, aliased):
+            host.logged("ready: confirmed").stop()
+        assert "bypass the balancers" not in plain.path.read_text()
+        assert "bypass the balancers" in aliased.path.read_text(), "there is no warning about the alias"
+
+
+def internal_networks() -> None:
+    """Docker publishes no port on an internal network, so only a worker can run there."""
+    with cluster("internal_networks"):
+        run("docker", "network", "create", "--internal", "closed")
+        worker = ["--port", "none", "--ready-after", "1s", "--image", "localhost/base:1"]
+        Host("closed-worker", *worker, "--", "--init", "--network", "closed", "--", "sleep", "600").logged("ready").stop()
+        Host("closed", "--version", "good1", *RELEASE, "--network", "closed").refused("the network closed is internal")
 
 
 def engine_restarts() -> None:
@@ -398,7 +452,8 @@ def own_image() -> None:
 
 def main() -> None:
     of_run = (replacement, host_network, leftovers, deploys, variables, commands, engine_restarts, pulls, moved_tags)
-    tests = {test.__name__: test for test in (*of_run, build_context, own_image)}
+    beside_others = (foreign_volumes, network_aliases, internal_networks)
+    tests = {test.__name__: test for test in (*of_run, *beside_others, build_context, own_image)}
     Path(REGISTRYCTL).symlink_to(PROGRAM)
     DOCKER.start()
     run("docker", "import", sys.argv[3], "localhost/base:1")
