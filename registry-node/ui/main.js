@@ -57,7 +57,7 @@ function draw() {
   const route = currentRoute();
   const page = pageFor(route);
   const focused = document.activeElement;
-  document.title = `${printable(page.title)} · Registry`;
+  document.title = `${printable(page.title)} · flux`;
   render(document.getElementById("app") ?? document.body, shell(route, page), notices(), session.phase === "active" && dialog());
   showDialog();
   if (focused && !focused.isConnected) focusPage();

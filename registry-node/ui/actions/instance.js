@@ -6,6 +6,7 @@
 import { call, path } from "../data/api.js";
 import { allows } from "../data/grants.js";
 import { foreign } from "../data/health.js";
+import { isDrainedWithHost } from "../data/pauses.js";
 import { session } from "../data/session.js";
 import { plural } from "../format.js";
 import { barrierTimeline, inProgress } from "../views/barrier.js";
@@ -27,7 +28,9 @@ export function instanceActions(instance) {
   const { service, status } = instance;
   return [
     allows(session.identity, "status", service) && [
-      status === "UP" || foreign(instance)?.isUnhealthy ? button("Drain", () => drain(instance)) : button("Set to up", () => setUp(instance)),
+      status === "UP" || foreign(instance)?.isUnhealthy
+        ? button("Drain", () => drain(instance))
+        : !isDrainedWithHost(instance) && button("Set to up", () => setUp(instance)),
       status !== "MAINTENANCE" && button("Maintenance", () => startMaintenance(instance)),
     ],
     allows(session.identity, "deregister", service) && button("Deregister", () => deregister(instance), "is-bad"),
@@ -42,6 +45,7 @@ function setUp({ id, regRev }) {
     verb: "Set to up",
     async run(cause) {
       const { instance } = await call(path`instances/${id}/status`, { method: "PUT", body: { status: "UP", regRev, ...cause } });
+      if (instance && isDrainedWithHost(instance)) return { tone: "warn", message: [text(id), " is set to up, but gets no requests while its host is drained."] };
       if (instance && foreign(instance)?.isUnhealthy) return { tone: "warn", message: [text(id), " is set to up, but takes no requests while one of its checks is critical."] };
       return { tone: "good", message: [text(id), " is up."] };
     },

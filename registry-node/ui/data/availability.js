@@ -1,7 +1,7 @@
 // Polls the hosts that should run each service, and the routes that have no instance.
 
 /** @import { Polled } from "./polls.js" */
-import { ApiError, call } from "./api.js";
+import { call, unlessUnsupported } from "./api.js";
 import { session } from "./session.js";
 
 /**
@@ -11,6 +11,7 @@ import { session } from "./session.js";
  * }} Placement
  */
 /** @typedef {{ placements: Placement[], unserved?: string }} Availability */
+/** @typedef {{ service: string, count?: number, problem?: string }} UnservedRoutes */
 
 /**
  * Polls the services that have a placement or an unserved route, by name.
@@ -18,7 +19,14 @@ import { session } from "./session.js";
  * @returns {Polled<Map<string, Availability>>}
  */
 export const pollAvailability = (service = "") =>
-  session.polls.get(`availability ${service}`, { everyMs: 2000, load: () => load(service).catch(noneBeforeUpgrade) });
+  session.polls.get(`availability ${service}`, { everyMs: 2000, load: async () => (await unlessUnsupported(load(service))) ?? new Map() });
+
+/**
+ * Every view polls this, so the interval is longer.
+ * @returns {Polled<UnservedRoutes[]>}
+ */
+export const pollUnservedRoutes = () =>
+  session.polls.get("unserved-routes", { everyMs: 5000, load: async () => (await unlessUnsupported(call("unserved-routes")))?.services ?? [] });
 
 /** @param {string} service */
 async function load(service) {
@@ -36,12 +44,6 @@ async function load(service) {
     after = page.next ?? "";
   } while (after);
   return services;
-}
-
-/** @param {unknown} error */
-function noneBeforeUpgrade(error) {
-  if (ApiError.from(error).code !== "UNSUPPORTED") throw error;
-  return new Map();
 }
 
 /** @param {Placement[]} placements */

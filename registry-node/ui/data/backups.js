@@ -14,8 +14,11 @@ const INTERVAL_MS = 60_000;
  * @property {boolean} failed Whether the last attempt has failed.
  */
 
-/** @returns {Polled<Backup[]>} */
-export const pollBackups = () => session.polls.get("backups", { everyMs: INTERVAL_MS, load });
+/**
+ * @param {number} hosts The number of hosts. When it changes, the metrics are read at once.
+ * @returns {Polled<Backup[]>}
+ */
+export const pollBackups = (hosts) => session.polls.get("backups", { everyMs: INTERVAL_MS, version: hosts, load });
 
 async function load() {
   const metrics = await readMetrics();

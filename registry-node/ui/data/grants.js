@@ -24,6 +24,18 @@ export const administersCluster = ({ grants = [] }) => grants.some((grant) => gr
 /** @param {Identity} identity */
 export const monitorsCluster = ({ grants = [] }) => grants.some((grant) => !/^(register|kv-)/.test(grant));
 
+/** Matches a grant that includes `read`, and captures its scope. */
+const SERVICE_GRANT = /^(?:read|register|balance|operate|deploy|logs|admin)(?::(.*))?$/s;
+
+/** @param {Identity} identity */
+export const readsServices = ({ grants = [] }) => grants.some((grant) => SERVICE_GRANT.test(grant));
+
+/** @param {Identity} identity */
+export const readsAllServices = ({ grants = [] }) => grants.some((grant) => {
+  const [role, scope = "*"] = SERVICE_GRANT.exec(grant) ?? [];
+  return role && scope === "*";
+});
+
 /** @param {Identity} identity */
 export const readsKeys = (identity) => administersCluster(identity) || Boolean(identity.grants?.some((grant) => grant.startsWith("kv-")));
 

@@ -1,17 +1,17 @@
-// The registry's nodes, the balancers, the hosts' backups and the changes of leader.
+// The cluster's summary, its hosts or else its nodes and balancers, and the changes of leader.
 
-/** @import { Child } from "../dom.js" */
 /** @import { Polled } from "../data/polls.js" */
 /** @import { ClusterNode, Header, Participant } from "../data/types.js" */
-/** @import { Column, Page } from "./parts.js" */
-import { transferLeadership } from "../actions/leader.js";
-import { administersCluster, monitorsCluster } from "../data/grants.js";
+/** @import { Page } from "./parts.js" */
+import { monitorsCluster } from "../data/grants.js";
+import { pollHosts, pollStoppedBalancers } from "../data/hosts.js";
 import { session } from "../data/session.js";
 import { h } from "../dom.js";
-import { bytes, compareNames, duration, integer, nodeName, toNumber } from "../format.js";
-import { backupsCard } from "./backups.js";
-import { paged } from "./list.js";
-import { card, clock, empty, heading, joined, messagePage, note, pill, statePill, table, text, tiles, whenLoaded } from "./parts.js";
+import { integer, nodeName } from "../format.js";
+import { balancersTable, withStopped } from "./balancers.js";
+import { hostsCards } from "./hosts.js";
+import { alarmsOf, nodesTable } from "./nodes.js";
+import { card, clock, empty, heading, messagePage, pill, text, tiles, whenLoaded } from "./parts.js";
 
 /** @returns {Page} */
 export function clusterPage() {
@@ -28,14 +28,24 @@ export function clusterPage() {
   // The last response still describes the page's own node as running.
   const nodes = (cluster.data?.nodes ?? []).map((node) =>
     silent && node.member.id === header.nodeId ? { member: node.member, error: "does not respond to this page" } : node);
+  const hosts = pollHosts();
+  const stopped = hosts.data?.length ? pollStoppedBalancers().data : [];
+  const balancers = roster.data && withStopped(roster.data.participants ?? [], stopped ?? []);
+  const tables = () => {
+    if (hosts.data?.length) return hostsCards(hosts.data, { nodes, header, silent }, stopped && balancers, [cluster, roster, hosts]);
+    // Only a cluster with a leader can list its hosts, and the nodes matter most when it has none.
+    if (!hosts.data && !hosts.error && (header.leader || !cluster.data)) return empty("Loading…");
+    return [
+      card("Nodes", null, whenLoaded(cluster, () => nodesTable(nodes, { nodes, header, silent }))),
+      card("Balancers", null, whenLoaded(roster, ({ participants = [] }) => balancersTable(participants))),
+    ];
+  };
   return {
     title: "Cluster",
     content: [
       heading("Cluster", { facts: header.clusterId && `cluster id ${header.clusterId}` }),
-      cluster.data && summary(header, nodes, silent, roster.data?.participants ?? (roster.data && [])),
-      card("Nodes", null, whenLoaded(cluster, () => nodesTable(nodes, header, silent))),
-      card("Balancers", null, whenLoaded(roster, ({ participants = [] }) => balancersTable(participants))),
-      backupsCard(),
+      cluster.data && summary(header, nodes, silent, balancers),
+      tables(),
       watch.leaders.length > 0 && card("Leaders since this page was opened", null, h("ol", { class: "log" }, watch.leaders.map(({ at, header: { leader, term } }) =>
         h("li", { key: at },
           clock(at),
@@ -67,60 +77,4 @@ function summary({ leader, term, revision }, nodes, silent, balancers) {
     { label: "Term", value: integer(term), detail: "Raft elections" },
     { label: "Revision", value: integer(revision), detail: "catalog changes" },
   ]);
-}
-
-/** @param {ClusterNode} node */
-function alarmsOf({ status }) {
-  return [...new Set([status?.alarm, status?.diskFull, status?.diskSlow])].filter((alarm) => alarm !== undefined);
-}
-
-/**
- * @param {ClusterNode[]} nodes
- * @param {Header} header
- * @param {boolean} silent
- */
-function nodesTable(nodes, header, silent) {
-  /** @type {Column<ClusterNode>[]} */
-  const columns = [
-    { title: "Node", kind: "id", cell: ({ member, status }) => [
-      text(nodeName(member)),
-      member.id === header.nodeId && [" ", h("span", { class: "tag" }, "serves this page")],
-      note(joined(text(member.rest), status?.version && text(status.version))),
-    ] },
-    { title: "Role", kind: "wide", cell: ({ status, error }) => status
-      ? [statePill(status.role ?? "UNKNOWN"), silent ? note("last known") : !status.ready && note("not ready: ", text(status.notReadyReason))]
-      : [pill("bad", "unreachable"), note(text(error))] },
-    { title: "Revision", kind: "n", cell: ({ status }) => (status ? integer(status.revision) : "–") },
-    { title: "Lag", kind: "n", cell: ({ status }) => (status ? integer(status.lag) : "–") },
-    { title: "Disk free", kind: "n", cell: ({ status }) => (status?.diskFreeBytes ? bytes(toNumber(status.diskFreeBytes)) : "–") },
-    { title: "Alarms", cell: (node) => alarmsOf(node).length > 0
-      ? alarmsOf(node).map((alarm) => h("span", { class: "alarm is-bad" }, text(alarm)))
-      : h("span", { class: "dim" }, node.status ? "none" : "–") },
-  ];
-  if (administersCluster(session.identity) && nodes.length > 1) {
-    columns.push({ title: "Actions", kind: "end", cell: ({ member, status }) => status?.role === "FOLLOWER" && h("button", {
-      type: "button", "aria-label": `Make leader: ${nodeName(member)}`, onclick: () => transferLeadership(member),
-    }, "Make leader") });
-  }
-  return table(nodes, ({ member }) => member.id, columns);
-}
-
-/**
- * @param {Participant[]} balancers
- * @returns {Child}
- */
-function balancersTable(balancers) {
-  if (balancers.length === 0) return empty("No balancer has joined. Start one with this registry's address, and it appears here.");
-  const sorted = balancers.toSorted((a, b) => compareNames(a.name || a.id, b.name || b.id));
-  return paged(sorted, "balancer", (page) => table(page, ({ id }) => id, [
-    { title: "Balancer", kind: "id", cell: ({ id, name }) => [text(name || id), name && note(text(id))] },
-    { title: "State", kind: "wide", cell: ({ state, silentMs }) => [
-      statePill(state),
-      state !== "CONNECTED" && note(`silent for ${duration(toNumber(silentMs))}; barriers ${state === "LOST" ? "no longer" : "still"} wait for it`),
-    ] },
-    { title: "Services", cell: ({ service }) => (service ? text(service) : "any") },
-    // A new leader knows no revision until the balancer reports.
-    { title: "Revision", kind: "n", cell: ({ revision, lag }) => (!revision && lag ? "–" : integer(revision)) },
-    { title: "Lag", kind: "n", cell: ({ revision, lag }) => (!revision && lag ? "–" : integer(lag)) },
-  ]));
 }

@@ -14,6 +14,7 @@ import { compareNames, integer, preciseDuration, toNumber } from "../format.js";
 import { href } from "../router.js";
 import { barrierTimeline } from "./barrier.js";
 import { changeLog } from "./changes.js";
+import { drainBanner } from "./drains.js";
 import { paged } from "./list.js";
 import { card, clock, empty, heading, joined, link, pill, statePill, statusPill, table, text, whenLoaded } from "./parts.js";
 
@@ -42,6 +43,7 @@ export function instancePage(catalog, id) {
         actions: instanceActions(instance),
         facts: joined(["last changed ", clock(toNumber(atMs))], by && ["by ", text(by)], why && h("q", {}, text(why))),
       }),
+      drainBanner(instance),
       h("div", { key: "columns", class: "columns" },
         h("div", {}, balancersCard(instance), barriersCard(id), historyCard(id, instance.modRev)),
         h("div", {}, recordCard(instance))),

@@ -1,10 +1,13 @@
 // The hosts that should run a service, and their copies.
 
 /** @import { Placement } from "../data/availability.js" */
+/** @import { Instance } from "../data/types.js" */
 import { areWorkers } from "../data/availability.js";
+import { addressOf, isDrainedWithHost } from "../data/pauses.js";
 import { h } from "../dom.js";
 import { integer, plural } from "../format.js";
-import { card, empty, note, pill, table, text } from "./parts.js";
+import { drainedState, hostAt } from "./drains.js";
+import { card, empty, joined, note, pill, table, text } from "./parts.js";
 
 const HOSTS_SHOWN = 50;
 
@@ -17,17 +20,32 @@ export function copiesReady(placements) {
   return `${integer(present)} of ${areWorkers(placements) ? plural(wanted, "worker") : plural(wanted, "copy", "copies")} ready`;
 }
 
-/** @param {Placement[]} placements */
-export function placementsCard(placements) {
+/**
+ * @param {Placement[]} placements
+ * @param {Instance[]} instances They reveal a drain to a token that may not read the drains.
+ */
+export function placementsCard(placements, instances) {
+  const drained = new Set(instances.filter(isDrainedWithHost).map(addressOf));
   const rows = [...placements.filter(({ problem }) => problem), ...placements.filter(({ problem }) => !problem)];
   return card("Hosts", null,
     table(rows.slice(0, HOSTS_SHOWN), ({ host = "" }) => host, [
-      { title: "Host", kind: "id", cell: ({ host, installed }) => [text(host), installed && note("installed")] },
-      { title: "State", kind: "wide", cell: stateOf },
+      { title: "Host", kind: "id", cell: nameOf },
+      { title: "State", kind: "wide", cell(placement) {
+        const { host = "", problem, unreported } = placement;
+        const { drain } = hostAt(host);
+        if (!drain && !drained.has(host)) return stateOf(placement);
+        return [drainedState(drain), (problem || unreported) && h("div", {}, stateOf(placement))];
+      } },
       { title: "Version", cell: ({ version }) => (version ? text(version) : "–") },
       { title: "Ready", kind: "n", cell: ({ ready, copies, unreported }) => h("span", { class: "figure" }, `${unreported ? "?" : integer(ready)} of ${integer(copies)}`) },
     ]),
     rows.length > HOSTS_SHOWN && empty(`${plural(rows.length - HOSTS_SHOWN, "more host is", "more hosts are")} not shown.`));
+}
+
+/** @param {Placement} placement */
+function nameOf({ host = "", installed }) {
+  const { name } = hostAt(host);
+  return [text(name ?? host), (name || installed) && note(joined(name && text(host), installed && "installed"))];
 }
 
 /** @param {Placement} placement */

@@ -58,7 +58,7 @@ export function servicePage(catalog, name) {
     title: name,
     content: [
       heading(name, { trail: [back], state: pill(state.tone, state.label), facts, actions }),
-      placements.length > 0 && [whenLoaded(expected, () => placementsCard(placements)), outputCard(name, placements)],
+      placements.length > 0 && [whenLoaded(expected, () => placementsCard(placements, group.instances)), outputCard(name, placements)],
       serviceRoutesCard(name, routes),
       !isWorker && card("Requests", h("span", { class: "dim hint push" }, "at all balancers, for up to 15 minutes"), trafficCharts(name)),
       !isWorker && (versionsOf(name, group).some(({ version }) => version) ? [versions, instances] : [instances, versions]),

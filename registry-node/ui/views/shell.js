@@ -9,6 +9,7 @@ import { session, signIn } from "../data/session.js";
 import { h } from "../dom.js";
 import { duration, integer, nodeName, time, toNumber } from "../format.js";
 import { href } from "../router.js";
+import { outageBanners } from "./outages.js";
 import { button, explain, pill, text } from "./parts.js";
 
 const SECTIONS = { services: "Services", instances: "Instances", routes: "Routes", deploys: "Deploys", keys: "Keys", certificates: "Certificates", cluster: "Cluster" };
@@ -35,12 +36,13 @@ export function shell(route, page) {
   return [
     h("button", { type: "button", class: "skip", onclick: () => document.querySelector("h1")?.focus() }, "Skip to content"),
     h("header", { class: "top" }, h("div", { class: "wrap" },
-      h("a", { class: "brand", href: href("services") }, h("img", { src: "icon.svg", alt: "", width: 26, height: 26 }), "Registry"),
+      h("a", { class: "brand", href: href("services") }, h("img", { src: "icon.svg", alt: "", width: 26, height: 26 }), "flux"),
       active && h("nav", { "aria-label": "Main" }, sections.map(([section, name]) =>
         h("a", { href: href(section), "aria-current": section === route.section && (route.name ? "true" : "page") }, name))),
       h("div", { class: "session" }, session.phase !== "signed-out" && hasCatalog && h("span", { key: "state", role: "status" }, pill(tone, label)), active && account()))),
     h("main", { class: "wrap" },
       problem && session.watch.catalog && banner(tone, problem, members.filter((member) => member !== own)),
+      active && outageBanners(),
       h("div", { key: `${route.section}/${route.name}` }, page.content)),
     header && h("footer", { class: "wrap num" },
       h("span", {}, "served by ", text(own ? nodeName(own) : `node ${header.nodeId}`)),

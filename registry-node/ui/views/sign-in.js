@@ -27,8 +27,8 @@ export function signInPage() {
   return {
     title: "Sign in",
     content: [h("form", { class: "card message fields", onsubmit: submit },
-      h("h1", { tabindex: -1 }, "Sign in"),
-      h("p", { key: "help", class: "dim" }, "Enter a token for this registry. An administrator can create one:"),
+      h("h1", { tabindex: -1 }, "Sign in to flux"),
+      h("p", { key: "help", class: "dim" }, "Enter a token for this cluster. An administrator can create one:"),
       h("pre", {}, "registryctl token create NAME --grant read"),
       error && h("p", { key: "error", class: "banner bad", role: "alert" }, error),
       !isSecureContext && h("p", { key: "plain", class: "banner" }, "This connection is not encrypted, so others on the network can read the token."),

@@ -3,16 +3,15 @@
 /** @import { Child } from "../dom.js" */
 /** @import { Availability } from "../data/availability.js" */
 /** @import { Group } from "../data/catalog.js" */
-/** @import { Polled } from "../data/polls.js" */
 /** @import { RotationIndex } from "../data/rotation.js" */
 /** @import { ServiceTraffic, TrafficSummary } from "../data/traffic.js" */
-/** @import { Pause, Rotation } from "../data/types.js" */
+/** @import { Rotation } from "../data/types.js" */
 /** @import { Tone } from "./parts.js" */
 import { areWorkers } from "../data/availability.js";
 import { noInstances } from "../data/catalog.js";
 import { waitingDeploy } from "../data/deploys.js";
+import { pollPauses } from "../data/pauses.js";
 import { session } from "../data/session.js";
-import { loadRows } from "../data/tables.js";
 import { h } from "../dom.js";
 import { compareNames, duration, integer, plural, words } from "../format.js";
 import { href } from "../router.js";
@@ -36,9 +35,7 @@ export const failures = (summary) => `${integer(summary.failures)} of ${integer(
  * @returns {{ tone: Tone, label: string, reason?: Child }}
  */
 export function serviceState(name, { counts, warnings }, rotation, traffic, { placements, unserved } = { placements: [] }) {
-  /** @type {Polled<Map<string, Pause>>} */
-  const pauses = session.polls.get("pauses", { everyMs: 2000, load: () => loadRows("pauses") });
-  const pause = pauses.data?.get(name);
+  const pause = pollPauses().data?.services.get(name);
   if (pause?.state === "paused") return { tone: "warn", label: "paused", reason: `requests wait for up to ${duration(pause.maxHoldMs ?? 0)}` };
   if (pause) return { tone: "warn", label: "stopped", reason: ["requests get 503", pause.message && [": ", text(pause.message)]] };
   const lacking = placements.filter(({ problem }) => problem);

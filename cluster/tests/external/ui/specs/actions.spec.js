@@ -135,7 +135,7 @@ test("traffic shares are checked, applied and removed", async ({ page, cluster, 
   await expect(notice(page)).toHaveText("The traffic shares of split were changed.Dismiss");
   expect(await stored()).toEqual({ v1: 90, v2: 10 });
   await expect(row(region(page, "Versions and traffic"), "%")).toHaveText([/^v190%/, /^v210%/]);
-  await follow(page.getByRole("link", { name: "Registry" }));
+  await follow(page.getByRole("link", { name: "flux", exact: true }));
   await expect(row(page, "split")).toContainText("v1 ×1 90%");
 
   await goBack(page);

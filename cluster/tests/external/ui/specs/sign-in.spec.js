@@ -12,6 +12,8 @@ async function signIn(page, token) {
 
 test("a wrong token is refused, and an empty registry says what to do", async ({ page, secured }) => {
   await page.goto(secured.link);
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText("Sign in to flux");
+  await expect(page).toHaveTitle("Sign in · flux");
   await signIn(page, HOSTILE);
   await expect(page.getByRole("alert")).toContainText("Copy it again.");
   await signIn(page, "<b>wrong</b>");

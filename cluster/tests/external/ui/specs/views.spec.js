@@ -118,7 +118,7 @@ test("hostile text in every field stays text, in every view and across reloads",
     await expect(page.locator("td.id")).toHaveText([escaped(service)]);
     await follow(page.getByRole("link", { name: escaped(service) }));
     await page.reload();
-    await expect(page).toHaveTitle(`${escaped(service)} · Registry`);
+    await expect(page).toHaveTitle(`${escaped(service)} · flux`);
     await expectText(instance.id, version, zone);
 
     await button(page, "Change traffic shares").click();

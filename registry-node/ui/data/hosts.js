@@ -1,0 +1,34 @@
+// Polls the hosts that `registryctl init` and `join` have set up.
+
+/** @import { Polled } from "./polls.js" */
+import { call, unlessUnsupported } from "./api.js";
+import { administersCluster, readsServices } from "./grants.js";
+import { session } from "./session.js";
+
+const INTERVAL_MS = 10_000;
+
+/** @typedef {{ name: string, address: string, roles?: string[], nodeId?: string, joinedAtMs?: string }} Host */
+/** @typedef {{ id: string, name?: string, stopped?: boolean, absentMs?: string }} AbsentBalancer */
+
+/**
+ * The list is empty in a cluster that was set up by hand. Only the grant `admin` may read more than the brief form.
+ * @returns {Polled<Host[]>}
+ */
+export const pollHosts = () => session.polls.get("hosts", { everyMs: INTERVAL_MS, load: loadHosts });
+
+async function loadHosts() {
+  if (!readsServices(session.identity)) return [];
+  return (await unlessUnsupported(call(`hosts?brief=${!administersCluster(session.identity)}`)))?.hosts ?? [];
+}
+
+/**
+ * Polls the hosts' balancers that have shut down, which the roster omits.
+ * @returns {Polled<AbsentBalancer[]>}
+ */
+export const pollStoppedBalancers = () => session.polls.get("absent-balancers", { everyMs: 2000, load: loadStoppedBalancers });
+
+async function loadStoppedBalancers() {
+  /** @type {AbsentBalancer[]} */
+  const balancers = (await unlessUnsupported(call("absent-balancers")))?.balancers ?? [];
+  return balancers.filter(({ stopped }) => stopped);
+}
