@@ -178,6 +178,7 @@ fields:
   FollowerProfile.version: *label
   ListPlacementsRequest.service: *label
   ListLossesRequest.service: *label
+  ListLossesRequest.hosts: { maxItems: 256, items: *name }
   RestartServiceRequest.request_id: *label
   ListInstancesRequest.service: *label
   WatchOpen.service: *label
