@@ -34,8 +34,8 @@ const CHECK_AGENTS: [&str; 2] = ["balancer-probe/", "flux-health-check"];
 /// and a balancer that knows of the drain makes no checks. The delay lets the registry report a wait for `min_ready`.
 const HEALTHY_DRAIN_TIME: Duration = Duration::from_secs(2);
 
-/// How long a drain lasts without a registration. A check every 5 s has then failed three times.
-const UNREGISTERED_DRAIN_TIME: Duration = Duration::from_secs(10);
+/// How long a drain lasts that the registry does not carry out. A check every 5 s has then failed three times.
+const CHECKED_DRAIN_TIME: Duration = Duration::from_secs(10);
 
 /// When the drain began, not counting its wait for `min_ready`. It is `None` before the drain.
 type DrainStart = watch::Sender<Option<Instant>>;
@@ -147,21 +147,29 @@ impl Serve {
             () = &mut signal => None,
             registration = client.register(instance) => Some(registration?),
         };
-        // Even without a registration, the balancers may send requests that are meant for a predecessor at this address.
-        let mut time_left = deadline.duration();
         if let Some(registration) = &registration {
             tokio::select! {
                 biased;
                 () = &mut signal => {}
                 () = log_readiness(registration) => signal.await,
             }
-            time_left = drain(&client, registration, deadline, &drain_start).await;
-        } else if is_checked.load(Ordering::Relaxed) {
-            drain_start.send_replace(Some(Instant::now()));
-            let wait = UNREGISTERED_DRAIN_TIME.min(time_left);
-            tokio::time::sleep(wait).await;
-            time_left = time_left.saturating_sub(wait);
         }
+        let began = Instant::now();
+        drain_start.send_replace(Some(began));
+        let report = match &registration {
+            Some(registration) => drain(&client, registration, deadline, &drain_start).await,
+            None => None,
+        };
+        // Without the registry, only the failing health checks turn the callers away. Even an instance that has never
+        // registered may get the requests of a predecessor at its address.
+        if report.is_none() && is_checked.load(Ordering::Relaxed) {
+            tokio::time::sleep_until(began + CHECKED_DRAIN_TIME.min(deadline.duration())).await;
+        }
+        let time_left = match report {
+            Some(report) if report.is_confirmed() && report.lost.is_empty() => Duration::ZERO,
+            // A balancer may still have requests open.
+            _ => deadline.duration().saturating_sub(began.elapsed()),
+        };
         info!("stopping");
         let _ = stop.send(grace.max(time_left));
         on_stop();
@@ -191,15 +199,13 @@ impl fmt::Debug for Serve {
     }
 }
 
-/// Drains the instance. Returns the rest of the deadline if a balancer may still have requests open, and otherwise zero.
+/// Drains the instance. Returns `None` if the registry has not given a result.
 async fn drain(
     client: &Client,
     registration: &Registration,
     deadline: DrainDeadline,
     drain_start: &DrainStart,
-) -> Duration {
-    let began = Instant::now();
-    drain_start.send_replace(Some(began));
+) -> Option<BarrierReport> {
     let on_report = |report: &BarrierReport| {
         if report.outcome == BarrierOutcome::BudgetNotMet {
             drain_start.send_replace(Some(Instant::now()));
@@ -213,10 +219,7 @@ async fn drain(
         Ok(report) => warn!("the drain timed out: {report}"),
         Err(error) => warn!(%error, "failed to drain"),
     }
-    if result.is_ok_and(|report| report.is_confirmed() && report.lost.is_empty()) {
-        return Duration::ZERO;
-    }
-    deadline.duration().saturating_sub(began.elapsed())
+    result.ok()
 }
 
 /// Binds the instance's address unless there is a listener, and fills in the port if the instance has none.

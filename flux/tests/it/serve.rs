@@ -90,3 +90,23 @@ async fn server_that_is_checked_drains_although_it_has_never_registered() {
     stop.cancel();
     eventually("the check fails", DEADLINE, async || status().await == 503).await;
 }
+
+/// The registry rejects the drain at once, as it does after a change of tokens or certificates.
+#[tokio::test]
+async fn server_that_is_checked_fails_its_checks_before_it_stops_after_a_failed_drain() {
+    let node = Node::start(&Catalog::new("c1")).await;
+    let client = Client::connect([node.url()]).expect("a client");
+    let stop = CancellationToken::new();
+    let server = client.serve(Instance::new("pay", "127.0.0.1", 0), Router::new());
+    tokio::spawn(server.shutdown_on(stop.clone().cancelled_owned()).into_future());
+    let instance =
+        eventually("it registers", DEADLINE, async || client.list(None).await.ok()?.value.pop()).await;
+    let url = format!("{}/health", instance.url);
+    let check = || http::request("GET", &url, &[("user-agent", "flux-health-check")], "");
+    // `send` panics if the port is closed.
+    let status = async || http::Client::new(false).send(check()).await.status;
+    assert_eq!(status().await, 200);
+    node.set(|settings| settings.token = Some("another".to_owned()));
+    stop.cancel();
+    eventually("the check fails", DEADLINE, async || status().await == 503).await;
+}
