@@ -8,6 +8,9 @@ mod tests;
 
 use std::fmt;
 
+/// The reason that a registration gives for a drain of its own instance. Any other reason is an operator's.
+pub const OWN_DRAIN_REASON: &str = "shutting down";
+
 /// Why an instance that is up is not in rotation at a balancer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant describes its fields")]

@@ -2,10 +2,9 @@
 //!
 //! The history has no field for that. Every release has recorded the same two reasons, so they serve as codes.
 
-use crate::{Change, EventKind, Status};
+pub use flux_records::released_texts::OWN_DRAIN_REASON;
 
-/// The reason of a registration's own drain barrier.
-pub const OWN_DRAIN_REASON: &str = "shutting down";
+use crate::{Change, EventKind, Status};
 
 /// Returns whether `change` is an operator's drain of a registered instance.
 pub fn is_operators_drain(change: &Change) -> bool {

@@ -93,7 +93,7 @@ impl DrainKind {
     pub fn of(force: bool, why: &str) -> DrainKind {
         match why {
             _ if force => DrainKind::Forced,
-            "shutting down" => DrainKind::Own,
+            flux_records::released_texts::OWN_DRAIN_REASON => DrainKind::Own,
             _ => DrainKind::Operator,
         }
     }
