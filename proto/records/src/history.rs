@@ -17,3 +17,24 @@ pub const NO_HISTORY: &str = "none";
 
 /// The most earlier positions in one report.
 pub const EARLIER_HISTORIES_MAX: usize = 8;
+
+/// Where a cluster's data comes from, after `init --restore` or `recover`. It is stored as JSON in
+/// [`Table::Hosts`](crate::Table), and is in no backup.
+#[derive(Clone, Debug, serde::Deserialize, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DataSource {
+    /// The cluster that had the data.
+    pub cluster_id: String,
+    /// That cluster's backups from below this position in its log have nothing that the data has not had.
+    pub index: u64,
+}
+
+impl DataSource {
+    /// The key of the row.
+    pub const KEY: &str = "rebuilt-from";
+
+    /// Returns the stored form.
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("the fields are plain data")
+    }
+}

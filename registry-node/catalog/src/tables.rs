@@ -45,6 +45,15 @@ impl Tables {
 }
 
 impl Catalog {
+    /// Records where the data of a catalog that is being recovered comes from. It does nothing below feature level 4.
+    pub fn set_source(&mut self, source: &flux_records::history::DataSource) {
+        if self.feature_level >= crate::LEVEL_4 {
+            let write = RowWrite::put(flux_records::history::DataSource::KEY, source.encode());
+            // A full table must not prevent a recovery.
+            let _ = self.write_rows(Table::Hosts, &[write]);
+        }
+    }
+
     /// Returns the rows of a table.
     pub fn table(&self, table: Table) -> &Rows {
         &self.tables.0[table as usize]

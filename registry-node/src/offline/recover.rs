@@ -22,6 +22,7 @@ use std::{
     process::ExitCode,
 };
 
+use flux_records::history::DataSource;
 use registry_catalog::lineage::REVISION_GAP;
 use registry_core::consensus::{Address, EntryId, Identity, NewCluster, StoreReport, force_new_cluster};
 use registry_storage::{StoreKind, hold};
@@ -150,6 +151,7 @@ impl Plan {
         let term = report.vote.map_or(0, |vote| vote.term).max(report.last().map_or(0, |last| last.term));
         let revision = catalog.revision().saturating_add(REVISION_GAP);
         let mut beginning = catalog.clone();
+        beginning.set_source(&DataSource { cluster_id: survivor.cluster_id.clone(), index: last.index + 1 });
         beginning.skip_to(revision);
         beginning.descend_from(&survivor.cluster_id);
         beginning.recover_keys((registry_core::sim_context::wall_ms() + 1) * 1_000);

@@ -74,3 +74,27 @@ fn outdated_sealing_key_fails_join_and_doctor() {
         .await;
     });
 }
+
+#[test]
+fn restore_after_a_recovery_brings_back_no_deleted_key() {
+    run(async {
+        let (mut first, _) = Machine::first("recovered_keys", "").await;
+        let snapshot = first.home.join("snapshot");
+        first.ctl("kv put debug on").await.ok();
+        first.ctl(&format!("snapshot save {}", snapshot.display())).await.ok();
+        first.ctl("kv delete debug").await.ok();
+        first.kill().await;
+        let mut recover = first.program(EXE);
+        Outcome::of(recover.args(["node", "recover", "--yes"]).arg(first.path("var/lib/flux-registry/data")))
+            .await
+            .ok();
+        first.start_node();
+        first.await_voters(1).await;
+
+        let restore = format!("snapshot restore {} --keep", snapshot.display());
+        first.ctl(&restore).await.ok();
+        assert_eq!(first.ctl("kv get debug").await.code, 3);
+        first.ctl(&format!("{restore} --only keys:debug")).await.ok();
+        first.ctl("kv get debug").await.ok();
+    });
+}

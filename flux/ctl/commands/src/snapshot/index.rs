@@ -4,31 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flux_client::{Code, Error, FOLLOWER_KEY, ServiceSettings, Settings};
+use flux_records::history::DataSource;
 use flux_records::{KEY_SEPARATOR, Pause, Table, recorded_version};
 use flux_routes::tags::Format;
 use flux_session::{CliError, Session};
 use proto::backup::{KEYS_TABLE, Part, REMOVED_ROUTE};
 use proto::registry::v1 as wire;
 use ring::digest::SHA256;
-use serde::{Deserialize, Serialize};
 
 use super::file::BackupFile;
 use super::record::{HOST, Host, Record, Route};
 use super::supervised::Supervised;
 
 const PAGE_INSTANCES: u32 = 1_000;
-
-/// The key of the [`Source`] in the table of hosts. Backups omit that row.
-pub(super) const SOURCE_KEY: &str = "rebuilt-from";
-
-/// The backup from which `init --restore` has filled a cluster.
-#[derive(Deserialize, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Source {
-    pub cluster_id: String,
-    /// Its position in that cluster's log.
-    pub index: u64,
-}
 
 pub(super) type Digest = [u8; 10];
 
@@ -161,8 +149,8 @@ pub(super) struct Comparison {
     needs_level_5: bool,
     /// The backup's position in its cluster's log.
     pub saved_index: u64,
-    /// Set if the cluster was rebuilt.
-    pub source: Option<Source>,
+    /// Set if the cluster was rebuilt or recovered.
+    pub source: Option<DataSource>,
     pub saved: Index,
     pub live: Index,
     /// The services that `run --follow` ran when the backup was taken, each with its longest TTL in milliseconds.
@@ -213,7 +201,8 @@ impl Comparison {
         for table in Table::ALL {
             let is_replaced = replace && matches!(table, Table::Routes | Table::Pauses);
             let guards_routes = table == Table::Claims && file.has(Table::Routes);
-            if has_tables && (is_replaced || guards_routes || file.has(table)) {
+            let has_source = table == Table::Hosts && !both.is_same_cluster();
+            if has_tables && (is_replaced || guards_routes || has_source || file.has(table)) {
                 both.read_table(session, table, is_replaced).await.map_err(failed)?;
             }
         }
@@ -231,11 +220,12 @@ impl Comparison {
         self.saved.cluster_id == self.live.cluster_id
     }
 
-    /// Returns whether the backup comes from this cluster, or precedes the one that it was rebuilt from. The cluster has
-    /// then removed whatever it lacks.
+    /// Returns whether the backup comes from this cluster, or precedes the data that it was rebuilt or recovered from.
+    /// The cluster has then removed whatever it lacks.
     pub fn is_own_past(&self) -> bool {
-        let is_later =
-            |source: &Source| source.cluster_id == self.saved.cluster_id && source.index > self.saved_index;
+        let is_later = |source: &DataSource| {
+            source.cluster_id == self.saved.cluster_id && source.index > self.saved_index
+        };
         self.is_same_cluster() || self.source.as_ref().is_some_and(is_later)
     }
 
@@ -318,7 +308,7 @@ impl Comparison {
                 self.live.add_row(table, &row);
                 if table == Table::Routes {
                     self.add_policy(&row.key, &row.value);
-                } else if table == Table::Hosts && row.key == SOURCE_KEY {
+                } else if table == Table::Hosts && row.key == DataSource::KEY {
                     self.source = serde_json::from_slice(&row.value).ok();
                 } else if table == Table::Claims
                     && self.saved.row(table, &row.key).is_none()

@@ -3,6 +3,7 @@
 use std::mem::take;
 
 use flux_client::Code;
+use flux_records::history::DataSource;
 use flux_records::{Limits, Table};
 use flux_session::CliError;
 use prost::Message;
@@ -10,7 +11,7 @@ use proto::registry::v1 as wire;
 
 use super::file::BackupFile;
 use super::flags::Revert;
-use super::index::{Row, SOURCE_KEY, Source};
+use super::index::Row;
 use super::job::{BATCH_BYTES, Job};
 use super::record::{Record, Route};
 use super::rules::{Action, Rules};
@@ -126,10 +127,10 @@ async fn keep_skipped_policies(job: &mut Job<'_, '_>, file: &mut BackupFile) -> 
 /// Records the backup from which a new cluster is filled, so that an older one cannot undo the removals between them.
 pub(super) async fn record_source(job: &mut Job<'_, '_>) -> Result<(), CliError> {
     let both = &job.rules.both;
-    let source = Source { cluster_id: both.saved.cluster_id.clone(), index: both.saved_index };
+    let source = DataSource { cluster_id: both.saved.cluster_id.clone(), index: both.saved_index };
     let mut row = wire::TableRow::default();
-    row.key = SOURCE_KEY.to_owned();
-    row.value = serde_json::to_vec(&source).expect("the source is valid JSON");
+    row.key = DataSource::KEY.to_owned();
+    row.value = source.encode();
     let mut batch = Batch::new(Table::Hosts, true);
     batch.push(job, row).await?;
     batch.send(job).await

@@ -41,8 +41,8 @@ fn saved(table: Table, key: &str, value: &Arc<[u8]>) -> Option<Arc<[u8]>> {
         Table::Hosts if key.starts_with("invitation/") || key.starts_with("sealed/") => None,
         // Each host has the public key in its own backup, and reports its results again.
         Table::Hosts if key.starts_with("backup-key") || key.starts_with("backup/") => None,
-        // It describes only the cluster that `init --restore` has filled.
-        Table::Hosts if key == "rebuilt-from" => None,
+        // It describes only the cluster that `init --restore` or `recover` has created.
+        Table::Hosts if key == flux_records::history::DataSource::KEY => None,
         Table::Hosts => Some(value.clone()),
 
         // A restored host is in service.
