@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use flux_tls::{
     KeyFiles,
-    issue::{Renewal, Renewed},
+    issue::{Renewal, Renewed, TUNNEL_NAMES},
 };
 use tokio::{
     task::spawn_blocking,
@@ -29,6 +29,7 @@ pub fn of(args: &Args) -> Option<Renewal> {
         Some(host) => vec![host.trim().trim_end_matches('/').to_owned()],
         None => vec![args.rest.ip().to_string(), args.grpc.ip().to_string()],
     };
+    hosts.extend(TUNNEL_NAMES.map(String::from));
     hosts.extend_from_slice(&security.tls_names);
     Some(Renewal { authority, identity: security.tls_files(args.id)?.identity, node_id: args.id, hosts })
 }

@@ -17,7 +17,7 @@ use rcgen::{
 };
 use tokio_rustls::rustls::pki_types::{CertificateDer, DnsName};
 
-pub use self::renewal::{Renewal, Renewed};
+pub use self::renewal::{Renewal, Renewed, TUNNEL_NAMES};
 use crate::node_id::DOMAIN;
 use crate::{Error, Identity, KeyFiles, node_name, pem};
 

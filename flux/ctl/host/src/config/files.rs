@@ -113,7 +113,10 @@ impl Files<'_> {
             authority: files(layout::CA, layout::CA_KEY),
             identity: files(layout::NODE_CERTIFICATE, layout::NODE_KEY),
             node_id: record.node_id,
-            hosts: vec![record.address.to_string()],
+            hosts: [record.address.to_string()]
+                .into_iter()
+                .chain(flux_tls::issue::TUNNEL_NAMES.map(String::from))
+                .collect(),
         };
         let failed = |error| CliError::Other(format!("cannot issue the node's certificate: {error}"));
         if let Some(issued) = renewal.issue_if_due().map_err(failed)? {

@@ -35,6 +35,9 @@ pub struct Renewed {
     pub reason: &'static str,
 }
 
+/// The names under which a client reaches a node through a tunnel, such as that of `ssh -L`.
+pub const TUNNEL_NAMES: [&str; 2] = ["localhost", "127.0.0.1"];
+
 impl Renewal {
     /// Replaces the certificate file if that is due.
     pub fn run(&self) -> Result<Option<Renewed>, IssueError> {
