@@ -21,6 +21,7 @@ mod revocation;
 mod services;
 mod serving;
 mod upkeep;
+mod variables;
 mod warnings;
 
 use std::{net::Ipv4Addr, time::Duration};

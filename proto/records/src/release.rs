@@ -21,7 +21,8 @@ pub struct ReleaseId {
     pub image: Option<PinnedImage>,
 }
 
-/// An image's name and the digest that it stood for. Unlike an engine's id, the digest is the same on every platform.
+/// An image's name and the digest that it stood for. That is the digest of the index, which is the same on every
+/// platform, unless Podman has given that of its own platform. A host of another architecture then ignores the pin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinnedImage {
     /// The name with its tag. A host whose `--image` gives another name ignores the pin.

@@ -1,6 +1,7 @@
 //! A copy that is a container. The engine's `run` stays in the foreground as the copy's process, and passes on the output
 //! and the exit code.
 
+mod conflicts;
 mod containers;
 mod control_group;
 mod engine;
@@ -24,6 +25,7 @@ use flux_client::{Instance, TTL_DEFAULT};
 use flux_session::{CliError, Session};
 use tokio::time::sleep;
 
+pub use self::conflicts::Conflict;
 pub use self::containers::Containers;
 use self::engine::CALL_TIMEOUT;
 use self::environment::Environment;
@@ -327,13 +329,18 @@ fn passing_login(launch: &Launch) -> Option<String> {
     })
 }
 
-/// Describes the flags that have no effect beside the words for the engine.
+/// Describes the flags that do not have the intended effect beside the words for the engine.
 pub(super) fn unused_flags(flags: &Run) -> Vec<&'static str> {
     let Ok(words) = Words::of(flags, &flags.instance.version) else { return Vec::new() };
     let cases = [
         (
             flags.internal && words.value(&["--publish", "-p"]).is_some(),
             "--internal does not protect a port that the engine's --publish opens; remove that flag, and give --tcp-port",
+        ),
+        (
+            words.value(&["--network-alias", "--net-alias"]).is_some(),
+            "containers that call the engine's --network-alias bypass the balancers, so a deploy can fail their requests; let \
+             them call the service through the internal listener",
         ),
         (
             words.has_host_network()

@@ -33,7 +33,7 @@ pub fn exec<'a>(
         let family = Rc::new(
             Family::new(None).map_err(|error| CliError::Other(format!("cannot handle signals: {error}")))?,
         );
-        let load = Box::pin(Release::load(session, &family, launch, Cause::Start, None));
+        let load = Box::pin(Release::load(session, &family, launch, Cause::Start, None, None));
         let release = session.stop.run_until_cancelled(load).await.ok_or(CliError::Interrupted)??;
         release.notes.iter().for_each(|note| session.log(&format!("warning: {note}")));
         let version = if release.version.is_empty() { "{version}" } else { &release.version };

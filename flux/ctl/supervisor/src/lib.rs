@@ -31,6 +31,7 @@ mod context;
 mod control;
 mod event_loop;
 mod exec;
+mod fallback;
 mod family;
 mod flags;
 mod handover;
@@ -75,7 +76,9 @@ use tokio::sync::mpsc;
 pub use self::calls::make_internal;
 pub use self::capture::Secrets;
 pub use self::checks::Responses;
-pub use self::container::{Containers, SharedVolume, Words, engine_of, shared_volumes, volume_prefix};
+pub use self::container::{
+    Conflict, Containers, SharedVolume, Words, engine_of, shared_volumes, volume_prefix,
+};
 pub use self::control::{ask_for_handover, ignore_lost_balancers};
 pub use self::exec::exec;
 use self::family::Family;

@@ -16,7 +16,7 @@ use super::flags::Run;
 use super::launch::{Launch, VERSION_VARIABLE};
 use super::oom::Rank;
 use super::variables::Variables;
-use super::{calls, inheritance};
+use super::{calls, fallback, inheritance};
 
 #[derive(Clone)]
 pub(super) struct Release {
@@ -25,6 +25,8 @@ pub(super) struct Release {
     /// What the result of a deploy must say.
     pub notes: Vec<String>,
     pub variables: Rc<Variables>,
+    /// The variables without those of `--uses`.
+    pub given: Rc<Variables>,
     /// What the engine's own flags give a container.
     pub engine_variables: Vec<(String, String)>,
     pub image: Option<Rc<Image>>,
@@ -41,6 +43,7 @@ impl Release {
         launch: Launch,
         cause: Cause,
         pin: Option<&PinnedImage>,
+        serving: Option<&Release>,
     ) -> Result<Release, CliError> {
         let (version, launch, mut notes) = (launch.next_version()?, Rc::new(launch), Vec::new());
         // A supervisor that restarts waits for a corrected file.
@@ -48,7 +51,10 @@ impl Release {
             true => CliError::Other(what),
             false => CliError::Usage { what, hint: String::new() },
         };
-        let mut variables = Variables::read(&launch, &version).await.map_err(invalid)?;
+        let read = Variables::read(&launch, &version).await;
+        let given =
+            fallback::choose(session, &launch, cause, read, serving.map(|it| &*it.given)).map_err(invalid)?;
+        let mut variables = given.clone();
         variables.warnings(&launch.flags).for_each(|text| session.log(&text));
         // The variables of `--uses`, which follow, depend on the host.
         let setup = launch.variable(digests::VARIABLE).and_then(|text| Setup::parse(text.to_str()?));
@@ -76,6 +82,7 @@ impl Release {
             version,
             notes,
             variables: Rc::new(variables),
+            given: Rc::new(given),
             engine_variables,
             image,
             digests,
@@ -117,6 +124,7 @@ impl Release {
             version,
             notes: Vec::new(),
             digests: saved.digests,
+            given: Rc::new(variables.clone()),
             variables: Rc::new(variables),
             engine_variables: saved.engine_variables.clone(),
             image,
@@ -140,6 +148,7 @@ impl Release {
     /// Notes that the release serves.
     pub async fn record(&self, session: &Session<'_>) {
         self.rank.iter().for_each(|rank| rank.end_trial());
+        fallback::note_serving(&self.launch, &self.given);
         if let Some(image) = &self.image {
             Box::pin(image.record(session)).await;
         }

@@ -26,6 +26,7 @@ pub(super) async fn load(
     launch: Result<Launch, CliError>,
     cause: Cause,
     pin: Option<PinnedImage>,
+    serving: Option<Rc<Release>>,
 ) {
     let load = async {
         let mut launch = launch?;
@@ -41,8 +42,15 @@ pub(super) async fn load(
             launch.require_program()?;
         }
         let notes = Box::pin(prepare::request(&mut launch)).await;
-        let mut release =
-            Box::pin(Release::load(context.session, &context.family, launch, cause, pin.as_ref())).await?;
+        let mut release = Box::pin(Release::load(
+            context.session,
+            &context.family,
+            launch,
+            cause,
+            pin.as_ref(),
+            serving.as_deref(),
+        ))
+        .await?;
         release.notes.extend(notes);
         Ok(release)
     };

@@ -30,6 +30,12 @@ pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
         if !layout.is_system {
             continue;
         }
+        if run.image.is_some()
+            && let Err(error) = Box::pin(service.require_fitting_engine(&run)).await
+        {
+            let (_, what, remedy) = error.explain(&[]);
+            found.push(HostFinding::problem(format!("{name}: {what}"), remedy));
+        }
         if let Some(port) = Box::pin(service.exposed_port(&run)).await {
             found.push(HostFinding::problem(
                 format!("port {port} of {name} is published on all of this host's addresses, where no policy protects it"),

@@ -116,8 +116,8 @@ impl Service<'_> {
         deletes_variables: bool,
     ) -> Result<(), CliError> {
         self.write_drop_ins(changes, &[None, None, None])?;
-        // A later installation must not inherit a drain or an image. The files may be missing.
-        for ending in ["slots", "images"] {
+        // A later installation must not inherit a drain, an image or earlier variables. The files may be missing.
+        for ending in ["slots", "images", "variables"] {
             let _ = std::fs::remove_file(self.layout.path(&format!("{}/{}.{ending}", self.state, self.name)));
         }
         for path in

@@ -60,6 +60,13 @@ impl Service<'_> {
         )
     }
 
+    /// Fails if the service's containers could not start beside what else the engine runs. The unit reports an engine that
+    /// does not answer.
+    pub(super) async fn require_fitting_engine(&self, run: &Run) -> Result<(), CliError> {
+        let Ok(containers) = self.containers(run).await else { return Ok(()) };
+        containers.conflict().await.map_or(Ok(()), |conflict| Err(conflict.into_error()))
+    }
+
     /// Describes a volume in which both this service and another of this host can write, unless one has `--overlap`.
     pub(super) fn volume_conflict(&self, run: &Run) -> Option<String> {
         let own = shared_volumes(run);

@@ -7,9 +7,11 @@ use std::rc::Rc;
 use flux_session::CliError;
 use futures_util::future::LocalBoxFuture;
 
+use super::conflicts::{self, Conflict};
 use super::engine::Engine;
 use super::inspect::Inspected;
 use super::volumes::{self, USER_LABEL};
+use super::words::Words;
 use crate::family::Family;
 use crate::flags::Run;
 use crate::launch::Launch;
@@ -36,6 +38,14 @@ impl Containers {
                 &names.split_whitespace().map(|name| (name, None)).collect::<Vec<_>>(),
             ))
             .await
+        })
+    }
+
+    /// Returns a reason not to start the service's containers.
+    pub fn conflict(&self) -> LocalBoxFuture<'_, Option<Conflict>> {
+        Box::pin(async move {
+            let flags = &self.0.launch.flags;
+            conflicts::find(&self.0, &Words::of(flags, &flags.instance.version).ok()?).await
         })
     }
 

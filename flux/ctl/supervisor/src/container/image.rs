@@ -13,6 +13,7 @@ use flux_session::{CliError, Session};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
+use super::conflicts::{self, Conflict};
 use super::engine::{CALL_TIMEOUT, Engine};
 use super::ledger::{Entry, Ledger};
 use super::mounts::{Mount, Source};
@@ -72,6 +73,7 @@ pub(crate) struct Image {
 #[serde(default, rename_all = "PascalCase")]
 struct Present {
     id: String,
+    architecture: String,
     repo_tags: Option<Vec<String>>,
     repo_digests: Option<Vec<String>>,
     config: Option<Config>,
@@ -236,6 +238,17 @@ impl Image {
         self.has_unlimited_log = (is_repeated || matches!(given.or(default), Some("json-file" | "k8s-file")))
             && !self.words.values(&["--log-opt"]).any(|it| it.starts_with("max-size"));
         let (ledger, note) = (Ledger::read(&self.engine.launch).await, &mut None);
+        match Box::pin(conflicts::find(&self.engine, &self.words)).await {
+            // A service that has served is not kept down, or in a bad release. `doctor` names the conflict.
+            Some(conflict @ Conflict::Writer { .. })
+                if matches!(cause, Cause::Start | Cause::Rollback | Cause::Revert(_))
+                    && !ledger.served.is_empty() =>
+            {
+                session.log(&format!("warning: {}", conflict.into_error().explain(&[]).1));
+            }
+            Some(conflict) => return Err(conflict.into_error()),
+            None => {}
+        }
         let pin = pin.filter(|it| it.name == self.entry.name);
         // A reload applies what the operator has put on this host.
         let binding = pin.filter(|_| cause != Cause::Reload);
@@ -288,8 +301,11 @@ impl Image {
         let name = &self.entry.name;
         let Some(pin) = pin else { return Ok(None) };
         let reference = format!("{}@{}", without_tag(name), pin.digest);
-        if let Some(found) = self.inspect(&reference).await {
-            return Ok(Some(found.id));
+        let served = ledger.digests.iter().filter(|(digest, _)| *digest == pin.digest).map(|(_, id)| id);
+        for known in served.chain([&reference]) {
+            if let Some(found) = self.inspect(known).await {
+                return Ok(self.unless_foreign(found).await);
+            }
         }
         // This host may get its images in another way than the one that has chosen the pin.
         let is_own =
@@ -305,7 +321,7 @@ impl Image {
                 Ledger::update(session, &self.engine.launch, |ledger| ledger.add_pulled(entry)).await;
             }
             match (self.inspect(&reference).await, pulled) {
-                (Some(found), _) => return Ok(Some(found.id)),
+                (Some(found), _) => return Ok(self.unless_foreign(found).await),
                 (None, Err(error)) if *source == reference || !is_final(&error) => {
                     return Err(CliError::Other(format!(
                         "cannot pull the recorded image {reference}: {error}"
@@ -315,6 +331,13 @@ impl Image {
             }
         }
         Err(CliError::Other(format!("the engine does not find the recorded image {reference}")))
+    }
+
+    /// Returns the id of a pinned image, unless the name stands for another architecture on this host. Podman does not tell the
+    /// digest of an index from that of one platform, so a host may have pinned the latter.
+    async fn unless_foreign(&self, pinned: Present) -> Option<String> {
+        let named = self.inspect(&self.entry.name).await;
+        named.is_none_or(|named| named.architecture == pinned.architecture).then_some(pinned.id)
     }
 
     /// Returns the id that the name stands for on this host, and whether it has just been pulled.
@@ -442,7 +465,12 @@ impl Image {
             return;
         }
         let (entry, refresh, launch) = (self.entry.clone(), self.refresh, &self.engine.launch);
-        let ledger = Ledger::update(session, launch, move |ledger| ledger.add_served(entry, refresh)).await;
+        let (digest, id) = (self.digest.clone(), entry.id.clone());
+        let add = move |ledger: &mut Ledger| {
+            ledger.add_served(entry, refresh);
+            ledger.add_digest(digest, &id);
+        };
+        let ledger = Ledger::update(session, launch, add).await;
         let kept: Vec<_> = ledger.served.into_iter().chain(ledger.replaced.map(|it| it.1)).collect();
         for old in ledger.pulled.into_iter().filter(|it| self.earlier.contains(it)) {
             if Box::pin(self.remove(session, &old, &kept)).await {
@@ -457,7 +485,8 @@ impl Image {
             return false;
         }
         let Some(found) = self.inspect(&old.id).await else { return self.engine.containers().await.is_ok() };
-        let tags = found.repo_tags.unwrap_or_default().len();
+        // Docker's containerd store lists a pull by digest among the tags.
+        let tags = found.repo_tags.iter().flatten().filter(|tag| !tag.contains('@')).count();
         let target = match self.inspect(&old.name).await.is_some_and(|it| it.id == old.id) {
             _ if tags <= 1 && kept.iter().any(|it| it.id == old.id) => return false,
             true => &old.name,

@@ -25,7 +25,11 @@ pub(super) struct Inspected {
 pub(super) struct Mounted {
     /// Empty unless it is a volume.
     pub name: String,
+    /// The path on the host.
+    pub source: String,
     pub destination: String,
+    #[serde(rename = "RW")]
+    pub is_writable: bool,
 }
 
 #[derive(Default, Deserialize)]

@@ -35,6 +35,10 @@ pub(super) struct Ledger {
     /// The id of the image that a restart or a moved tag has last tried. Unless it has served, it was rejected.
     #[serde(default)]
     pub tried: String,
+    /// The digest and the id of each served image that has a digest. Once its tag has moved, some engines no longer find an
+    /// image by its digest.
+    #[serde(default)]
+    pub digests: Vec<(String, String)>,
 }
 
 impl Ledger {
@@ -66,6 +70,14 @@ impl Ledger {
         self.served.retain(|it| (&it.version, &it.name) != (&entry.version, &entry.name));
         self.served.insert(0, entry);
         self.served.truncate(VERSIONS_KEPT);
+    }
+
+    /// Notes the digest of the served image `id`, and forgets those of the images that are no longer kept.
+    pub fn add_digest(&mut self, digest: Option<String>, id: &str) {
+        let kept =
+            Vec::from_iter(self.served.iter().chain(self.replaced.iter().map(|it| &it.1)).map(|it| &it.id));
+        self.digests.retain(|(known, id)| kept.contains(&id) && Some(known) != digest.as_ref());
+        self.digests.extend(digest.map(|digest| (digest, id.to_owned())));
     }
 
     pub fn has_pulled(&self, name: &str, id: &str) -> bool {

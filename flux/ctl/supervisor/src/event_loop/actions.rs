@@ -130,7 +130,9 @@ impl<'a, 's> Supervisor<'a, 's> {
                 } else {
                     Ok(launch.clone())
                 };
-                work::load(context, launch, cause, self.plan.pinned_image(id).cloned()).boxed_local()
+                let serving =
+                    self.releases.values().find(|it| it.is_recorded).and_then(|it| it.release.clone());
+                work::load(context, launch, cause, self.plan.pinned_image(id).cloned(), serving).boxed_local()
             }
             Work::Prepare(comparison) => {
                 work::prepare(context, self.loaded(id), self.old(), comparison).boxed_local()

@@ -1,0 +1,91 @@
+//! What else the engine has that a service's containers cannot work with.
+
+use flux_session::CliError;
+
+use super::engine::{CALL_TIMEOUT, Engine};
+use super::inspect::Inspected;
+use super::mounts::{SharedVolume, normalised, shared_volumes};
+use super::words::Words;
+
+/// A reason not to start a service's containers.
+pub enum Conflict {
+    /// A running container that flux has not started can write to a volume or a directory of the service. Two database
+    /// servers on one directory lose data.
+    Writer {
+        /// The container's name.
+        container: String,
+        /// The volume's name, or the directory.
+        volume: String,
+    },
+    /// Docker publishes no port of a container on this network.
+    InternalNetwork(String),
+}
+
+impl Conflict {
+    /// Returns the error that refuses the start.
+    pub fn into_error(self) -> CliError {
+        match self {
+            Conflict::Writer { container, volume } => CliError::Refused {
+                what: format!("the container {container} is using the volume {volume}"),
+                hint: "stop and remove that container first, or mount the volume with `:ro` on one side; if both may write to \
+                       it at once, add --overlap"
+                    .to_owned(),
+            },
+            Conflict::InternalNetwork(name) => CliError::Usage {
+                what: format!("the network {name} is internal, so the engine publishes no port for the balancers"),
+                hint: "give a network that was created without --internal".to_owned(),
+            },
+        }
+    }
+}
+
+/// Returns `None` also if the engine does not answer, which the start of a container then reports.
+pub(super) async fn find(engine: &Engine, words: &Words) -> Option<Conflict> {
+    match Box::pin(internal_network(engine, words)).await {
+        Some(name) => Some(Conflict::InternalNetwork(name)),
+        None => Box::pin(writer(engine)).await,
+    }
+}
+
+/// Returns a network of the service if all of them are internal.
+async fn internal_network(engine: &Engine, words: &Words) -> Option<String> {
+    if engine.launch.flags.is_worker() || words.has_host_network() {
+        return None;
+    }
+    let mut found = None;
+    for value in words.values(&["--network", "--net"]) {
+        let name = value.trim_start_matches("name=").split([',', ':']).next().unwrap_or(value);
+        let text = engine.call(["network", "inspect", name], CALL_TIMEOUT).await.ok()?;
+        // Podman writes the key in lower case, and publishes the ports of such a network too.
+        if serde_json::from_str::<serde_json::Value>(&text).ok()?[0]["Internal"] != true {
+            return None;
+        }
+        found = Some(name.to_owned());
+    }
+    found
+}
+
+async fn writer(engine: &Engine) -> Option<Conflict> {
+    let mut own = Vec::new();
+    for volume in shared_volumes(&engine.launch.flags) {
+        // `--volumes-from` is meant to share.
+        if let SharedVolume::Named(name) = volume {
+            own.push(name);
+        }
+    }
+    if own.is_empty() {
+        return None;
+    }
+    let names = engine.call(["ps", "--format", "{{.Names}}"], CALL_TIMEOUT).await.ok()?;
+    let running = Inspected::all(engine, &Vec::from_iter(names.split_whitespace())).await.ok()?;
+    running.iter().filter(|it| it.label("flux.run").is_none()).find_map(|container| {
+        let is_written = |volume: &&String| {
+            let mut written = container.mounts.iter().filter(|mount| mount.is_writable);
+            written.any(|mount| {
+                mount.name == **volume || volume.starts_with('/') && mount.source == normalised(volume)
+            })
+        };
+        let volume = own.iter().find(is_written)?.clone();
+        Some(Conflict::Writer { container: container.name().to_owned(), volume })
+    })
+}
