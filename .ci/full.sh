@@ -179,6 +179,9 @@ RELEASED_PACKAGES=$cache/flux-package-789f6c7 step "volumes and addresses throug
     cluster/tests/install/systemd.sh "$logs/package" state.py
 # These check figures or allow no failed request, so they have the machine to themselves.
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
+step "a floating address on two networks" cluster/tests/install/systemd.sh "$logs/package" two_networks.py
+RELEASED_PACKAGES=$cache/flux-package-23f4072 step "a floating address through an upgrade from 23f4072" \
+    cluster/tests/install/systemd.sh "$logs/package" two_networks.py
 step "backup and rebuild with 100,000 instances" cluster/tests/acceptance/run.sh "$logs/package" backups.large_catalog
 step "the training for profile-guided builds" "$bin/cluster" bench train
 step "keys beside etcd and Consul, and a full key store" key_benchmarks

@@ -143,6 +143,7 @@ in_lane suites_on_own_networks
 wait_for_lanes
 
 if selected acceptance; then
-    # It checks times, so it has the machine to itself.
+    # These check times, so they have the machine to themselves.
     step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$packages"
+    step "a floating address on two networks" cluster/tests/install/systemd.sh "$packages" two_networks.py
 fi

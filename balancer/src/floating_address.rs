@@ -1,35 +1,58 @@
-//! Tells the registry whether this host holds its floating address, so that `registryctl doctor` can count the holders.
+//! Passes on the state of this host's floating address: to the registry, to the metrics and to the other hosts' guards.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use flux_records::floating::{GuardStatus, Obstacle, STATUS_AGE_MAX, STATUS_FILE};
 use flux_records::{FloatingAddress, Notice, Topic};
+use prometheus::IntGaugeVec;
 
 use crate::readiness::Readiness;
 use crate::table::Table;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Keeps the report current. Never returns.
+/// Keeps the report and the `gauge` current. Never returns.
 pub async fn report(
     table: Arc<ArcSwap<Table>>,
     readiness: Arc<Readiness>,
+    gauge: IntGaugeVec,
     participant: flux_client::Participant,
 ) {
     let mut reported: Option<FloatingAddress> = None;
     loop {
-        let address = table.load().routes.entry().floating_address;
-        let is_watched = readiness.is_checked_locally(Instant::now());
-        let state = address.map(|address| FloatingAddress { address, is_held: is_held(address), is_watched });
+        let state = table.load().routes.entry().floating_address.map(|address| {
+            let guard = guard_status();
+            let can_take = match guard {
+                Some(status) => status.obstacle.is_none(),
+                None => readiness.is_checked_locally(Instant::now()),
+            };
+            FloatingAddress { address, is_held: is_held(address), can_take, guard }
+        });
         if state != reported {
+            readiness.set_floating(state);
+            gauge.reset();
+            if let Some(state) = state {
+                gauge.with_label_values(&[state.address.to_string()]).set(state.is_served().into());
+            }
             participant
                 .report(|report| report.set_notices(Topic::FloatingAddresses, state.map(Notice::Floating)));
             reported = state;
         }
         tokio::time::sleep(INTERVAL).await;
     }
+}
+
+/// Returns `None` on a host without a guard. The file is in memory, so reading it does not block.
+fn guard_status() -> Option<GuardStatus> {
+    let mut status: GuardStatus = serde_json::from_slice(&std::fs::read(STATUS_FILE).ok()?).ok()?;
+    let age = std::fs::metadata(STATUS_FILE).ok()?.modified().ok()?.elapsed();
+    if age.is_ok_and(|age| age > STATUS_AGE_MAX) {
+        status.obstacle = Some(Obstacle::NoGuard);
+    }
+    Some(status)
 }
 
 /// Binding a socket would not tell, because hosts with keepalived often have `ip_nonlocal_bind`.

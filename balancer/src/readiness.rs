@@ -1,28 +1,25 @@
-//! The state behind the readiness URL, with which keepalived and outside load balancers decide where visitors go.
-//!
-//! The balancer remembers who checks it, and how often. It can therefore tell when they all have seen that it is out of
-//! service, whatever their intervals are.
+//! The state behind the readiness URL, with which outside load balancers and the guards of a floating address decide where
+//! visitors go.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use flux_records::FloatingAddress;
+use flux_records::floating::{GuardReply, Standing};
+
 /// The path of the URL.
 pub const PATH: &str = "/.well-known/flux/ready";
 
-/// The number of failed checks after which the common load balancers stop sending requests by default.
-const REFUSALS_NEEDED: u32 = 3;
-/// A client that checks less often than this is not waited for.
+/// Checks that are further apart than this do not count as those of a load balancer.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
-/// keepalived checks every second.
+/// The keepalived of a host without a guard checks every second.
 const LOCAL_CHECK_AGE_MAX: Duration = Duration::from_secs(4);
-const CHECKERS_MAX: usize = 64;
 /// A drained balancer has no visitors once none has come for this long.
 const QUIET_TIME: Duration = Duration::from_secs(2);
 
-/// Whether this balancer is in service, and who knows that.
+/// Whether this balancer is in service, and whether anyone asks.
 #[derive(Default)]
 pub struct Readiness {
     is_drained: AtomicBool,
@@ -32,18 +29,16 @@ pub struct Readiness {
 
 #[derive(Default)]
 struct Seen {
-    checkers: BTreeMap<String, Checker>,
+    /// The last check that did not come from a guard.
+    last_check: Option<Instant>,
+    /// The longest time between two such checks. It is `None` after the first.
+    check_interval: Option<Duration>,
+    last_local_check: Option<Instant>,
     /// The time of the last visit while the balancer is out of service, or else that of the drain.
     last_visit: Option<Instant>,
-    last_local_check: Option<Instant>,
-}
-
-struct Checker {
-    last: Instant,
-    /// The longest time between two of its checks. It is `None` after the first.
-    interval: Option<Duration>,
-    /// How often it has got 503 since its last 200.
-    refusals: u32,
+    /// When the host's drain began, and how long it must fail a load balancer's checks.
+    drain: Option<(Instant, Duration)>,
+    floating: Option<FloatingAddress>,
 }
 
 impl Readiness {
@@ -60,10 +55,13 @@ impl Readiness {
         self.is_drained.load(Ordering::Relaxed)
     }
 
-    /// Applies the host's drain, or its end.
-    pub fn set_drained(&self, is_drained: bool, now: Instant) {
-        if self.is_drained.swap(is_drained, Ordering::Relaxed) != is_drained {
-            self.note_visit(now);
+    /// Applies the host's drain with its `--min-unready`, or with `None` its end.
+    pub fn set_drain(&self, min_unready: Option<Duration>, now: Instant) {
+        let mut seen = self.seen();
+        let since = seen.drain.map_or(now, |(since, _)| since);
+        seen.drain = min_unready.map(|time| (since, time));
+        if self.is_drained.swap(min_unready.is_some(), Ordering::Relaxed) != min_unready.is_some() {
+            seen.last_visit = Some(now);
         }
     }
 
@@ -72,29 +70,50 @@ impl Readiness {
         self.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Records a check by `client`, and returns its result.
-    pub fn check(&self, client: &str, has_catalog: bool, now: Instant) -> bool {
-        let (is_ready, mut seen) = (has_catalog && !self.is_out(), self.seen());
+    /// Records a check by `client`, which is not a guard.
+    pub fn note_check(&self, client: &str, now: Instant) {
+        let mut seen = self.seen();
         if client.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback()) {
             seen.last_local_check = Some(now);
         }
-        let checkers = &mut seen.checkers;
-        checkers.retain(|_, it| now.saturating_duration_since(it.last) <= INTERVAL_MAX);
-        if let Some(known) = checkers.get_mut(client) {
-            known.interval = known.interval.max(Some(now.saturating_duration_since(known.last)));
-            (known.last, known.refusals) = (now, if is_ready { 0 } else { known.refusals.saturating_add(1) });
-        } else if checkers.len() < CHECKERS_MAX {
-            checkers.insert(
-                client.to_owned(),
-                Checker { last: now, interval: None, refusals: u32::from(!is_ready) },
-            );
-        }
-        is_ready
+        seen.check_interval = match seen.last_check.map(|last| now.saturating_duration_since(last)) {
+            Some(interval) if interval <= INTERVAL_MAX => seen.check_interval.max(Some(interval)),
+            _ => None,
+        };
+        seen.last_check = Some(now);
     }
 
-    /// Returns whether a program on this host, such as keepalived, has just checked the balancer.
+    /// Returns whether checks keep coming, as those of a load balancer do.
+    pub fn is_checked(&self, now: Instant) -> bool {
+        let seen = self.seen();
+        let (Some(last), Some(interval)) = (seen.last_check, seen.check_interval) else { return false };
+        now < last + interval * 3 / 2 + Duration::from_secs(1)
+    }
+
+    /// Returns whether a program on this host, such as a keepalived without a guard, has just checked the balancer.
     pub fn is_checked_locally(&self, now: Instant) -> bool {
         self.seen().last_local_check.is_some_and(|at| now < at + LOCAL_CHECK_AGE_MAX)
+    }
+
+    /// Records the state of the host's floating address.
+    pub fn set_floating(&self, state: Option<FloatingAddress>) {
+        self.seen().floating = state;
+    }
+
+    /// Returns whether the host has its floating address, and a guard that may hand it to another host.
+    pub fn may_yield_address(&self) -> bool {
+        self.seen().floating.is_some_and(|it| it.is_held && it.guard.is_some_and(|guard| !guard.is_cut_off))
+    }
+
+    /// Returns the reply to the guard of `address`.
+    pub fn reply_to_guard(&self, address: Option<IpAddr>, is_ready: bool) -> GuardReply {
+        let standing = match self.seen().floating {
+            Some(own) if is_ready && own.can_take && Some(own.address) == address => {
+                if own.guard.is_some_and(|it| it.is_cut_off) { Standing::CutOff } else { Standing::Fit }
+            }
+            _ => Standing::Out,
+        };
+        GuardReply { is_drained: self.is_drained(), standing }
     }
 
     /// Records a request or a TCP connection at a public listener.
@@ -102,24 +121,16 @@ impl Readiness {
         self.seen().last_visit = Some(now);
     }
 
-    /// Returns a client that checks regularly, and has not had enough failures to send its visitors elsewhere.
-    pub fn unaware_checker(&self, now: Instant) -> Option<String> {
-        let is_unaware = |checker: &Checker| {
-            let is_due = |interval: Duration| now < checker.last + interval * 3 / 2 + Duration::from_secs(1);
-            checker.refusals < REFUSALS_NEEDED && checker.interval.is_some_and(is_due)
-        };
-        self.seen().checkers.iter().find(|(_, checker)| is_unaware(checker)).map(|(client, _)| client.clone())
-    }
-
-    /// Describes why visitors would still notice if this balancer stopped.
+    /// Describes why visitors would still notice if this drained balancer stopped.
     pub fn obstacle(&self, now: Instant) -> Option<String> {
-        let has_visitors = self.seen().last_visit.is_some_and(|at| now < at + QUIET_TIME);
-        match self.unaware_checker(now) {
-            Some(client) => {
-                Some(format!("the load balancer or keepalived at {client} has not seen the drain yet"))
-            }
-            None => has_visitors.then(|| "visitors still send requests to it".to_owned()),
+        if self.seen().last_visit.is_some_and(|at| now < at + QUIET_TIME) {
+            return Some("visitors still send requests to it".to_owned());
         }
+        let (since, min_unready) = self.seen().drain?;
+        (now.saturating_duration_since(since) < min_unready && self.is_checked(now)).then(|| {
+            let seconds = min_unready.as_secs_f32();
+            format!("a load balancer checks it, and has {seconds} s to notice the drain (--min-unready)")
+        })
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
@@ -132,22 +143,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drain_lasts_until_regular_checkers_know_and_visitors_stay_away() {
+    fn drain_lasts_its_least_time_however_many_checks_fail() {
         let (readiness, start) = (Readiness::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        let [regular, once, gone] = ["10.0.0.1", "10.0.0.2", "10.0.0.3"];
-        for (client, second) in [(regular, 0), (once, 0), (gone, 0), (gone, 2), (regular, 10)] {
-            assert!(readiness.check(client, true, at(second)));
+        // Two backends of one load balancer check every 5 s.
+        let check_twice = |second| (0..2).for_each(|_| readiness.note_check("10.0.0.1", at(second)));
+        [0, 5].into_iter().for_each(check_twice);
+        readiness.set_drain(Some(Duration::from_secs(20)), at(6));
+        for second in [10, 15, 20, 25] {
+            check_twice(second);
+            assert!(readiness.obstacle(at(second)).unwrap().contains("has 20 s"));
         }
-        readiness.set_drained(true, at(11));
-        for second in [20, 30, 40] {
-            assert_eq!(readiness.unaware_checker(at(second)).as_deref(), Some(regular));
-            assert!(!readiness.check(regular, true, at(second)));
+        assert_eq!(readiness.obstacle(at(26)), None);
+        readiness.note_visit(at(27));
+        assert_eq!(readiness.obstacle(at(28)).unwrap(), "visitors still send requests to it");
+    }
+
+    #[test]
+    fn drain_does_not_wait_for_checks_that_have_ended() {
+        for seconds in [&[][..], &[9], &[0, 2, 4]] {
+            let (readiness, start) = (Readiness::default(), Instant::now());
+            let at = |seconds| start + Duration::from_secs(seconds);
+            seconds.iter().for_each(|second| readiness.note_check("10.0.0.1", at(*second)));
+            readiness.set_drain(Some(Duration::from_secs(20)), at(10));
+            assert_eq!(readiness.obstacle(at(12)), None, "{seconds:?}");
         }
-        readiness.note_visit(at(41));
-        assert_eq!(readiness.obstacle(at(42)).unwrap(), "visitors still send requests to it");
-        assert_eq!(readiness.obstacle(at(43)), None);
-        readiness.set_drained(false, at(44));
-        assert!(readiness.check(regular, true, at(50)) && !readiness.check(regular, false, at(60)));
     }
 }

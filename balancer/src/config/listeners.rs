@@ -276,6 +276,22 @@ pub(super) fn check_conflicts(listeners: &[Listener], admin: SocketAddr) -> Resu
     Ok(())
 }
 
+/// Fails if every plain HTTP listener needs the PROXY protocol. The checks of a floating address do not send it.
+pub(super) fn check_for_floating_address(listeners: &[Listener]) -> Result<(), Error> {
+    let mut plain =
+        listeners.iter().filter(|it| it.tls.is_none() && it.internal.is_none() && it.tcp.all.is_none());
+    match plain.next() {
+        Some(first) if first.proxy_protocol.is_some() && plain.all(|it| it.proxy_protocol.is_some()) => {
+            Err(Error::Value(format!(
+                "listeners: {}: proxyProtocol cannot be combined with floatingAddress, whose checks use this listener; \
+                 remove proxyProtocol, or first run `registryctl hosts float --remove`",
+                first.address
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn listener(keys: ListenerFile, tcp_routes: &mut Vec<String>) -> Result<Listener, Error> {
     let address = keys.address;
     let trust = match (keys.proxy_protocol, keys.proxy_protocol_from) {

@@ -85,6 +85,9 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     };
     listeners.extend(flags.internal.map(|address| Listener::internal(address, None)).transpose()?);
     warnings.extend(listeners.iter().flat_map(Listener::range_warnings));
+    if file.floating_address.is_some() {
+        listeners::check_for_floating_address(&listeners)?;
+    }
     let tcp = listeners.iter().map(|listener| (listener.address, listener.tcp.clone())).collect();
     let inherited = route::Defaults {
         load_balancing: load_balancing.clone(),

@@ -136,6 +136,12 @@ fn errors_name_problem_and_position() {
         "listeners: [{address: '127.0.0.1:1', proxyProtocolFrom: [10.0.0.1]}]\n",
         expect!["listeners: 127.0.0.1:1: proxyProtocolFrom requires proxyProtocol: true"],
     );
+    refused(
+        "floatingAddress: 192.0.2.1\nlisteners: [{address: '127.0.0.1:1', proxyProtocol: true}]\n",
+        expect![
+            "listeners: 127.0.0.1:1: proxyProtocol cannot be combined with floatingAddress, whose checks use this listener; remove proxyProtocol, or first run `registryctl hosts float --remove`"
+        ],
+    );
     refused("healthyStatuses: [700]\n", expect!["healthyStatuses must be from 100 to 599, not 700"]);
     refused(
         "port: [\n",

@@ -127,14 +127,15 @@ impl PauseTracker {
     }
 
     fn apply_drain(&self, row: Option<&String>) {
-        let is_drained = row.is_some_and(|row| HostDrain::decode(row.as_bytes()).is_drained());
+        let drain = row.map(|row| HostDrain::decode(row.as_bytes())).filter(HostDrain::is_drained);
+        let is_drained = drain.is_some();
         if is_drained != self.readiness.is_out() {
             info!(
                 "this host is {}",
                 if is_drained { "drained, so the balancer is not ready" } else { "resumed" }
             );
         }
-        self.readiness.set_drained(is_drained, Instant::now());
+        self.readiness.set_drain(drain.map(|drain| drain.min_unready()), Instant::now());
     }
 
     /// Holds the requests of those `services` that a rollback of the registry has left without a healthy endpoint.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use balancer_http1::{Framing, Request};
 use bytes::Bytes;
+use flux_records::floating;
 use http::{Method, StatusCode};
 use tracing::debug;
 
@@ -103,14 +104,19 @@ pub fn readiness(
         }
         return None;
     }
-    let (status, text) =
-        match worker.readiness.check(client.peer, (worker.catalog_age)().is_some(), Instant::now()) {
-            true => (StatusCode::OK, "ready"),
-            false => (StatusCode::SERVICE_UNAVAILABLE, "not ready"),
-        };
+    let is_ready = (worker.catalog_age)().is_some() && !worker.readiness.is_out();
+    let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let agent = request.fields.get_all(b"user-agent").next().and_then(|agent| str::from_utf8(agent).ok());
+    let reply = if let Some(address) = agent.and_then(|agent| agent.strip_prefix(floating::AGENT_PREFIX)) {
+        let reply = worker.readiness.reply_to_guard(address.parse().ok(), is_ready);
+        LocalReply::plain(status, serde_json::to_string(&reply).expect("the fields are plain data"))
+    } else {
+        worker.readiness.note_check(client.peer, Instant::now());
+        LocalReply::plain(status, if is_ready { "ready" } else { "not ready" })
+    };
     context.metrics.exclude();
     let headers = b"cache-control: no-store\r\n".to_vec();
-    Some(LocalReply { headers, kind: ReplyKind::Verbatim, ..LocalReply::plain(status, text) })
+    Some(LocalReply { headers, kind: ReplyKind::Verbatim, ..reply })
 }
 
 /// Returns the reply to a request that its route must not handle. Authentication follows these checks.

@@ -1,4 +1,4 @@
-//! Graceful shutdown, in this order: report not ready until those who check have seen it, stop accepting, finish requests
+//! Graceful shutdown, in this order: report not ready for long enough that those who check see it, stop accepting, finish requests
 //! in flight until the grace period ends, leave the roster, save the endpoints, flush spans and the access log, exit.
 //!
 //! After an upgrade, the process stays ready and first lets its connections end by themselves, for up to a day.
@@ -22,8 +22,10 @@ use crate::tasks::Tasks;
 /// The time allowed for each final step: saving the endpoints, exporting spans and writing the access log.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The longest that the balancer keeps accepting for those who check its readiness URL.
+/// How long the balancer keeps accepting while a load balancer checks its readiness URL.
 const CHECKERS_WAIT: Duration = Duration::from_secs(10);
+/// The longest that it keeps accepting until its host's guard has handed the floating address to another host.
+const GUARD_WAIT: Duration = Duration::from_secs(4);
 const CHECKERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time that systemd is asked to allow besides the grace period, for the other steps.
@@ -157,8 +159,10 @@ impl Running {
             // The successor of an upgrade answers the checks.
             if !stop.accepting.is_cancelled() && trigger != Trigger::FailedTakeover {
                 readiness.stop();
-                let end = Instant::now() + CHECKERS_WAIT;
-                while Instant::now() < end && readiness.unaware_checker(Instant::now()).is_some() {
+                let began = Instant::now();
+                while began.elapsed() < CHECKERS_WAIT && readiness.is_checked(Instant::now())
+                    || began.elapsed() < GUARD_WAIT && readiness.may_yield_address()
+                {
                     tokio::time::sleep(CHECKERS_POLL_INTERVAL).await;
                 }
             }

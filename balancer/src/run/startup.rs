@@ -136,6 +136,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     tasks.spawn(floating_address::report(
         common.table.clone(),
         common.readiness.clone(),
+        common.metrics.floating_address_held.clone(),
         control.participant(),
     ));
     if let Some(mut acme) = acme.map(Box::new) {

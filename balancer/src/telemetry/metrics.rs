@@ -134,6 +134,8 @@ pub struct Metrics {
     pub paused_services: IntGauge,
     /// Endpoints that are kept under `keepExpired`.
     pub expired_endpoints: IntGauge,
+    /// Whether this host holds its floating address, by address.
+    pub floating_address_held: IntGaugeVec,
     /// Requests that wait for their service to resume.
     pub held: IntGauge,
     /// The size of all buffered request bodies.
@@ -267,6 +269,12 @@ impl Metrics {
                 r,
                 "balancer_expired_endpoints",
                 "Endpoints that are served although their lease has expired",
+            ),
+            floating_address_held: gauges(
+                r,
+                "balancer_floating_address_held",
+                "1 if this host holds the floating address and its --on-takeover has not failed",
+                &["address"],
             ),
             held: gauge(r, "balancer_requests_held", "Requests waiting for their service to resume"),
             buffered_bytes: gauge(r, "balancer_request_buffer_bytes", "Size of all buffered request bodies"),

@@ -159,6 +159,14 @@ groups:
           summary: A route of {{ $labels.service }} has no instance.
           runbook: docs/reference/alerts.md#no-healthy-instance
 
+      - alert: FloatingAddressHasNoHolder
+        expr: max by (address) (balancer_floating_address_held{job="balancer"}) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: No host holds the floating address {{ $labels.address }}.
+          runbook: docs/reference/alerts.md#floating-address-without-a-holder
+
       # The range bridges a change of leader, and the moments in which a crashing program is ready.
       - alert: ServiceLacksCopies
         expr: max by (service, host) (max_over_time(registry_placement_failing{job="registry"}[1m])) == 1

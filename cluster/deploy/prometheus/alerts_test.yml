@@ -288,6 +288,22 @@ tests:
               summary: A route of web has no instance.
               runbook: docs/reference/alerts.md#no-healthy-instance
 
+  - name: one floating address moves, and another has no holder
+    interval: 1m
+    input_series:
+      - { series: 'balancer_floating_address_held{job="balancer", instance="b1", address="192.0.2.1"}', values: '1 0x3' }
+      - { series: 'balancer_floating_address_held{job="balancer", instance="b2", address="192.0.2.1"}', values: '0 0 1x2' }
+      - { series: 'balancer_floating_address_held{job="balancer", instance="b3", address="192.0.2.2"}', values: '1 0x3' }
+    alert_rule_test:
+      - { alertname: FloatingAddressHasNoHolder, eval_time: 1m, exp_alerts: [] }
+      - alertname: FloatingAddressHasNoHolder
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { address: 192.0.2.2, severity: critical }
+            exp_annotations:
+              summary: No host holds the floating address 192.0.2.2.
+              runbook: docs/reference/alerts.md#floating-address-without-a-holder
+
   - name: a service keeps failing across a change of leader, and another fails for a minute
     interval: 1m
     input_series:

@@ -6,11 +6,11 @@ The first host has the only node, and runs the commands for the other two. The a
 """
 
 import contextlib
-import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from floating_site import new_host
 from guide import Host, create_ssh_key
 from hosts import SERVER, SITE, failure, invitation_in
 from machines import Site, eventually, run
@@ -81,15 +81,12 @@ def move_address(operator: Host, hosts: list[Host]) -> None:
 
 
 def main(base: str, work: str, packages: str) -> None:
-    keepalived = subprocess.check_output([Path(__file__).with_name("download.sh"), base, "keepalived"], text=True).strip()
     create_ssh_key(Path(work))
     with Site(base, work) as site:
         operator = Host(site, 1, packages)
         operator.run("dpkg --force-unsafe-io -i flux_*.deb; registryctl init")
-        # keepalived adds an address to the machine's own network namespace.
-        hosts = [Host(site, number, packages, "--capability=CAP_NET_ADMIN", f"--bind-ro={keepalived}:/mnt") for number in (2, 3)]
+        hosts = [new_host(site, number, packages) for number in (2, 3)]
         for host in hosts:
-            host.run("DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io -i flux_*.deb /mnt/*.deb")
             host.run(f"registryctl join {invitation_in(operator.run('registryctl invite --roles balancer,services'))}")
         upload_releases(operator, hosts)
         move_address(operator, hosts)

@@ -32,7 +32,7 @@ done
 mkdir -p "$root/usr/lib/systemd"
 cp -r /lib/systemd/system "$root/usr/lib/systemd/"
 cp $deploy/systemd/*.{path,service,socket,timer} "$root/usr/lib/systemd/system/"
-findings=$(systemd-analyze verify --root "$root" --man=no flux-{registry,balancer,run@web,prepare@1,refresh,float}.service \
+findings=$(systemd-analyze verify --root "$root" --man=no flux-{registry,balancer,run@web,prepare@1,refresh,float,float-guard}.service \
     flux-{balancer,prepare}.socket flux-internal@7090.socket flux-{refresh,backup}.timer flux-refresh.path 2>&1) ||
     findings+=" (failed)"
 [[ -z $findings ]] || { echo "systemd-analyze verify: $findings" && exit 1; }

@@ -5,6 +5,7 @@
 //! and marks them with [`MAINTENANCE_KEY`].
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +17,9 @@ pub const FEATURE: &str = "drains";
 
 /// The service whose instances are the turns of `registryctl upgrade`. They are always in maintenance.
 pub const TURN_SERVICE: &str = "flux-upgrade";
+
+/// The default of [`HostDrain::min_unready`]. Three checks that are 10 s apart fit into it.
+pub const MIN_UNREADY_DEFAULT: Duration = Duration::from_secs(35);
 
 /// The metadata key that names the [`MaintenanceOwner`].
 pub const MAINTENANCE_KEY: &str = "flux.maintenance";
@@ -44,7 +48,8 @@ impl MaintenanceOwner {
     }
 }
 
-/// The value of a row, which is stored as JSON. The catalog acts on it, so a change needs a new feature level.
+/// The value of a row, which is stored as JSON. The catalog acts on the state and the addresses, so a change of those needs a
+/// new feature level.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct HostDrain {
@@ -58,6 +63,12 @@ pub struct HostDrain {
     pub by: String,
     /// The Unix time of that, in milliseconds.
     pub at_ms: u64,
+    /// The value of `--why`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub why: String,
+    /// The value of `--min-unready` in milliseconds. A command of 0.1.4 writes none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_unready_ms: Option<u64>,
 }
 
 /// The states of a [`HostDrain`].
@@ -98,6 +109,11 @@ impl HostDrain {
     /// Returns whether the host is out of service.
     pub fn is_drained(&self) -> bool {
         self.state == DrainState::Drained
+    }
+
+    /// Returns how long the host's balancer must fail a load balancer's checks before the host can be stopped.
+    pub fn min_unready(&self) -> Duration {
+        self.min_unready_ms.map_or(MIN_UNREADY_DEFAULT, Duration::from_millis)
     }
 
     /// Returns whether a maintenance of the host's instances of `service` may be the drain's.

@@ -6,6 +6,7 @@ pub mod certificates;
 pub mod deadline;
 mod deploys;
 pub mod drain;
+pub mod floating;
 pub mod follow;
 pub mod history;
 pub mod internal;
@@ -23,8 +24,9 @@ mod tests;
 mod version;
 
 pub use self::deploys::{DEPLOYS_JSON, recorded_version};
+pub use self::floating::FloatingAddress;
 pub use self::lost::LostBalancers;
-pub use self::notice::{EncodedNotice, ExpiredInstance, FloatingAddress, Notice, Topic};
+pub use self::notice::{EncodedNotice, ExpiredInstance, Notice, Topic};
 pub use self::pause::{Pause, PauseOwner};
 pub use self::placement::{Digests, Placement, PlacementRow, host_of_url};
 pub use self::release::{CHECKING_KEY, FOLLOWER_KEY, GENERATION_KEY, PinnedImage, ReleaseId, SUPERVISOR_KEY};

@@ -6,11 +6,10 @@ mod released;
 #[cfg(test)]
 mod tests;
 
-use std::net::IpAddr;
-
 use serde::{Deserialize, Serialize};
 
 pub use self::released::EncodedNotice;
+use crate::FloatingAddress;
 
 /// A fact that one balancer reports for as long as it holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,15 +96,4 @@ pub struct ExpiredInstance {
     pub url: String,
     /// The version, or empty.
     pub version: String,
-}
-
-/// The state of a floating address on one balancer's host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FloatingAddress {
-    /// The address.
-    pub address: IpAddr,
-    /// Whether an interface of the host has it.
-    pub is_held: bool,
-    /// Whether keepalived checks the balancer, so that the host can take the address.
-    pub is_watched: bool,
 }

@@ -97,7 +97,7 @@ def missing_copy_is_named(world: World) -> None:
         page.goto(f"https://{first.address}:8081/ui/#/services")
         page.get_by_label("Token").fill(token)
         page.keyboard.press("Enter")
-        page.get_by_role("link", name="web", exact=True).wait_for()
+        page.get_by_role("link", name="web", exact=True).first.wait_for()
         # Each pattern captures a service that lacks its copy on that host.
         reports = {
             "doctor": (lambda: first.output("registryctl doctor"), rf"(\w+) has no ready copy on {broken.address}"),

@@ -65,7 +65,10 @@ fn drained_host_stays_out_of_service_through_a_reboot() {
         let load = Load::start(second.address).await;
         assert_eq!(readiness(first.address).await, Some(200));
 
-        second.ctl("hosts drain first").await.ok();
+        second.ctl("hosts drain first --why kernel").await.ok();
+        for command in ["hosts", "doctor"] {
+            assert!(second.ctl(command).await.out.contains("kernel"), "{command}");
+        }
         assert_eq!(readiness(first.address).await, Some(503));
         assert_eq!(statuses(&second, &first).await, ["maintenance"]);
         let members = second.json("cluster status").await;
@@ -123,6 +126,10 @@ fn floating_address_follows_the_balancers_and_doctor_counts_its_holders() {
         first.ctl("hosts float 192.0.2.1 --interface none0").await.fails(2, "no such interface");
         let takeover = ["hosts", "float", "192.0.2.1", "--interface", "lo", "--on-takeover", "echo 'a b'"];
         Outcome::of(first.command("").args(takeover)).await.ok();
+        first.ctl("hosts float 192.0.2.1").await.ok();
+        assert!(first.read("etc/flux/float/takeover").contains("a b"));
+        Outcome::of(first.command("hosts float 192.0.2.1 --on-takeover").arg("")).await.ok();
+        assert!(!first.read("etc/flux/float/keepalived.conf").contains("notify_master"));
         let reports = async |what: &str| first.ctl("doctor").await.out.contains(what);
         eventually("no holder", TIMEOUT, async || {
             reports("hears from holds the floating address 192.0.2.1").await
@@ -151,5 +158,25 @@ fn floating_address_follows_the_balancers_and_doctor_counts_its_holders() {
             reports("first holds the floating address 127.0.0.1, and no other").await
         })
         .await;
+    });
+}
+
+#[test]
+fn drain_fails_a_load_balancers_checks_for_its_least_time() {
+    run(async {
+        let (mut first, _) = Machine::first("min_unready", "").await;
+        first.start_balancer();
+        let address = first.address;
+        eventually("the balancer is ready", TIMEOUT, async || readiness(address).await == Some(200)).await;
+        // Two backends check from one address, so many checks fail long before the load balancer has noticed.
+        let checks = tokio::spawn(async move {
+            for _ in 0..600 {
+                tokio::join!(readiness(address), readiness(address));
+                tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            }
+        });
+        first.ctl("hosts drain first --force --deadline 6s").await.fails(4, "has 35 s to notice the drain");
+        first.ctl("hosts drain first --force --min-unready 1s --deadline 20s").await.ok();
+        checks.abort();
     });
 }

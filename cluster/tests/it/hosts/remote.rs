@@ -6,6 +6,8 @@ use std::{
     path::PathBuf,
 };
 
+use tokio::net::{TcpListener, TcpStream};
+
 use super::machine::{Machine, Outcome};
 use crate::support::{EXE, TIMEOUT, eventually, run};
 
@@ -178,9 +180,94 @@ fn upload_is_atomic_and_keeps_five_releases_and_those_in_use() {
             assert_eq!(deploy(version).await.code, 7);
         }
         assert_eq!(names(&releases), "mine v1 v2 v4 v5 v6 v7 v8");
+        fs::write(releases.join("v4/photo.jpg"), "a visitor's").unwrap();
+        assert!(deploy("v9").await.err.contains("v4/photo.jpg was written after the upload"));
+        deploy("v4").await.fails(6, "v4/photo.jpg was written after the upload");
+        assert_eq!(names(&releases), "mine v1 v2 v4 v5 v6 v7 v8 v9");
 
         site.ctl(&install(&others, "second"), &[])
             .await
             .fails(6, "the service's version is v2, which none of these hosts has");
+    });
+}
+
+#[test]
+fn corrected_build_replaces_a_failed_first_one_and_private_files_stay_private() {
+    run(async {
+        let mut site = Site::new("first_build").await;
+        let releases = site.hosts[0].home.join("srv");
+        fs::create_dir_all(site.file("build/keys")).unwrap();
+        fs::write(site.file("build/server.py"), "exit(1)").unwrap();
+        fs::write(site.file("build/keys/signing.pem"), "key").unwrap();
+        fs::set_permissions(site.file("build/keys"), fs::Permissions::from_mode(0o700)).unwrap();
+        fs::write(site.file("build/.env"), "SECRET=hunter2\n").unwrap();
+        let install = format!(
+            "install web --on first --upload build --version v1 --env-file build/.env --directory {}/{{version}}",
+            releases.display()
+        );
+        // Below --root no program starts, so a flag fails in its place.
+        assert_ne!(site.ctl(&install, &["--writable", "/bin", "--", "python3", "server.py"]).await.code, 0);
+        assert_eq!(fs::read_to_string(releases.join("v1/server.py")).unwrap(), "exit(1)");
+        fs::copy(SERVER, site.file("build/server.py")).unwrap();
+        let installed = site.ctl(&install, &["--", "python3", "server.py"]).await.ok();
+        assert_eq!(fs::read(releases.join("v1/server.py")).unwrap(), fs::read(SERVER).unwrap());
+        assert!(installed.err.contains("only root can read keys"), "{installed:?}");
+        assert_eq!(releases.join("v1/keys").metadata().unwrap().permissions().mode() & 0o777, 0o700);
+
+        site.hosts[0].start_service();
+        eventually("the copy is ready", TIMEOUT, async || {
+            site.ctl("services", &[]).await.out.contains("1/1")
+        })
+        .await;
+        fs::write(site.file("build/later"), "").unwrap();
+        site.ctl(&install, &["--", "python3", "server.py"]).await.ok();
+        assert!(!releases.join("v1/later").exists());
+
+        // Another computer does not know which file `install` has read.
+        fs::remove_dir_all(site.file(".config/flux/installed")).unwrap();
+        let deployed = site.ctl("deploy web v2 --upload build --steps 100 --hold 0s", &[]).await.ok();
+        assert!(deployed.err.contains("left out .env"), "{deployed:?}");
+        assert!(releases.join("v2/later").exists() && !releases.join("v2/.env").exists());
+    });
+}
+
+#[test]
+fn computer_that_has_only_a_tunnel_installs_and_deploys() {
+    run(async {
+        let mut site = Site::new("tunnel").await;
+        let tunnel = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = tunnel.local_addr().unwrap().port();
+        let node = (site.hosts[0].address, 8081);
+        tokio::spawn(async move {
+            while let Ok((mut near, _)) = tunnel.accept().await {
+                let mut far = TcpStream::connect(node).await.unwrap();
+                tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+            }
+        });
+        let [ca, token] =
+            ["ca.pem", "registry/root.token"].map(|file| site.hosts[0].path(&format!("etc/flux/{file}")));
+        let login = format!(
+            "login --endpoints https://localhost:{port} --ca-file {} --token-file {}",
+            ca.display(),
+            token.display()
+        );
+        site.ctl(&login, &[]).await.ok();
+        assert!(!site.ctl("contexts", &[]).await.out.contains(":8081"));
+
+        fs::create_dir(site.file("build")).unwrap();
+        fs::copy(SERVER, site.file("build/server.py")).unwrap();
+        let place = format!("{}/srv/{{version}}", site.hosts[0].home.display());
+        site.ctl(
+            "install web --on first --upload build --version v1 --directory",
+            &[&place, "--", "python3", "server.py"],
+        )
+        .await
+        .ok();
+        site.hosts[0].start_service();
+        eventually("the copy is ready", TIMEOUT, async || {
+            site.ctl("services", &[]).await.out.contains("1/1")
+        })
+        .await;
+        site.ctl("deploy web v2 --upload build --steps 100 --hold 0s", &[]).await.ok();
     });
 }

@@ -106,7 +106,7 @@ pub fn run<'a>(
                     findings.extend(Box::pin(routes::examine(&session.client)).await);
                     findings.extend(Box::pin(policies::examine(&session.client)).await);
                     findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
-                    findings.extend(Box::pin(entry::examine(&session.client)).await);
+                    findings.extend(Box::pin(entry::examine(session)).await);
                     findings.extend(Box::pin(history::examine(&session.client)).await);
                 }
                 findings

@@ -1,21 +1,43 @@
-//! Which hosts can hold each floating address, and which do, as their balancers report it.
+//! Which hosts can take each floating address, and which hold it, as their balancers report it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use flux_client::tables::notices;
 use flux_client::{Client, Error};
-use flux_records::{Notice, Topic};
+use flux_records::floating::Obstacle;
+use flux_records::{FloatingAddress, Notice, Topic};
 use futures_util::future::LocalBoxFuture;
 use proto::registry::v1::participant::State;
 
-/// The names of the balancers that have one floating address.
+/// The reports about one floating address, by the name of the balancer, which is that of its host.
 #[derive(Default)]
 pub struct Holders {
-    /// Those that are connected to the registry, and whose keepalived runs.
-    pub candidates: BTreeSet<String>,
-    /// Those that are connected, and whose host has the address.
-    pub holding: BTreeSet<String>,
+    /// Those of the balancers that are connected to the registry.
+    pub connected: BTreeMap<String, FloatingAddress>,
+    /// The last reports of the others.
+    pub silent: BTreeMap<String, FloatingAddress>,
+}
+
+impl Holders {
+    /// Returns the connected hosts that have the address.
+    pub fn holding(&self) -> BTreeSet<&str> {
+        self.names(|state| state.is_held)
+    }
+
+    /// Returns the connected hosts that can take or keep the address.
+    pub fn candidates(&self) -> BTreeSet<&str> {
+        self.names(|state| state.can_take)
+    }
+
+    /// Returns the current and the last reports.
+    pub fn all(&self) -> impl Iterator<Item = (&String, &FloatingAddress)> {
+        self.silent.iter().chain(&self.connected)
+    }
+
+    fn names(&self, has: impl Fn(&FloatingAddress) -> bool) -> BTreeSet<&str> {
+        self.connected.iter().filter(|(_, state)| has(state)).map(|(name, _)| name.as_str()).collect()
+    }
 }
 
 /// Returns what the balancers report about each floating address.
@@ -27,12 +49,24 @@ pub fn read(client: &Client) -> LocalBoxFuture<'_, Result<BTreeMap<IpAddr, Holde
             for notice in notices(&report) {
                 let Notice::Floating(state) = notice else { continue };
                 let holders = all.entry(state.address).or_default();
-                if balancer.state() == State::Connected {
-                    holders.candidates.extend(state.is_watched.then(|| balancer.name.clone()));
-                    holders.holding.extend(state.is_held.then(|| balancer.name.clone()));
-                }
+                let is_connected = balancer.state() == State::Connected;
+                let reports = if is_connected { &mut holders.connected } else { &mut holders.silent };
+                reports.insert(balancer.name.clone(), state);
             }
         }
         Ok(all)
     })
+}
+
+/// Says why a host cannot take the address.
+pub fn cause(state: &FloatingAddress) -> &'static str {
+    match state.obstacle() {
+        None | Some(Obstacle::Stopped) => "keepalived does not run",
+        Some(Obstacle::Fault) => "keepalived is in the state FAULT",
+        Some(Obstacle::Unready) => "its balancer is not ready",
+        Some(Obstacle::CutOff) => "it reaches too few of the other hosts",
+        Some(Obstacle::TakeoverFailed) => "its --on-takeover has failed",
+        Some(Obstacle::NoGuard) => "flux-float-guard does not run",
+        Some(Obstacle::Unknown) => "a later release knows the cause",
+    }
 }

@@ -7,6 +7,7 @@ mod safety;
 
 use clap::Subcommand;
 use flux_client::{Code, Error, Member, Role};
+use flux_records::drain::HostDrain;
 use flux_session::output::{line, table, time};
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
@@ -53,6 +54,7 @@ async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
                 "node_id": (host.node_id != 0).then_some(host.node_id),
                 "node_state": node_state(host, &members),
                 "drained": drained.contains_key(&host.name),
+                "drain": drained.get(&host.name).map(|it| json!({"by": it.by, "at_ms": it.at_ms, "why": it.why})),
                 "installed": host.installed,
                 "services": host.services,
                 "routes": host.routes,
@@ -90,6 +92,11 @@ async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
     };
     let header = ["NAME", "ADDRESS", "ROLES", "NODE", "INSTALLED", "LIMITS", "JOINED"];
     let mut text = table(&header, hosts.iter().map(host).collect());
+    if !drained.is_empty() {
+        let row = |(name, drain): (String, HostDrain)| vec![name, time(drain.at_ms), drain.by, drain.why];
+        text += "\n";
+        text += &table(&["DRAINED", "SINCE", "BY", "WHY"], drained.into_iter().map(row).collect());
+    }
     if !invitations.is_empty() {
         let row = |one: &wire::Invitation| {
             let (left, limits) =

@@ -76,6 +76,9 @@ pub enum HostsCommand {
     Address(address::Address),
     /// Move this host's balancer to other ports, and restart it. It stops listening on the old ones.
     Ports(ports::Ports),
+    /// Tell keepalived whether this host should have its floating address.
+    #[command(hide = true)]
+    Guard(float::guard::Guard),
     /// Serve one connection of flux-prepare.socket on standard input.
     #[command(hide = true)]
     Prepare,
@@ -152,6 +155,10 @@ pub fn run<'a>(
             Command::Hosts { command: Some(HostsCommand::Float(flags)) } => {
                 Box::pin(float::run(session, layout, flags)).await
             }
+            Command::Hosts { command: Some(HostsCommand::Guard(flags)) } => match flags.check_token {
+                true => Box::pin(float::check_token(session, layout)).await,
+                false => Box::pin(float::guard::run(session, layout)).await,
+            },
             Command::OverSsh(flags) => Box::pin(remote_server::run(session, layout, flags, parser)).await,
             Command::Hosts { command: Some(HostsCommand::Remove(flags)) } => {
                 Box::pin(remove::run(session, flags)).await

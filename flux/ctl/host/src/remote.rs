@@ -5,6 +5,7 @@
 //! | `command_line` | Separating the flags for this machine from the command for the hosts |
 //! | `protocol`, `ssh` | The messages, and the connection to one host |
 //! | `archive`, `upload` | Packing a release, and sending it |
+//! | `floating` | Moving VRRP to the visitors' network |
 //! | `originals` | Which files of variables this machine has sent |
 //! | `releases` | The uploaded releases on a host |
 //!
@@ -12,6 +13,7 @@
 
 pub(crate) mod archive;
 pub mod command_line;
+pub(crate) mod floating;
 mod originals;
 pub(crate) mod protocol;
 #[cfg(target_os = "linux")]
@@ -151,8 +153,12 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
             }
             connection.close(session).await;
         }
-        if let Kind::Install(service) = kind {
-            originals::remember(session, service, &flags.env_file, true).await;
+        match kind {
+            Kind::Install(service) => originals::remember(session, service, &flags.env_file, true).await,
+            Kind::Float if !flags.words.iter().any(|word| word == "--remove") => {
+                Box::pin(floating::move_vrrp(session, &chosen, &request)).await?;
+            }
+            _ => {}
         }
         Ok(())
     })

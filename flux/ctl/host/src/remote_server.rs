@@ -15,6 +15,7 @@ use super::config::record::Record;
 use super::remote::releases::Releases;
 use super::service::install::Install;
 use super::{Command, HostsCommand, Parser, service};
+use crate::float::vrrp;
 use crate::remote::archive;
 use crate::remote::protocol::{LINE_BYTES_MAX, Place, REPLY_PREFIX, Request, Sent};
 
@@ -45,11 +46,12 @@ pub(super) async fn run(
     while let Some(request) = next_request().await? {
         match request {
             Request::Greet { name, address } => reply(session, &greet(&record, &name, &address)?)?,
-            Request::Store { place, version, archive }
+            Request::Store { place, version, archive, left_out }
                 if !flags.uploads_only || matches!(place, Place::Service(_)) =>
             {
                 let upload =
-                    Box::pin(releases(layout, &place, parser)?.begin(session, &version, &archive)).await?;
+                    Box::pin(releases(layout, &place, parser)?.begin(session, &version, &archive, left_out))
+                        .await?;
                 reply(session, &upload.is_some())?;
                 if let Some(upload) = upload {
                     let directory = Box::pin(upload.finish(session, io::stdin())).await?;
@@ -71,6 +73,14 @@ pub(super) async fn run(
                 let mut packed = archive::pack(&directory, &[]).map_err(failed)?;
                 reply(session, &packed.archive)?;
                 io::copy(&mut packed.file, session.out).and_then(|_| session.out.flush()).map_err(failed)?;
+            }
+            Request::ProbeVrrp => {
+                let obstacle = Box::pin(vrrp::probe(session, layout, &record)).await?;
+                reply(session, &obstacle)?;
+            }
+            Request::StopVrrp => {
+                Box::pin(vrrp::stand_down(session, layout, &record)).await?;
+                reply(session, &())?;
             }
             Request::Run { words, is_json, sent } => {
                 let output = Box::pin(run_command(session, &words, is_json, sent, parser)).await?;
@@ -161,8 +171,10 @@ async fn run_command(
     parser: Parser,
 ) -> Result<String, CliError> {
     let mut command = parse(words, parser)?;
-    if let Command::Install(install) = &mut command {
-        install.sent = Some(sent);
+    match &mut command {
+        Command::Install(install) => install.sent = Some(sent),
+        Command::Hosts { command: Some(HostsCommand::Float(float)) } => float.is_sent = true,
+        _ => {}
     }
     let stop = session.stop.clone();
     std::thread::spawn(move || {

@@ -414,7 +414,10 @@ impl Draw {
 
     fn drain_host(&mut self, layout: &Layout) {
         let host = self.rng.u8(1..=layout.hosts);
-        let drain = self.vary(drain_host(host), &[("--force", 30)]);
+        let mut drain = self.vary(drain_host(host), &[("--force", 30)]);
+        if host == layout.hosts {
+            drain = drain.with("--min-unready=1s");
+        }
         self.steps.push(Step::DrainHost(host, drain));
         self.wait(1_000..8_000);
         self.steps.push(Step::ResumeHost(host, resume_host(host)));

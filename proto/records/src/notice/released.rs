@@ -65,8 +65,11 @@ impl<'a> Notice<'a> {
                 encoded(Routes, format!("{service}\t\t{source}\t{name}"), rejection.unwrap_or(""))
             }
             Notice::Policy { name, digest } => encoded(Hosts, format!("{POLICY}{name}"), digest),
-            Notice::Floating(FloatingAddress { address, is_held, is_watched }) => {
-                encoded(Claims, format!("{FLOATING}{address}"), &format!("{is_held} {is_watched}"))
+            Notice::Floating(FloatingAddress { address, is_held, can_take, guard }) => {
+                // Release 0.1.4 reads the two flags, and ignores what follows.
+                let json = |status| serde_json::to_string(&status).expect("the fields are plain data");
+                let status = guard.map(|status| format!(" {}", json(status))).unwrap_or_default();
+                encoded(Claims, format!("{FLOATING}{address}"), &format!("{is_held} {can_take}{status}"))
             }
             Notice::OtherCluster { address, cluster_id } => {
                 encoded(Claims, format!("{OTHER_CLUSTER}{address}"), cluster_id)
@@ -145,11 +148,12 @@ fn decode_balancer<'a>(key: &'a str, text: &'a str) -> Option<Notice<'a>> {
     let (prefix, name) = split_prefix(key)?;
     match prefix {
         FLOATING => {
-            let mut flags = text.split(' ');
+            let mut parts = text.splitn(3, ' ');
             Some(Notice::Floating(FloatingAddress {
                 address: name.parse().ok()?,
-                is_held: flags.next()?.parse().ok()?,
-                is_watched: flags.next()?.parse().ok()?,
+                is_held: parts.next()?.parse().ok()?,
+                can_take: parts.next()?.parse().ok()?,
+                guard: parts.next().and_then(|status| serde_json::from_str(status).ok()),
             }))
         }
         OTHER_CLUSTER => Some(Notice::OtherCluster { address: name, cluster_id: text }),

@@ -1,5 +1,6 @@
 use super::*;
 use crate::Table::{Certificates, Claims, Deploys, Hosts, Pauses, Routes};
+use crate::floating::{GuardStatus, Obstacle};
 
 /// Balancers, nodes and commands of different releases exchange these, so a row of this table must never change.
 #[test]
@@ -17,7 +18,10 @@ fn notices_keep_their_released_encodings() {
         })
     };
     let route = |rejection| Notice::Route { service, source: "file", name: "a.test/app", rejection };
-    let floating = FloatingAddress { address: [192, 0, 2, 1].into(), is_held: true, is_watched: false };
+    let floating =
+        FloatingAddress { address: [192, 0, 2, 1].into(), is_held: true, can_take: false, guard: None };
+    let status = GuardStatus { obstacle: Some(Obstacle::Fault), ..GuardStatus::default() };
+    let guarded = FloatingAddress { guard: Some(status), ..floating };
     #[rustfmt::skip]
     let cases = [
         (Notice::LessTraffic { service, id: "a", reason: "slow" }, Topic::Traffic, Deploys, "web\ta", "slow"),
@@ -29,6 +33,8 @@ fn notices_keep_their_released_encodings() {
         (route(Some("bad")), Topic::RoutesOf(service), Routes, "web\t\tfile\ta.test/app", "bad"),
         (Notice::Policy { name: "staff", digest: "0f" }, Topic::Policies, Hosts, "policy/staff", "0f"),
         (Notice::Floating(floating), Topic::FloatingAddresses, Claims, "float/192.0.2.1", "true false"),
+        (Notice::Floating(guarded), Topic::FloatingAddresses, Claims, "float/192.0.2.1",
+            r#"true false {"obstacle":"fault","isCutOff":false,"network":"cluster","visitorsAddress":null}"#),
         (Notice::OtherCluster { address: "http://n", cluster_id: "c" }, Topic::OtherClusters, Claims, "other-cluster/http://n", "c"),
         (Notice::KeptRoutes { service }, Topic::Balancer, Claims, "kept-routes/web", "the registry was rolled back"),
         (Notice::KeptInternal { service }, Topic::Balancer, Claims, "kept-internal/web", "the registry has lost the setting"),

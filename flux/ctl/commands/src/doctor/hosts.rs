@@ -32,8 +32,8 @@ pub(super) async fn examine(session: &Session<'_>) -> Vec<Finding> {
             None => format!("the balancer of {name} is not on the roster"),
         };
         let remedy = format!(
-            "see `systemctl status flux-balancer` on {name}; if it runs, it serves a stale catalog, and its log says why; if \
-             the host is meant to be down, run `registryctl hosts drain {name}` or `registryctl hosts remove {name}`"
+            "run `systemctl start flux-balancer` on {name}; if it runs already, it serves a stale catalog, and its log says why; \
+             if the host is meant to be down, run `registryctl hosts drain {name}` or `registryctl hosts remove {name}`"
         );
         findings.push(Finding { check: "balancers", severity: Severity::Problem, message, remedy });
     }

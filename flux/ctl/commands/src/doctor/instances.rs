@@ -29,11 +29,20 @@ pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding>
         });
     }
     let drained = Box::pin(drains::drained(client)).await;
-    findings.extend(drained.iter().map(|(host, drain)| Finding {
-        check: "instances",
-        severity: Severity::Warning,
-        message: format!("{host} has been drained since {}, by {}", time(drain.at_ms), drain.by),
-        remedy: format!("it gets no requests until you run `registryctl hosts resume {host}`"),
+    findings.extend(drained.iter().map(|(host, drain)| {
+        Finding {
+            check: "instances",
+            severity: Severity::Warning,
+            message: format!(
+                "{host} has been drained since {}, by {}: {}",
+                time(drain.at_ms),
+                drain.by,
+                drain.why
+            )
+            .trim_end_matches(": ")
+            .to_owned(),
+            remedy: format!("it gets no requests until you run `registryctl hosts resume {host}`"),
+        }
     }));
     let resting = listed.iter().filter(|it| it.status == Status::Maintenance && it.service != TURN_SERVICE);
     let resting = resting.filter(|it| !drained.values().any(|drain| drains::covers(drain, it)));

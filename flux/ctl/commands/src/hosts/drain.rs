@@ -49,6 +49,10 @@ pub struct Drain {
     /// How long to wait before exiting with 4.
     #[arg(long, default_value = "3m", value_parser = duration)]
     deadline: Duration,
+    /// How long the host must fail the checks of a load balancer in front of it. Give more than their interval times their
+    /// threshold. It has no effect while nothing checks the readiness URL [default: 35s].
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    min_unready: Option<Duration>,
     #[command(flatten)]
     reason: Reason,
 }
@@ -92,7 +96,7 @@ async fn await_drained(wait: &Wait<'_, '_>, instance: Instance, limit: Duration)
     }
 }
 
-/// Writes the row unless it exists. Returns it with a revision of the table that has it.
+/// Writes the row unless it exists with these flags. Returns it with a revision of the table that has it.
 async fn record(
     session: &Session<'_>,
     flags: &Drain,
@@ -111,6 +115,13 @@ async fn record(
             ..HostDrain::default()
         },
     };
+    if let Some(time) = flags.min_unready {
+        drain.min_unready_ms = Some(time.as_millis().try_into().unwrap_or(u64::MAX));
+    }
+    if !flags.reason.why.is_empty() {
+        drain.why.clone_from(&flags.reason.why);
+    }
+    let is_recorded = earlier.as_ref() == Some(&drain);
     // A repetition checks again, because its caller is about to stop the host.
     let objections = Box::pin(safety::objections(session, hosts, host, &mut drain, &rows)).await?;
     if !objections.is_empty() && !flags.force {
@@ -129,7 +140,7 @@ async fn record(
         });
     }
     objections.iter().for_each(|it| session.log(&format!("warning: {}", it.what)));
-    if earlier.is_some() {
+    if is_recorded {
         return Ok((drain, rows.revision));
     }
     // Two drains at once must not each count on the other's host.
@@ -205,8 +216,11 @@ async fn duties(session: &Session<'_>, host: &wire::Host, is_forced: bool) -> Lo
         return Ok(Err("another node to become the leader".to_owned()));
     }
     for (address, holders) in floating::read(&session.client).await? {
-        let is_vacant = !is_forced && holders.holding.is_empty() && holders.candidates.contains(&host.name);
-        if holders.holding.contains(&host.name) || is_vacant {
+        let holding = holders.holding();
+        let is_moving = holding.is_empty()
+            && holders.connected.contains_key(&host.name)
+            && !holders.candidates().is_empty();
+        if holding.contains(&*host.name) || is_moving && !is_forced {
             return Ok(Err(format!("another host to take the address {address}")));
         }
     }

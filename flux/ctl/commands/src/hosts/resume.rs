@@ -18,6 +18,10 @@ use tokio::time::Instant;
 use super::drain::{Look, Wait};
 use super::{call_failed, fetch, member};
 use crate::drains::{self, Rows};
+use crate::floating;
+
+/// The longest wait for keepalived. It starts after the balancer, and first checks the host's token.
+const CANDIDATE_WAIT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
 pub struct Resume {
@@ -56,6 +60,7 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Resume) -> Result<(),
     Box::pin(wait.for_balancers(&host.name, rows.revision)).await?;
     let resting =
         wait.until(async || Box::pin(services(wait.session, host, &drain, wait.left())).await).await?;
+    Box::pin(await_candidate(session, host, wait.left().min(CANDIDATE_WAIT))).await;
     if !resting.is_empty() {
         session.log(&format!(
             "an operator has drained these or put them in maintenance, which `registryctl up ID` ends: {}",
@@ -68,6 +73,25 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Resume) -> Result<(),
     } else {
         text
     })
+}
+
+/// Waits until the host can take its floating address, which the drain of the next host requires.
+async fn await_candidate(session: &Session<'_>, host: &wire::Host, limit: Duration) {
+    let wait =
+        Wait { session, state: format!("warning: {} is in service", host.name), end: Instant::now() + limit };
+    let look = async || {
+        let all = floating::read(&session.client).await?;
+        let mut own = all.values().filter_map(|holders| holders.connected.get(&host.name));
+        Ok(match own.find(|state| state.guard.is_some() && !state.can_take) {
+            Some(state) => {
+                Err(format!("it to be able to take {}: {}", state.address, floating::cause(state)))
+            }
+            None => Ok(()),
+        })
+    };
+    if let Err(error) = wait.until(look).await {
+        session.log(&error.explain(&[]).1);
+    }
 }
 
 /// Looks whether the host's node and balancer run.

@@ -115,9 +115,9 @@ async fn server_losses(
         }
     }
     for (address, holders) in floating::read(client).await.map_err(failed)? {
-        if holders.candidates.contains(&host.name)
-            && !remaining.iter().any(|it| holders.candidates.contains(&it.name))
-        {
+        let candidates = holders.candidates();
+        let is_needed = candidates.contains(&*host.name) || holders.holding().contains(&*host.name);
+        if is_needed && !remaining.iter().any(|it| candidates.contains(&*it.name)) {
             losses.push(format!("no other host can take the address {address}"));
         }
     }

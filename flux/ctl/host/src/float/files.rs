@@ -1,101 +1,106 @@
-//! The files of `flux-float.service`: the settings, keepalived's configuration, and its two scripts.
+//! Writes the files that follow from the settings: keepalived's configuration, its script, and the balancer's keys.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use flux_session::CliError;
-use flux_session::host::layout::{BALANCER_USER, Layout};
+use flux_session::host::layout::{BALANCER_CONFIG, Layout};
 use flux_session::host::secret;
-use ipnet::IpNet;
-use nix::sys::socket::SockaddrStorage;
-use serde::{Deserialize, Serialize};
+use flux_session::{CliError, Session};
 
+use super::guard::{self, rules};
+use super::settings::{self, DIRECTORY, HEADER, Settings};
+use super::{interfaces, release_0_1_4, takeover};
+use crate::config::differences::parse;
 use crate::config::record::Record;
+use crate::config::{lines, new_settings};
 use crate::system::changes::Changes;
+use crate::system::units;
 
-/// A backup leaves it out, so that a host that is restored as a rehearsal does not take the address.
-pub(crate) const DIRECTORY: &str = "etc/flux/float";
-pub(super) const READY_SCRIPT: &str = "etc/flux/float/ready";
-const SETTINGS: &str = "etc/flux/float/settings.json";
 const CONFIG: &str = "etc/flux/float/keepalived.conf";
-const TAKEOVER_SCRIPT: &str = "etc/flux/float/takeover";
+const ADDRESS_KEY: &str = "floatingAddress: ";
 
-const HEADER: &str =
-    "# Written by `registryctl hosts float`. `registryctl hosts refresh` replaces this file.";
+/// The peer of a host that has none. keepalived would otherwise use multicast, and drop the address at the reload that brings
+/// the first peer. No machine has these addresses (RFC 7600 and RFC 6666).
+const NO_PEER_V4: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
+const NO_PEER_V6: Ipv6Addr = Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, 1);
 
-/// It does not implement `Debug`, because the command may hold a secret.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Settings {
-    pub address: IpAddr,
-    /// The interface that gets the address.
-    pub interface: String,
-    pub on_takeover: Option<String>,
-    /// The other balancers' hosts, each with 0 or with the Unix time in milliseconds at which it was missed.
-    pub peers: BTreeMap<IpAddr, u64>,
+/// Returns whether keepalived's configuration has changed.
+pub(super) fn write(
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    settings: &Settings,
+    record: &Record,
+) -> Result<bool, CliError> {
+    let config = config(layout, settings, record)?;
+    changes.directory(DIRECTORY, 0o755, None, None)?;
+    let stored = serde_json::to_string_pretty(settings).expect("the settings are valid JSON");
+    changes.write(settings::FILE, &stored, 0o600, None)?;
+    match settings.network {
+        Some(_) => changes.remove(release_0_1_4::READY_SCRIPT)?,
+        None => {
+            changes.write(release_0_1_4::READY_SCRIPT, &release_0_1_4::ready_script(record), 0o755, None)?
+        }
+    };
+    match &settings.on_takeover {
+        Some(command) => {
+            changes.write(takeover::SCRIPT, &takeover::script(settings.address, command), 0o700, None)?
+        }
+        None => changes.remove(takeover::SCRIPT)?,
+    };
+    changes.write(CONFIG, &config, 0o644, None)
 }
 
-impl Settings {
-    pub fn read(layout: &Layout) -> Result<Option<Settings>, CliError> {
-        let damaged = |_| {
-            CliError::Other(format!(
-                "{} is damaged; delete it, and run `registryctl hosts float`",
-                layout.shown(SETTINGS)
-            ))
-        };
-        layout.read(SETTINGS)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
+fn config(layout: &Layout, settings: &Settings, record: &Record) -> Result<String, CliError> {
+    let Settings { address, interface: device, .. } = settings;
+    let own = settings.vrrp_address(record.address).ok_or_else(|| CliError::Refused {
+        what: format!(
+            "the other hosts run VRRP on the visitors' network, and this host has no address on {device}"
+        ),
+        hint: "give it an address of its own there, or name that network's interface in --interface"
+            .to_owned(),
+    })?;
+    let interface =
+        if own == record.address { interfaces::interface_of(own, *address) } else { Some(device.clone()) };
+    let interface = interface.ok_or_else(|| CliError::Refused {
+        what: format!("no interface has this host's address {own}"),
+        hint: "see `registryctl doctor`".to_owned(),
+    })?;
+    let id = secret::sha256(address.to_string())[0].max(1);
+    let lower_peers = settings.peers.keys().filter(|peer| **peer < record.address).count();
+    let mut peers: Vec<IpAddr> =
+        settings.peers.keys().filter_map(|peer| settings.vrrp_address(*peer)).collect();
+
+    let (states, check, tracking, priority);
+    if settings.network.is_some() {
+        states = format!("    vrrp_notify_fifo {}\n", guard::STATES_FIFO);
+        check = format!("track_file guard {{\n    file {}\n    weight 1\n}}\n", guard::PRIORITY_FILE);
+        tracking = "    track_file {\n        guard\n    }\n";
+        priority = rules::base_priority(lower_peers);
+        if peers.is_empty() {
+            peers.push(if own.is_ipv4() { NO_PEER_V4.into() } else { NO_PEER_V6.into() });
+        }
+    } else {
+        states = String::new();
+        check = release_0_1_4::check(layout);
+        tracking = release_0_1_4::TRACKING;
+        priority = release_0_1_4::priority(lower_peers);
     }
 
-    /// Returns whether keepalived's configuration has changed.
-    pub fn write(
-        &self,
-        layout: &Layout,
-        changes: &mut Changes<'_>,
-        record: &Record,
-    ) -> Result<bool, CliError> {
-        let config = self.config(layout, record)?;
-        changes.directory(DIRECTORY, 0o755, None, None)?;
-        changes.write(
-            SETTINGS,
-            &serde_json::to_string_pretty(self).expect("the settings are valid JSON"),
-            0o600,
-            None,
-        )?;
-        changes.write(READY_SCRIPT, &ready_script(record), 0o755, None)?;
-        match &self.on_takeover {
-            Some(command) => {
-                changes.write(TAKEOVER_SCRIPT, &takeover_script(self.address, command), 0o700, None)?
-            }
-            None => changes.remove(TAKEOVER_SCRIPT)?,
-        };
-        changes.write(CONFIG, &config, 0o644, None)
+    let mut optional = String::new();
+    if !peers.is_empty() {
+        let list = Vec::from_iter(peers.iter().map(|peer| format!("        {peer}\n"))).concat();
+        let _ = write!(
+            optional,
+            "    unicast_src_ip {own}\n    check_unicast_src\n    unicast_peer {{\n{list}    }}\n"
+        );
     }
-
-    fn config(&self, layout: &Layout, record: &Record) -> Result<String, CliError> {
-        let (Settings { address, peers, interface: device, .. }, own) = (self, record.address);
-        let interface = interface_of(own, *address).ok_or_else(|| CliError::Refused {
-            what: format!("no interface has this host's address {own}"),
-            hint: "see `registryctl doctor`".to_owned(),
-        })?;
-        let id = secret::sha256(address.to_string())[0].max(1);
-        // Hosts with different priorities do not take a vacant address at the same instant.
-        let priority = 250 - 10 * peers.keys().filter(|peer| **peer < own).count().min(20);
-        let mut optional = String::new();
-        if !peers.is_empty() {
-            let list = Vec::from_iter(peers.keys().map(|peer| format!("        {peer}\n"))).concat();
-            let _ = write!(
-                optional,
-                "    unicast_src_ip {own}\n    check_unicast_src\n    unicast_peer {{\n{list}    }}\n"
-            );
-        }
-        if self.on_takeover.is_some() {
-            // After a split network, the host that keeps the address must take it back from the other one.
-            let script = layout.shown(TAKEOVER_SCRIPT);
-            let _ = write!(optional, "    notify_master {script}\n    notify_master_rx_lower_pri {script}\n");
-        }
-        Ok(format!(
-            "{HEADER}
+    if settings.on_takeover.is_some() {
+        // After a split network, the host that keeps the address must take it back from the other one.
+        let script = layout.shown(takeover::SCRIPT);
+        let _ = write!(optional, "    notify_master {script}\n    notify_master_rx_lower_pri {script}\n");
+    }
+    Ok(format!(
+        "{HEADER}
 global_defs {{
     enable_script_security
     script_user root
@@ -103,18 +108,9 @@ global_defs {{
     vrrp_garp_master_refresh 30
     dynamic_interfaces
     max_auto_priority -1
-}}
+{states}}}
 
-vrrp_script balancer {{
-    script {}
-    user {BALANCER_USER}
-    interval 1
-    timeout 1
-    fall 2
-    rise 2
-    init_fail
-}}
-
+{check}
 vrrp_instance flux {{
     state BACKUP
     nopreempt
@@ -126,85 +122,36 @@ vrrp_instance flux {{
 {optional}    virtual_ipaddress {{
         {address} dev {device}
     }}
-    track_script {{
-        balancer
-    }}
-}}
-",
-            layout.shown(READY_SCRIPT)
-        ))
+{tracking}}}
+"
+    ))
+}
+
+/// Gives the balancer the readiness URL and the address to report on, or takes the address away.
+pub(super) async fn set_balancer_keys(
+    session: &Session<'_>,
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    address: Option<IpAddr>,
+) -> Result<(), CliError> {
+    let old = layout.read(BALANCER_CONFIG)?.unwrap_or_default();
+    let mut text: String =
+        old.split_inclusive('\n').filter(|line| !line.starts_with(ADDRESS_KEY.trim_end())).collect();
+    if let Some(address) = address {
+        text = match lines::with_line(&text, "readinessUrl: ", "true", false) {
+            Some(edited) => edited,
+            None if parse(&text)["readinessUrl"] == true => text,
+            None => new_settings::with_line(&text, "readinessUrl: true"),
+        };
+        text = new_settings::with_line(&text, &format!("{ADDRESS_KEY}\"{address}\""));
     }
-}
-
-/// Returns the interface that has `address`, or else the one whose subnet has it. It ignores the `floating` address.
-fn interface_of(address: IpAddr, floating: IpAddr) -> Option<String> {
-    let ip = |address: Option<SockaddrStorage>| {
-        let address = address?;
-        address
-            .as_sockaddr_in()
-            .map(|it| IpAddr::from(it.ip()))
-            .or(address.as_sockaddr_in6().map(|it| it.ip().into()))
-    };
-    let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    let networks = all.filter_map(|it| {
-        Some((IpNet::with_netmask(ip(it.address)?, ip(it.netmask)?).ok()?, it.interface_name))
-    });
-    let matching = networks.filter(|(network, _)| network.addr() != floating && network.contains(&address));
-    let (_, name) = matching.min_by_key(|(network, _)| network.addr() != address)?;
-    // An alias such as eth0:1 is no interface.
-    name.split(':').next().map(str::to_owned)
-}
-
-/// Returns the interface that gets the floating `address`: the `given` one, or else the one that leads to it.
-pub(super) fn choose_interface(
-    address: IpAddr,
-    given: Option<&str>,
-    own: IpAddr,
-) -> Result<String, CliError> {
-    // Connecting a UDP socket only chooses a route.
-    let routed = || {
-        let socket = UdpSocket::bind((if own.is_ipv4() { "0.0.0.0" } else { "::" }, 0)).ok()?;
-        socket.connect((address, 9)).ok()?;
-        interface_of(socket.local_addr().ok()?.ip(), address)
-    };
-    let found = || interface_of(address, address).or_else(routed).or_else(|| interface_of(own, address));
-    let name = given.map(str::to_owned).or_else(found);
-    name.filter(|name| nix::net::if_::if_nametoindex(name.as_str()).is_ok()).ok_or_else(|| CliError::Usage {
-        what: format!("this host has no such interface for {address}"),
-        hint: "give one that `ip link` lists in --interface".to_owned(),
-    })
-}
-
-/// The script exits with 0 if the balancer is ready, with 1 if it is not, and with 2 if it gives another response or none.
-fn ready_script(record: &Record) -> String {
-    let address = if record.address.is_loopback() { record.address } else { Ipv4Addr::LOCALHOST.into() };
-    format!(
-        r#"#!/bin/bash
-{HEADER}
-exec 3<>/dev/tcp/{address}/{} || exit 2
-printf 'GET /.well-known/flux/ready HTTP/1.0\r\n\r\n' >&3
-read -r _ status _ <&3
-case $status in 200) exit 0 ;; 503) exit 1 ;; *) exit 2 ;; esac
-"#,
-        record.http_port
-    )
-}
-
-/// An attempt after the address has moved on would take it from its new holder.
-fn takeover_script(address: IpAddr, command: &str) -> String {
-    let command = command.replace('\'', r"'\''");
-    format!(
-        r#"#!/bin/sh
-{HEADER}
-export FLOATING_ADDRESS={address} HOME=/root
-exec 9<"$0" && flock --timeout 5 9 || exit 0
-for attempt in 1 2 3 4 5; do
-    [ -n "$(ip -o address show to {address})" ] || exit 0
-    systemd-cat -t flux-takeover timeout 60 sh -c '{command}' 9<&- && exit 0
-    echo "attempt $attempt of --on-takeover has failed" | systemd-cat -t flux-takeover -p err
-    sleep $attempt
-done
-exit 1
-"#
-    )
+    if parse(&text) == parse(&old) {
+        return Ok(());
+    }
+    changes.systemctl_on_failure(&["reload", "flux-balancer"]);
+    changes.edit(BALANCER_CONFIG, &text)?;
+    match layout.is_system && units::is_active("flux-balancer").await {
+        true => units::control(session, "reload", "flux-balancer").await,
+        false => Ok(()),
+    }
 }

@@ -93,7 +93,7 @@ async fn change(
     }
     [record.http_port, record.https_port] = new;
     record.write(changes)?;
-    Box::pin(crate::float::update(layout, changes, &record, None)).await?;
+    Box::pin(crate::float::update(session, layout, changes, &record, None)).await?;
     Ok(addresses)
 }
 

@@ -58,9 +58,14 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout) -> Result<()
         } else {
             update(layout, &mut changes, &record, &members, &endpoints.join(","))?;
             // `hosts ports` may have changed the record meanwhile.
-            let updated =
-                Box::pin(float::update(layout, &mut changes, &Record::complete(layout)?, hosts.as_deref()))
-                    .await;
+            let updated = Box::pin(float::update(
+                session,
+                layout,
+                &mut changes,
+                &Record::complete(layout)?,
+                hosts.as_deref(),
+            ))
+            .await;
             changes.are_kept = true;
             updated
         }

@@ -16,8 +16,10 @@ pub(crate) const BYTES_MAX: u64 = 16 << 30;
 pub(crate) struct Packed {
     pub file: File,
     pub archive: Archive,
-    /// The files that only their owner or group can read.
+    /// The files and directories that only their owner or group can read.
     pub private: Vec<PathBuf>,
+    /// The excluded files that the directory has.
+    pub left_out: Vec<PathBuf>,
 }
 
 struct Packer<'a> {
@@ -27,6 +29,7 @@ struct Packer<'a> {
     builder: Builder<BufWriter<File>>,
     digest: Context,
     private: Vec<PathBuf>,
+    left_out: Vec<PathBuf>,
     bytes: u64,
 }
 
@@ -42,6 +45,7 @@ pub(crate) fn pack(directory: &Path, excluded: &[PathBuf]) -> io::Result<Packed>
         builder: Builder::new(BufWriter::new(tempfile::tempfile()?)),
         digest: Context::new(&SHA256),
         private: Vec::new(),
+        left_out: Vec::new(),
         bytes: 0,
     };
     let mut pending = packer.children(Path::new(""))?;
@@ -58,7 +62,7 @@ pub(crate) fn pack(directory: &Path, excluded: &[PathBuf]) -> io::Result<Packed>
     let mut file = packer.builder.into_inner()?.into_inner()?;
     let archive = Archive { bytes: file.stream_position()?, sha256: hex::encode(packer.digest.finish()) };
     file.rewind()?;
-    Ok(Packed { file, archive, private: packer.private })
+    Ok(Packed { file, archive, private: packer.private, left_out: packer.left_out })
 }
 
 impl Packer<'_> {
@@ -75,8 +79,11 @@ impl Packer<'_> {
         let (path, mut header) = (self.root.join(name), Header::new_gnu());
         let found = path.symlink_metadata()?;
         let (kind, mode) = match found.file_type() {
-            _ if self.excluded.contains(&(found.dev(), found.ino())) => return Ok(Vec::new()),
-            kind if kind.is_dir() => (EntryType::Directory, 0o755),
+            _ if self.excluded.contains(&(found.dev(), found.ino())) => {
+                self.left_out.push(name.to_owned());
+                return Ok(Vec::new());
+            }
+            kind if kind.is_dir() => (EntryType::Directory, found.mode() & 0o755 | 0o700),
             kind if kind.is_symlink() => (EntryType::Symlink, 0o777),
             kind if kind.is_file() => (EntryType::Regular, found.mode() & 0o755),
             // A socket or a pipe is of no use on another machine.
@@ -95,6 +102,7 @@ impl Packer<'_> {
         header.set_gid(0);
         self.digest.update(format!("{name:?} {kind:?} {mode} {size}\n").as_bytes());
         if found.is_dir() {
+            self.private.extend((mode & 0o001 == 0).then(|| name.to_owned()));
             self.builder.append_data(&mut header, name, io::empty())?;
             return self.children(name);
         } else if found.is_symlink() {

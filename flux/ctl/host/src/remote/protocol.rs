@@ -3,6 +3,8 @@
 //!
 //! A host that fails writes the error to standard error, and exits with its code.
 
+use std::path::PathBuf;
+
 use flux_session::files::dotenv::Variable;
 use serde::{Deserialize, Serialize};
 
@@ -24,9 +26,20 @@ pub(crate) enum Request {
     /// Checks the words of an `install`. The reply is an [`Inspection`].
     Inspect { words: Vec<String> },
     /// Offers a release. If the reply is true, the archive follows, and then the directory as a second reply.
-    Store { place: Place, version: String, archive: Archive },
+    Store {
+        place: Place,
+        version: String,
+        archive: Archive,
+        /// The files of `--env-file` that the archive omits. The host leaves them out of all later releases too.
+        #[serde(default)]
+        left_out: Vec<PathBuf>,
+    },
     /// Asks for a release. The reply is an [`Archive`], and its bytes follow.
     Fetch { place: Place, version: String },
+    /// Tests whether VRRP passes on the visitors' network. The reply is null, or the reason why it does not.
+    ProbeVrrp,
+    /// Stops keepalived until the next `hosts float`.
+    StopVrrp,
     /// Runs a command, and replies with its output. It comes last, and the end of the input interrupts it.
     Run { words: Vec<String>, is_json: bool, sent: Sent },
 }
@@ -70,6 +83,12 @@ pub(crate) struct Inspection {
     pub version: String,
     /// Whether the host has the directory of `version`. `None` if the flags name no such directory.
     pub has_release: Option<bool>,
+    /// Whether an upload may replace that directory, because it has created it and nothing uses it.
+    pub is_replaceable: bool,
+    /// The version to which `rollback` would return, or empty.
+    pub previous_version: String,
+    /// Whether the host has the directory of `previous_version`. `None` from a host of 0.1.4.
+    pub has_previous: Option<bool>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use flux_client::{DeployPhase, check_version};
@@ -26,6 +26,9 @@ const VERSION: &str = "{version}";
 
 /// How many releases are kept in one place, besides those in use.
 const KEPT: usize = 5;
+
+/// The most files of variables that one upload can name.
+const LEFT_OUT_MAX: usize = 64;
 
 const IN_USE: &str = "has other files, and may be in use";
 
@@ -49,6 +52,9 @@ struct Copied {
     pattern: PathBuf,
     version: String,
     sha256: String,
+    /// The files of `--env-file` that no release in this place may have, as paths within a release.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    left_out: BTreeSet<PathBuf>,
 }
 
 struct InUse {
@@ -144,12 +150,24 @@ impl<'a> Releases<'a> {
         Some(InUse { versions, commands })
     }
 
+    fn record(&self) -> Result<Vec<Copied>, CliError> {
+        let text = self.layout.read(&format!("{RECORDS}/copied.json"))?;
+        Ok(text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default())
+    }
+
+    /// Returns whether an upload has created the release `version`, and nothing uses it.
+    pub async fn is_replaceable(&self, session: &Session<'_>, version: &str) -> Result<bool, CliError> {
+        let is_copied = self.record()?.iter().any(|it| it.pattern == self.pattern && it.version == version);
+        Ok(is_copied && is_unused(self.in_use(session).await.as_ref(), version, &self.directory(version)?))
+    }
+
     /// Returns `None` if this host has the release already.
     pub async fn begin(
         self,
         session: &Session<'_>,
         version: &str,
         archive: &Archive,
+        left_out: Vec<PathBuf>,
     ) -> Result<Option<Upload<'a>>, CliError> {
         if archive.bytes > archive::BYTES_MAX {
             return Err(CliError::Other("the release exceeds the limit of 16 GiB".to_owned()));
@@ -161,17 +179,19 @@ impl<'a> Releases<'a> {
         // The holder is killed if its input stalls.
         lock.lock()
             .map_err(|error| CliError::Other(format!("cannot lock {}: {error}", records.display())))?;
-        let text = self.layout.read(&format!("{RECORDS}/copied.json"))?;
-        let mut record: Vec<Copied> =
-            text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+        let mut record = self.record()?;
+        let known = record.iter().filter(|it| it.pattern == self.pattern).flat_map(|it| it.left_out.clone());
+        let left_out = known.chain(left_out.into_iter().take(LEFT_OUT_MAX)).collect::<BTreeSet<_>>();
         let position = record.iter().position(|it| it.pattern == self.pattern && it.version == version);
         let earlier = position.map(|at| record.remove(at));
         let obstacle = match earlier {
             _ if directory.symlink_metadata().is_err() => None,
             Some(earlier) if earlier.sha256 == archive.sha256 => return Ok(None),
-            Some(_) if is_unused(self.in_use(session).await.as_ref(), version, &directory) => None,
-            Some(_) => Some(IN_USE),
-            None => Some("exists, and --upload did not create it"),
+            Some(_) if is_unused(self.in_use(session).await.as_ref(), version, &directory) => {
+                written_file(&directory).map(|file| format!("has other files, and {file}"))
+            }
+            Some(_) => Some(IN_USE.to_owned()),
+            None => Some("exists, and --upload did not create it".to_owned()),
         };
         if let Some(obstacle) = obstacle {
             let hint =
@@ -182,6 +202,7 @@ impl<'a> Releases<'a> {
             pattern: self.pattern.clone(),
             version: version.to_owned(),
             sha256: archive.sha256.clone(),
+            left_out,
         };
         Ok(Some(Upload { releases: self, record, new, bytes: archive.bytes, _lock: lock }))
     }
@@ -195,7 +216,7 @@ impl Upload<'_> {
     /// Unpacks the archive from `input`, puts it in place, and deletes old releases. Returns the directory.
     pub async fn finish(mut self, session: &Session<'_>, input: impl Read) -> Result<String, CliError> {
         let (directory, scratch) = (self.releases.directory(&self.new.version)?, self.releases.scratch());
-        let unpacked = self.unpack(Impatient(input), &scratch);
+        let unpacked = self.unpack(session, Impatient(input), &scratch);
         // A deploy may have begun during the transfer.
         let in_use = self.releases.in_use(session).await;
         let placed = unpacked.and_then(|()| {
@@ -219,6 +240,13 @@ impl Upload<'_> {
             if !is_unused(in_use.as_ref(), &version, &old) {
                 continue;
             }
+            if let Some(file) = written_file(&old) {
+                session.log(&format!(
+                    "warning: kept the old release {}, because {file}; move what you need, and delete the directory",
+                    old.display()
+                ));
+                continue;
+            }
             match self.delete(&version, &old, &scratch) {
                 Ok(()) => session.log(&format!("deleted the old release {}", old.display())),
                 Err(error) => {
@@ -229,10 +257,12 @@ impl Upload<'_> {
         Ok(directory.display().to_string())
     }
 
-    fn unpack(&self, input: impl Read, scratch: &Path) -> io::Result<()> {
+    fn unpack(&self, session: &Session<'_>, input: impl Read, scratch: &Path) -> io::Result<()> {
         nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o022));
         remove(scratch)?;
         fs::create_dir_all(scratch)?;
+        // The archive may have files that must be left out.
+        fs::set_permissions(scratch, Permissions::from_mode(0o700))?;
         let mut archive = tar::Archive::new(input.take(self.bytes));
         archive.set_mask(0o022);
         let unpacked = archive.unpack(scratch);
@@ -240,6 +270,14 @@ impl Upload<'_> {
         unpacked.and_then(|()| io::copy(&mut rest, &mut io::sink()))?;
         if rest.limit() > 0 {
             return Err(io::Error::other("the upload was interrupted"));
+        }
+        for name in &self.new.left_out {
+            if remove_within(scratch, name)? {
+                session.log(&format!(
+                    "left out {}, because `install` has read it with --env-file",
+                    name.display()
+                ));
+            }
         }
         fs::set_permissions(scratch, Permissions::from_mode(0o755))?;
         Ok(rustix::fs::syncfs(File::open(scratch)?)?)
@@ -283,6 +321,37 @@ impl<R: Read> Read for Impatient<R> {
         nix::unistd::alarm::cancel();
         result
     }
+}
+
+/// Removes the file `name` of a release, unless a link leads out of the release. Returns whether there was one.
+fn remove_within(release: &Path, name: &Path) -> io::Result<bool> {
+    let path = release.join(name);
+    let Some(Ok(parent)) = path.parent().map(Path::canonicalize) else { return Ok(false) };
+    if !parent.starts_with(release.canonicalize()?) || !path.symlink_metadata().is_ok_and(|it| it.is_file()) {
+        return Ok(false);
+    }
+    fs::remove_file(path).map(|()| true)
+}
+
+/// Names a file that was written in a release after its upload, and so exists nowhere else. The uploaded files have the
+/// directory's owner, and were changed before the directory was created.
+fn written_file(release: &Path) -> Option<String> {
+    /// Python derives these from the uploaded files.
+    const CACHE: &str = "__pycache__";
+    let top = release.symlink_metadata().ok()?;
+    let mut pending = vec![release.to_owned()];
+    while let Some(directory) = pending.pop() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            let Ok(found) = entry.metadata() else { continue };
+            let is_later = matches!((found.modified(), top.created()), (Ok(changed), Ok(uploaded)) if changed > uploaded);
+            if found.is_dir() && entry.file_name() != CACHE {
+                pending.push(entry.path());
+            } else if found.is_file() && (is_later || found.uid() != top.uid()) {
+                return Some(format!("{} was written after the upload", entry.path().display()));
+            }
+        }
+    }
+    None
 }
 
 fn remove(directory: &Path) -> io::Result<()> {

@@ -13,9 +13,15 @@ use tokio::time::timeout;
 
 use super::protocol::{LINE_BYTES_MAX, REPLY_PREFIX, Request};
 
-/// These limit the wait for a host that is silent to 15 s at first, and to 45 s later.
-const OPTIONS: [&str; 8] =
-    ["-T", "-C", "-o", "ConnectTimeout=15", "-o", "ServerAliveInterval=15", "-o", "ServerAliveCountMax=3"];
+/// The first three limit the wait for a host that is silent to 15 s at first, and to 45 s later. The others turn off what the
+/// user's configuration does for a login.
+const OPTIONS: [&str; 5] = [
+    "ConnectTimeout=15",
+    "ServerAliveInterval=15",
+    "ServerAliveCountMax=3",
+    "RemoteCommand=none",
+    "ClearAllForwardings=yes",
+];
 
 /// How long `ssh` may take to exit once the exchange has ended, and then to close its standard error.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(50);
@@ -90,7 +96,8 @@ async fn destination(host: &wire::Host) -> &str {
 impl Connection {
     async fn open(host: &wire::Host, scope: Scope) -> Result<Connection, CliError> {
         let (destination, mut command) = (destination(host).await, Command::new("ssh"));
-        command.args(OPTIONS).args(["--", destination, "registryctl", "over-ssh"]);
+        command.args(["-T", "-C"]).args(OPTIONS.into_iter().flat_map(|option| ["-o", option]));
+        command.args(["--", destination, "registryctl", "over-ssh"]);
         command.args(matches!(scope, Scope::Uploads).then_some("--uploads-only"));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().map_err(|error| {

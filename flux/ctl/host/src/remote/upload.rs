@@ -47,7 +47,8 @@ pub(crate) async fn for_deploy(
     Ok(())
 }
 
-/// Gives the current release to each host that lacks it. It comes from a host that has it, and otherwise from `directory`.
+/// Gives the current and the previous release to each host that lacks them. They come from a host that has them. `directory` is
+/// the current release until a service uses that, so a corrected build replaces one that has failed to start.
 pub(super) async fn for_install(
     session: &Session<'_>,
     flags: &OnHosts,
@@ -55,8 +56,8 @@ pub(super) async fn for_install(
     connections: &mut [Connection],
     inspections: &[Inspection],
 ) -> Result<(), CliError> {
-    let (Inspection { version, given_version, .. }, place) =
-        (&inspections[0], Place::Install(flags.words.clone()));
+    let Inspection { version, given_version, .. } = &inspections[0];
+    let place = Place::Install(flags.words.clone());
     if version.is_empty() || inspections.iter().any(|it| it.has_release.is_none()) {
         let hint = "add flags such as --version v1 --directory '/srv/web/{version}'".to_owned();
         return Err(CliError::Usage {
@@ -64,27 +65,64 @@ pub(super) async fn for_install(
             hint,
         });
     }
-    let has_it = |inspection: &Inspection| inspection.has_release == Some(true);
-    let mut packed = match inspections.iter().position(has_it) {
-        _ if inspections.iter().all(has_it) => {
-            session.log(&format!(
-                "the hosts have the current release {version}; `deploy --upload` sends a new one"
-            ));
-            return Ok(());
+    let has_current = Vec::from_iter(inspections.iter().map(|it| it.has_release == Some(true)));
+    let is_first = version == given_version
+        && inspections.iter().all(|it| it.has_release == Some(false) || it.is_replaceable);
+    if !is_first && !has_current.contains(&true) {
+        return Err(CliError::Refused {
+            what: format!("the service's version is {version}, which none of these hosts has"),
+            hint: format!("add a host that has it to --on, or give --version {version} and its files"),
+        });
+    }
+    let mut packed = if is_first { Some(pack(session, directory, &flags.env_file).await?) } else { None };
+    let left_out = left_out(directory, &flags.env_file);
+
+    if let Some(previous) = inspections.iter().map(|it| &it.previous_version).find(|it| !it.is_empty()) {
+        // A host of 0.1.4 does not say whether it has that release, so it neither gives nor gets it.
+        let has_it = Vec::from_iter(inspections.iter().map(|it| it.has_previous));
+        Box::pin(spread(session, connections, &has_it, &place, previous, &left_out)).await?;
+    }
+    if let Some(packed) = &mut packed {
+        for connection in connections {
+            store(session, connection, place.clone(), version, packed).await?;
         }
-        Some(source) => fetch(session, &mut connections[source], place.clone(), version).await?,
-        None if version == given_version => pack(session, directory, &flags.env_file).await?,
-        None => {
-            return Err(CliError::Refused {
-                what: format!("the service's version is {version}, which none of these hosts has"),
-                hint: format!("add a host that has it to --on, or give --version {version} and its files"),
-            });
-        }
-    };
-    for (connection, _) in connections.iter_mut().zip(inspections).filter(|(_, it)| !has_it(it)) {
+    } else if has_current.contains(&false) {
+        let has_it = Vec::from_iter(inspections.iter().map(|it| it.has_release));
+        Box::pin(spread(session, connections, &has_it, &place, version, &left_out)).await?;
+    } else {
+        session
+            .log(&format!("the hosts have the current release {version}; `deploy --upload` sends a new one"));
+    }
+    Ok(())
+}
+
+/// Copies `version` from a host that has it to those that lack it.
+async fn spread(
+    session: &Session<'_>,
+    connections: &mut [Connection],
+    has_it: &[Option<bool>],
+    place: &Place,
+    version: &str,
+    left_out: &[PathBuf],
+) -> Result<(), CliError> {
+    let Some(source) = has_it.iter().position(|it| *it == Some(true)) else { return Ok(()) };
+    if !has_it.contains(&Some(false)) {
+        return Ok(());
+    }
+    let mut packed = fetch(session, &mut connections[source], place.clone(), version).await?;
+    packed.left_out = left_out.to_vec();
+    for (connection, _) in connections.iter_mut().zip(has_it).filter(|(_, it)| **it == Some(false)) {
         store(session, connection, place.clone(), version, &mut packed).await?;
     }
     Ok(())
+}
+
+/// Returns the paths within `directory` of those `env_files` that it has.
+fn left_out(directory: &Path, env_files: &[PathBuf]) -> Vec<PathBuf> {
+    let within = |file: &PathBuf| {
+        Some(file.canonicalize().ok()?.strip_prefix(directory.canonicalize().ok()?).ok()?.into())
+    };
+    env_files.iter().filter_map(within).collect()
 }
 
 async fn pack(session: &Session<'_>, directory: &Path, env_files: &[PathBuf]) -> Result<Packed, CliError> {
@@ -97,7 +135,7 @@ async fn pack(session: &Session<'_>, directory: &Path, env_files: &[PathBuf]) ->
     if let [first, others @ ..] = &packed.private[..] {
         let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         session.log(&format!(
-            "warning: on the hosts, only root can read {}{others}; if the service must, run `chmod o+r` here",
+            "warning: on the hosts, only root can read {}{others}; if the service must, run `chmod -R o+rX` on that here",
             first.display()
         ));
     }
@@ -110,13 +148,13 @@ async fn fetch(
     place: Place,
     version: &str,
 ) -> Result<Packed, CliError> {
-    session.log(&format!("copying the current release {version} from {}", connection.host));
+    session.log(&format!("copying the release {version} from {}", connection.host));
     let archive: Archive =
         connection.ask(session, &Request::Fetch { place, version: version.to_owned() }).await?;
     let file = tempfile::tempfile().map_err(temporary)?;
     let copy = tokio::fs::File::from_std(file.try_clone().map_err(temporary)?);
     connection.receive(session, archive.bytes.min(archive::BYTES_MAX), copy).await?;
-    Ok(Packed { file, archive, private: Vec::new() })
+    Ok(Packed { file, archive, private: Vec::new(), left_out: Vec::new() })
 }
 
 async fn store(
@@ -126,7 +164,12 @@ async fn store(
     version: &str,
     packed: &mut Packed,
 ) -> Result<(), CliError> {
-    let offer = Request::Store { place, version: version.to_owned(), archive: packed.archive.clone() };
+    let offer = Request::Store {
+        place,
+        version: version.to_owned(),
+        archive: packed.archive.clone(),
+        left_out: packed.left_out.clone(),
+    };
     if !connection.ask::<bool>(session, &offer).await? {
         session.log(&format!("{} already has {version}", connection.host));
         return Ok(());

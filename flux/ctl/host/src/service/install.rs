@@ -71,8 +71,8 @@ pub struct Install {
     share_host: bool,
     #[command(flatten)]
     _on: On,
-    /// With --on, give the current release to the hosts that lack it. The first release comes from this directory, and
-    /// a later one from a host that has it.
+    /// With --on, give the current and the previous release to the hosts that lack them. The first release comes from this
+    /// directory, and a later one from a host that has it.
     #[arg(long = "upload", value_name = "DIR", requires = "on")]
     _upload: Option<std::path::PathBuf>,
     /// What `--on` has sent.
@@ -119,11 +119,28 @@ pub(crate) async fn inspect(
     let follows = given.run.completed(true)?.has("follow");
     let deploys = Box::pin(session.client.deploys(Some(service.name))).await;
     let deploys = deploys.map_err(|error| failed("cannot read the service's version", &error))?.value;
-    let recorded = deploys.into_iter().map(|it| it.current_version).find(|it| follows && !it.is_empty());
+    let recorded = deploys.into_iter().find(|it| follows && !it.current_version.is_empty());
     let given_version = given.run.values("version").last().unwrap_or_default().to_owned();
-    let version = recorded.unwrap_or_else(|| given_version.clone());
-    let has_release = given.releases(layout).map(|it| it.directory(&version).is_ok_and(|path| path.is_dir()));
-    Ok(Inspection { digest_key: service.digest_key(), given_version, version, has_release })
+    let (version, previous_version) = match recorded {
+        Some(recorded) => (recorded.current_version, recorded.previous_version),
+        None => (given_version.clone(), String::new()),
+    };
+    let releases = given.releases(layout);
+    let has =
+        |version: &str| releases.as_ref().map(|it| it.directory(version).is_ok_and(|path| path.is_dir()));
+    let is_replaceable = match &releases {
+        Some(releases) => Box::pin(releases.is_replaceable(session, &version)).await?,
+        None => false,
+    };
+    Ok(Inspection {
+        digest_key: service.digest_key(),
+        has_release: has(&version),
+        is_replaceable,
+        has_previous: has(&previous_version),
+        given_version,
+        version,
+        previous_version,
+    })
 }
 
 /// The registry checks it too, but only after the first node has started.
@@ -221,6 +238,9 @@ impl Service<'_> {
             self.next_variables(session, given.variables(&run).await?, &given.unset_env)?;
         self.check_variables(session, &flags, &all)?;
         Box::pin(flux_supervisor::preview(session, &run, &all, &layout.endpoints()?)).await?;
+        if has_image {
+            Box::pin(self.require_fitting_engine(&run)).await?;
+        }
         hints::before_start(layout, &flags).iter().for_each(|text| session.log(&format!("warning: {text}")));
         let mut sandbox =
             Sandbox::new(&given.sandbox, &layout.path(&self.state), has_image, layout.is_system)?;
@@ -396,10 +416,7 @@ impl Service<'_> {
         let list = Box::pin(session.client.deploys(Some(self.name))).await.map(|answer| answer.value);
         for current in list.iter().flatten().map(|one| one.current_version.as_str()) {
             if !["", given].contains(&current) {
-                session.log(&format!(
-                    "{0} runs {current}, the version of its last deploy; to change that, run `registryctl deploy {0} {given}`",
-                    self.name
-                ));
+                session.log(&format!("{} runs {current}, the version of its last deploy", self.name));
             }
         }
     }

@@ -1,0 +1,153 @@
+"""Causes problems that `doctor` names, and runs each remedy's command as it is printed.
+
+Usage: remedies.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
+"""
+
+import re
+import sys
+from pathlib import Path
+
+from floating_site import (
+    INSTALL,
+    await_finding,
+    await_no_finding,
+    findings,
+    holders,
+    join,
+    new_host,
+    write_release,
+)
+from guide import Host, create_ssh_key
+from hosts import SITE, failure
+from machines import Site, eventually
+
+ADDRESS = "10.0.0.200"
+TAKEOVER = "--on-takeover 'test ! -e /root/refuse && touch /root/assigned'"
+# `hosts refresh` rewrites the other files of /etc/flux by itself.
+SETTINGS = "cat /etc/flux/host.json /etc/flux/services/*.env /etc/flux/float/takeover; grep -v serviceRegistryURL /etc/flux/balancer.yaml"
+
+
+class Operator:
+    """Works on the first host."""
+
+    def __init__(self, hosts: list[Host]) -> None:
+        self.hosts, self.first = hosts, hosts[0]
+
+    def settings(self) -> list[str]:
+        return [host.output(SETTINGS) for host in self.hosts]
+
+    def repair(self, message: str, placeholders: dict[str, str] | None = None, suffix: str = "") -> None:
+        """Runs the first command of the finding's remedy, on the host that the remedy names. Nothing else may change."""
+        before, remedy = self.settings(), await_finding(self.first, message)["remedy"]
+        command, name = re.search(r"run `([^`]+)`(?: on (host-\d))?", remedy).groups()
+        for placeholder, value in (placeholders or {}).items():
+            command = command.replace(placeholder, value)
+        [host] = [host for host in self.hosts if host.name == (name or self.first.name)]
+        print(f"{message}: {host.name} runs {command}")
+        host.run(f"{command} {suffix}")
+        eventually(f"doctor no longer says: {message}", lambda: not any(message in it["message"] for it in findings(self.first)))
+        assert suffix or self.settings() == before
+
+    def holder(self) -> Host:
+        [found] = eventually("one host holds the address", lambda: len(found := holders(self.hosts, ADDRESS)) == 1 and found)
+        return found
+
+    def standbys(self) -> list[Host]:
+        holder = self.holder()
+        return [host for host in self.hosts if host is not holder]
+
+
+def first_setup(operator: Operator) -> None:
+    first = operator.first
+    first.site.network("stranger", "10.0.0.201")
+    assert "another machine has 10.0.0.201" in failure(first, "registryctl hosts float 10.0.0.201")
+    first.run(f"registryctl hosts float {ADDRESS} --on host-1,host-2")
+    operator.repair("host-3 has a balancer, but is not set up", suffix=TAKEOVER)
+
+    # keepalived runs the command only when the address arrives, and this holder has it already.
+    holder = operator.holder()
+    assert "--on-takeover has failed with exit code 3" in failure(holder, f"registryctl hosts float {ADDRESS} --on-takeover 'exit 3'")
+    first.run(f"registryctl hosts float {ADDRESS} --on all {TAKEOVER}")
+    assert operator.holder() is holder
+    holder.run("test -e /root/assigned")
+
+
+def entry_address(operator: Operator) -> None:
+    standby = operator.standbys()[0]
+    standby.run("systemctl stop flux-float")
+    operator.repair(f"{standby.name} cannot take the floating address {ADDRESS}: keepalived does not run")
+
+    holder = operator.holder()
+    holder.run("systemctl stop flux-float-guard")
+    operator.repair(f"{holder.name} cannot keep the floating address {ADDRESS}: flux-float-guard does not run")
+    assert operator.holder() is holder
+
+    for host in operator.standbys():
+        host.run("touch /root/refuse")
+    holder.run("systemctl restart flux-float")
+    message = f"{operator.holder().name} cannot keep the floating address {ADDRESS}: its --on-takeover has failed"
+    await_finding(operator.first, message)
+    await_finding(operator.first, "no host that the registry hears from holds")
+    # Its five attempts must have ended, or the next one would repair it.
+    eventually("the last attempt", lambda: "attempt 5" in operator.holder().output("journalctl -t flux-takeover --since -30s"))
+    for host in operator.hosts:
+        host.run("rm -f /root/refuse")
+    operator.repair(message)
+
+    for host in operator.hosts:
+        host.run("systemctl stop flux-float")
+    operator.repair("no host that the registry hears from holds")
+
+
+def hosts_and_releases(operator: Operator) -> None:
+    first, second, third = operator.hosts
+    second.run("systemctl stop flux-registry")
+    operator.repair("node 2")
+
+    first.run("registryctl hosts drain host-2 --why 'new kernel'")
+    assert "new kernel" in await_finding(first, "host-2 has been drained")["message"]
+    operator.repair("host-2 has been drained")
+
+    second.run("systemctl stop flux-balancer.socket flux-balancer")
+    operator.repair("the balancer of host-2 stopped")
+
+    instance = re.search(r"web-10\.0\.0\.2\S*", first.run("registryctl instances web"))[0]
+    first.run(f"registryctl maintenance {instance}")
+    operator.repair("in maintenance", {"ID": instance})
+
+    # These two remedies name the user's own `install` command.
+    second.run("systemctl stop flux-run@web; rm -r /srv/web/v1; systemctl start --no-block flux-run@web")
+    assert "repeat `install` with --on all and --upload" in await_finding(first, "web has no ready copy on 10.0.0.2")["remedy"]
+    first.run(INSTALL)
+    await_no_finding(first)
+    second.run(INSTALL.replace("--on all --upload v1", "--deadline 20s"))
+    assert "with --on all" in await_finding(first, "web has other flags")["remedy"]
+    first.run(INSTALL)
+    await_no_finding(first)
+
+    third.lose_power()
+    operator.hosts.remove(third)
+    operator.repair("is lost, and has been silent")
+    assert not [it for it in findings(first) if it["severity"] == "problem"], findings(first)
+    eventually("the site serves", lambda: first.output(f"curl -s -m 5 -H 'Host: {SITE}' http://{ADDRESS}/") == "v1")
+
+
+def main(base: str, work: str, packages: str) -> None:
+    create_ssh_key(Path(work))
+    with Site(base, work) as site:
+        hosts = [new_host(site, number, packages) for number in (1, 2, 3)]
+        first = hosts[0]
+        first.run("registryctl init")
+        for host in hosts[1:]:
+            join(first, host)
+        write_release(first, "v1")
+        first.run(INSTALL)
+        for step in (first_setup, entry_address):
+            step(Operator(hosts))
+            await_no_finding(first)
+        hosts_and_releases(Operator(hosts))
+    print("remedies: passed")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
