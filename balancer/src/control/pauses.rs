@@ -148,6 +148,8 @@ impl PauseTracker {
                 );
                 let mode = Mode::Paused { max_hold_ms: LOST_PAUSE_MAX.as_millis() as u32 };
                 state.set_pause(&service, Some((mode, PauseOwner::Deploy)));
+                // A route without a service notices the pause only at the endpoint that it picks.
+                state.enforce_pause(&service);
                 self.lost.insert(service, now + LOST_PAUSE_MAX);
             }
         }

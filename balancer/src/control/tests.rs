@@ -41,6 +41,17 @@ fn reset(revision: u64, ids: &[&str]) -> flux_client::Update {
     flux_client::Update::Reset { revision, instances: ids.iter().zip(1..).map(instance).collect() }
 }
 
+/// The settings of a registry that was rolled back can arrive after its catalog.
+#[tokio::test]
+async fn hold_after_a_rollback_reaches_the_endpoints_that_exist() {
+    let mut control = control(None);
+    control.apply_update(reset(7, &["a"]), Instant::now());
+    control.pauses.hold_after_rollback(vec!["web".to_owned()], &mut control.state, Instant::now());
+    control.publish();
+    let paused = Vec::from_iter(control.table.load().entries().map(|entry| entry.endpoint.is_paused()));
+    assert_eq!(paused, [true]);
+}
+
 /// The next process may start while the registry is down.
 #[tokio::test]
 async fn latest_catalog_is_saved_at_shutdown() {
