@@ -139,7 +139,8 @@ fn prometheus_config_lists_each_default_target_once() {
 fn dashboard_metrics_and_targets_exist_in_a_live_cluster() {
     // Use a short lease: the heartbeat series appear with the first heartbeat, after a third of the TTL.
     let backend_args = ["--ttl-ms", "3000"].map(String::from).to_vec();
-    with_cluster(Options { backend_args, ..options("scrape") }, async |cluster| {
+    let balancer_args = crate::support::floating_address_args("scrape");
+    with_cluster(Options { backend_args, balancer_args, ..options("scrape") }, async |cluster| {
         let mut wanted = monitored_metrics();
         wanted.retain(|name| !needs_security(name) && !needs_hosts(name));
         assert!(wanted.len() > 10, "too few metrics found in the dashboard: {wanted:?}");

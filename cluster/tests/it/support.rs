@@ -48,6 +48,13 @@ pub fn options(name: &str) -> Options {
     }
 }
 
+/// Returns the arguments of a balancer that has a floating address, and so exports its metric.
+pub fn floating_address_args(test: &str) -> Vec<String> {
+    let config = fresh_dir(&format!("{test}_config")).join("balancer.yaml");
+    std::fs::write(&config, "floatingAddress: 192.0.2.1\n").expect("the directory is writable");
+    vec!["--config".to_owned(), config.display().to_string()]
+}
+
 /// Returns options for a cluster without balancers or backends.
 pub fn only_nodes(name: &str) -> Options {
     Options { balancers: 0, backends: 0, ..options(name) }

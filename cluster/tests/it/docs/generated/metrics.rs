@@ -34,7 +34,15 @@ struct Metric {
 fn metrics_are_current() {
     // Use a short lease: the heartbeat series appear with the first heartbeat, after a third of the TTL.
     let backend_args = ["--ttl-ms", "3000"].map(String::from).to_vec();
-    let options = Options { nodes: 1, balancers: 1, backends: 1, backend_args, ..options("docs_metrics") };
+    let balancer_args = crate::support::floating_address_args("docs_metrics");
+    let options = Options {
+        nodes: 1,
+        balancers: 1,
+        backends: 1,
+        backend_args,
+        balancer_args,
+        ..options("docs_metrics")
+    };
     let mut metrics = run(async {
         let cluster = Cluster::launch_secure(options).await.expect("the cluster starts");
         // Placements and routes have series only while there are some.
