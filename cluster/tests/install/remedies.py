@@ -19,7 +19,7 @@ from floating_site import (
 )
 from guide import Host, create_ssh_key
 from hosts import SITE, failure
-from machines import Site, eventually
+from machines import Site, eventually, run
 
 ADDRESS = "10.0.0.200"
 TAKEOVER = "--on-takeover 'test ! -e /root/refuse && touch /root/assigned'"
@@ -63,6 +63,7 @@ def first_setup(operator: Operator) -> None:
     assert "another machine has 10.0.0.201" in failure(first, "registryctl hosts float 10.0.0.201")
     first.run(f"registryctl hosts float {ADDRESS} --on host-1,host-2")
     operator.repair("host-3 has a balancer, but is not set up", suffix=TAKEOVER)
+    await_finding(first, "host-1 has no --on-takeover")
 
     # keepalived runs the command only when the address arrives, and this holder has it already.
     holder = operator.holder()
@@ -124,6 +125,21 @@ def hosts_and_releases(operator: Operator) -> None:
     assert "with --on all" in await_finding(first, "web has other flags")["remedy"]
     first.run(INSTALL)
     await_no_finding(first)
+
+    second.run("registryctl hosts ports --http-port 8080")
+    await_finding(first, "host-2 lacks the listener http:80,")
+    second.run("registryctl hosts ports --http-port 80")
+
+    # The node of the tunnel answers for those that this client cannot reach.
+    first.run("""
+        ssh -fN -o ExitOnForwardFailure=yes -L 18081:10.0.0.3:8081 10.0.0.3 >/dev/null 2>&1
+        cp /etc/flux/ca.pem /etc/flux/registry/root.token /tmp; chmod 644 /tmp/root.token
+    """)
+    rule = ["OUTPUT", "-p", "tcp", "-m", "multiport", "--dports", "8081,9091", "-m", "owner", "--uid-owner", "65534", "-j", "REJECT"]
+    run("ip", "netns", "exec", first.namespace, "iptables", "-A", *rule)
+    client = "setpriv --reuid 65534 registryctl --endpoints https://localhost:18081 --ca-file /tmp/ca.pem --token-file /tmp/root.token"
+    await_no_finding(first)
+    first.run(f"{client} hosts drain host-2; {client} hosts resume host-2 --deadline 60s")
 
     third.lose_power()
     operator.hosts.remove(third)

@@ -21,7 +21,7 @@ scripts=(
 packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY [SCRIPT...]}")
 (($# == 1)) || scripts=("${@:2}")
 cd "$(dirname "$0")"
-../../../.ci/need /usr/sbin/dockerd:docker.io redis-server:redis-server busybox:busybox-static
+../../../.ci/need /usr/sbin/dockerd:docker.io redis-server:redis-server busybox:busybox-static iptables:iptables
 base=$(./base.sh)
 
 work=$(mktemp -d)

@@ -186,6 +186,23 @@ def holder_loses_a_network(networks: Networks) -> None:
             await_no_finding(networks.first)
 
 
+def firewall_drops_the_checks(networks: Networks) -> None:
+    """The hosts then know nothing of each other but VRRP."""
+
+    def firewall(verb: str) -> None:
+        for host in networks.hosts:
+            for peers in ("10.0.0.0/29", "198.18.0.0/29"):
+                run("ip", "netns", "exec", host.namespace, "iptables", verb, "INPUT", "-s", peers, "-p", "tcp", "--dport", "80", "-j", "DROP")
+
+    firewall("-A")
+    assert "reaches too few of the other hosts at port 80" in networks.standby().run(f"registryctl hosts float {ADDRESS} 2>&1")
+    holder = networks.holder()
+    holder.run("systemctl stop --no-block flux-balancer.socket flux-balancer")
+    within(10, "another host serves when the holder's balancer has stopped", lambda: holders([holder], ADDRESS) == [] and networks.get())
+    holder.run("systemctl start flux-balancer")
+    firewall("-D")
+
+
 def doctor_names_a_fault(networks: Networks) -> None:
     standby = networks.standby()
     number = standby.address.split(".")[-1]
@@ -258,7 +275,15 @@ def main(base: str, work: str, packages: str, released: str | None = None) -> No
         if released:
             convert(networks, packages)
         else:
-            for step in (hosts_join, standby_loses_a_network, holder_loses_a_network, doctor_names_a_fault, addresses_come_late, replaced_host_rolls_back):
+            for step in (
+                hosts_join,
+                standby_loses_a_network,
+                holder_loses_a_network,
+                firewall_drops_the_checks,
+                doctor_names_a_fault,
+                addresses_come_late,
+                replaced_host_rolls_back,
+            ):
                 step(networks)
                 await_no_finding(networks.first)
     print("two_networks: passed")

@@ -54,6 +54,8 @@ pub struct GuardStatus {
     pub network: Network,
     /// The host's own address on the visitors' network, if that is not the cluster's network.
     pub visitors_address: Option<IpAddr>,
+    /// Whether the host has an `--on-takeover`.
+    pub has_takeover: bool,
 }
 
 /// Why a host cannot take its floating address.

@@ -246,12 +246,8 @@ fn computer_that_has_only_a_tunnel_installs_and_deploys() {
         });
         let [ca, token] =
             ["ca.pem", "registry/root.token"].map(|file| site.hosts[0].path(&format!("etc/flux/{file}")));
-        let login = format!(
-            "login --endpoints https://localhost:{port} --ca-file {} --token-file {}",
-            ca.display(),
-            token.display()
-        );
-        site.ctl(&login, &[]).await.ok();
+        let files = ["--ca-file", ca.to_str().unwrap(), "--token-file", token.to_str().unwrap()];
+        site.ctl(&format!("login --endpoints https://localhost:{port}"), &files).await.ok();
         assert!(!site.ctl("contexts", &[]).await.out.contains(":8081"));
 
         fs::create_dir(site.file("build")).unwrap();

@@ -17,6 +17,8 @@ pub struct Holders {
     pub connected: BTreeMap<String, FloatingAddress>,
     /// The last reports of the others.
     pub silent: BTreeMap<String, FloatingAddress>,
+    /// The listeners of each balancer, such as `http:80`.
+    pub listeners: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Holders {
@@ -52,6 +54,7 @@ pub fn read(client: &Client) -> LocalBoxFuture<'_, Result<BTreeMap<IpAddr, Holde
                 let is_connected = balancer.state() == State::Connected;
                 let reports = if is_connected { &mut holders.connected } else { &mut holders.silent };
                 reports.insert(balancer.name.clone(), state);
+                holders.listeners.insert(balancer.name.clone(), report.listeners.iter().cloned().collect());
             }
         }
         Ok(all)

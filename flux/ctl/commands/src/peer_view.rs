@@ -71,3 +71,19 @@ impl PeerViews {
         !self.0.is_empty()
     }
 }
+
+/// Returns whether `node` is ready. If this machine cannot reach it, as through a tunnel, the endpoints are asked about it.
+pub(crate) async fn is_ready(session: &Session<'_>, cluster_id: &str, node: &Member) -> bool {
+    let direct = async {
+        let client = session.client.for_member(node, session.timeout).ok()?;
+        Some(Box::pin(client.status()).await.ok()?.value.ready)
+    };
+    match direct.await {
+        Some(is_ready) => is_ready,
+        None => {
+            let views =
+                Box::pin(PeerViews::read(session, cluster_id, &[(node, false)], session.timeout)).await;
+            views.status_of(node.id).is_some_and(|(status, _)| status.ready)
+        }
+    }
+}

@@ -37,6 +37,9 @@ pub(super) fn choose(
 ) -> Result<Variables, String> {
     let Some(path) = path(launch) else { return read };
     let tried = read.as_ref().ok().map(pairs);
+    if stored(launch).is_some_and(|trial| Some(trial.served) == tried) {
+        let _ = fs::remove_file(&path); // the edit was undone, and the next release tries again
+    }
     if cause == Cause::Start {
         let Some(trial) = stored(launch).filter(|trial| trial.tried == tried) else { return read };
         session.log(

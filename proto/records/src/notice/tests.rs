@@ -34,7 +34,7 @@ fn notices_keep_their_released_encodings() {
         (Notice::Policy { name: "staff", digest: "0f" }, Topic::Policies, Hosts, "policy/staff", "0f"),
         (Notice::Floating(floating), Topic::FloatingAddresses, Claims, "float/192.0.2.1", "true false"),
         (Notice::Floating(guarded), Topic::FloatingAddresses, Claims, "float/192.0.2.1",
-            r#"true false {"obstacle":"fault","isCutOff":false,"network":"cluster","visitorsAddress":null}"#),
+            r#"true false {"obstacle":"fault","isCutOff":false,"network":"cluster","visitorsAddress":null,"hasTakeover":false}"#),
         (Notice::OtherCluster { address: "http://n", cluster_id: "c" }, Topic::OtherClusters, Claims, "other-cluster/http://n", "c"),
         (Notice::KeptRoutes { service }, Topic::Balancer, Claims, "kept-routes/web", "the registry was rolled back"),
         (Notice::KeptInternal { service }, Topic::Balancer, Claims, "kept-internal/web", "the registry has lost the setting"),

@@ -51,6 +51,7 @@ fn judge(
     let mut findings = Vec::new();
     for (address, holders) in all {
         findings.push(judge_address(*address, holders, drained));
+        findings.extend(judge_differences(*address, holders));
         for (name, state) in holders.connected.iter().filter(|(name, _)| hosts.contains(*name)) {
             let has_company = holders.connected.len() > 1;
             findings.extend(judge_host(name, state, drained.contains(name), has_company));
@@ -102,6 +103,37 @@ fn judge_address(address: IpAddr, holders: &Holders, drained: &BTreeSet<String>)
         let message = format!("{} holds {address}, and {} can take it", names(&holding), names(&standbys));
         finding(Severity::Ok, message, String::new())
     }
+}
+
+/// Names the hosts at which visitors of the address would not get what they get at another.
+fn judge_differences(address: IpAddr, holders: &Holders) -> Vec<Finding> {
+    let has_takeover = |state: &FloatingAddress| state.guard.map(|it| it.has_takeover);
+    let mut findings = Vec::new();
+    for (name, state) in &holders.connected {
+        if has_takeover(state) == Some(false)
+            && let Some((other, _)) = holders.all().find(|(_, it)| has_takeover(it) == Some(true))
+        {
+            findings.push(finding(
+                Severity::Warning,
+                format!("{name} has no --on-takeover for {address}, although {other} has one"),
+                format!(
+                    "run `registryctl hosts float {address} --on all --on-takeover COMMAND` with that command"
+                ),
+            ));
+        }
+        let own = &holders.listeners[name];
+        let lacking =
+            holders.listeners.iter().find_map(|(other, its)| Some((other, its.difference(own).next()?)));
+        if let Some((other, listener)) = lacking {
+            findings.push(finding(
+                Severity::Warning,
+                format!("{name} lacks the listener {listener}, at which {other} would serve {address}"),
+                "unless that is intended, give all balancers the same ports with `registryctl hosts ports`"
+                    .to_owned(),
+            ));
+        }
+    }
+    findings
 }
 
 /// `has_company` says whether the registry hears from another host with the same address.

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::drain::{Look, Wait};
 use super::{call_failed, fetch, member};
 use crate::drains::{self, Rows};
-use crate::floating;
+use crate::{floating, peer_view};
 
 /// The longest wait for keepalived. It starts after the balancer, and first checks the host's token.
 const CANDIDATE_WAIT: Duration = Duration::from_secs(20);
@@ -96,12 +96,11 @@ async fn await_candidate(session: &Session<'_>, host: &wire::Host, limit: Durati
 
 /// Looks whether the host's node and balancer run.
 async fn servers(session: &Session<'_>, host: &wire::Host) -> Look<()> {
-    let members = Box::pin(session.client.members()).await?.value;
-    if let Some(node) = member(host, &members) {
-        let status = Box::pin(session.client.for_member(node, session.timeout)?.status()).await;
-        if !status.is_ok_and(|status| status.value.ready) {
-            return Ok(Err(format!("the node of {}", host.name)));
-        }
+    let members = Box::pin(session.client.members()).await?;
+    if let Some(node) = member(host, &members.value)
+        && !Box::pin(peer_view::is_ready(session, &members.cluster_id, node)).await
+    {
+        return Ok(Err(format!("the node of {}", host.name)));
     }
     let roster = Box::pin(session.client.participants()).await?.value;
     let is_connected =

@@ -12,7 +12,7 @@ use wire::loss::Need;
 
 use super::{call_failed, level_8, member};
 use crate::drains::Rows;
-use crate::{floating, losses};
+use crate::{floating, losses, peer_view};
 
 /// Why a host should not be drained, and what to do first.
 pub(super) struct Objection {
@@ -80,14 +80,12 @@ async fn server_losses(
     let remaining: Vec<_> =
         hosts.iter().filter(|it| it.name != host.name && !others.contains_key(&it.name)).collect();
     let mut losses = Vec::new();
-    let members = Box::pin(client.members()).await.map_err(failed)?.value;
+    let answer = Box::pin(client.members()).await.map_err(failed)?;
+    let (cluster_id, members) = (answer.cluster_id, answer.value);
     let voters: Vec<_> = members.iter().filter(|it| it.role != Role::Learner).collect();
     if member(host, &members).is_some_and(|node| node.role != Role::Learner) {
         let usable = voters.iter().filter(|it| it.name != host.name && !others.contains_key(&it.name));
-        let probes = usable.map(|node| async {
-            let Ok(client) = client.for_member(node, session.timeout) else { return false };
-            Box::pin(client.status()).await.is_ok_and(|status| status.value.ready)
-        });
+        let probes = usable.map(|node| Box::pin(peer_view::is_ready(session, &cluster_id, node)));
         let ready = join_all(probes).await.into_iter().filter(|is_ready| *is_ready).count();
         if ready * 2 <= voters.len() {
             losses.push(format!(

@@ -69,7 +69,7 @@ pub(crate) async fn run(session: &Session<'_>, layout: &Layout) -> Result<(), Cl
         let obstacle = match verdict {
             _ if !is_keepalived_running() => Some(Obstacle::Stopped),
             Verdict::StandsAside(obstacle) => Some(obstacle),
-            _ if is_in_fault => Some(Obstacle::Fault),
+            _ if is_in_fault && verdict != Verdict::Waits => Some(Obstacle::Fault),
             _ => takeover::last_exit_code().is_some_and(|code| code != 0).then_some(Obstacle::TakeoverFailed),
         };
         let status = GuardStatus {
@@ -77,6 +77,7 @@ pub(crate) async fn run(session: &Session<'_>, layout: &Layout) -> Result<(), Cl
             is_cut_off: round.is_cut_off,
             network: settings.network.unwrap_or_default(),
             visitors_address: settings.visitors_addresses.get(&record.address).copied(),
+            has_takeover: settings.on_takeover.is_some(),
         };
         replace(STATUS_FILE, &serde_json::to_string(&status).expect("the fields are plain data"))
             .map_err(failed)?;

@@ -80,14 +80,15 @@ pub(super) async fn run(
     Box::pin(start_guard(session, record, address)).await?;
 
     let other_holder = reports.holding().into_iter().find(|name| *name != record.name);
-    if !is_holder {
+    let is_fit_standby = was_running && !is_changed && reports.candidates().contains(&*record.name);
+    if !is_holder && !is_fit_standby {
         if let Some(holder) = other_holder {
             Box::pin(vrrp::await_advertisement(session, &settings, holder)).await?;
         }
         // A standby has nothing to lose, and only a restart ends some faults of keepalived.
         units::control(session, "stop", UNIT).await?;
         changes.systemctl_on_failure(&[if was_running { "start" } else { "stop" }, UNIT]);
-    } else if is_changed {
+    } else if is_holder && is_changed {
         let is_new_instance = same.is_some_and(|old| {
             old.network.unwrap_or_default() != network || old.network.is_none() && old.peers.is_empty()
         });
@@ -276,7 +277,21 @@ async fn await_holder(
             {
                 "--on-takeover has not ended".to_owned()
             }
-            (_, [name]) => return Ok((*name).to_owned()),
+            (Some(own), [name]) => {
+                if is_drained {
+                    session.log(
+                        "warning: this host is drained, so it takes the address only after `hosts resume`",
+                    );
+                }
+                if own.guard.is_some_and(|it| it.is_cut_off) {
+                    session.log(&format!(
+                        "warning: this host reaches too few of the other hosts at port {}; if they run, let the firewalls \
+                         pass HTTP between the hosts on each network",
+                        record.http_port
+                    ));
+                }
+                return Ok((*name).to_owned());
+            }
             (_, []) => format!("no host has taken {address}"),
             (_, names) => format!("several hosts hold {address}: {}", names.join(", ")),
         };

@@ -52,7 +52,7 @@ pub(super) async fn choose(
         return Ok((Network::Cluster, None));
     }
     let obstacle = if others().next().is_none() && !settings.peers.is_empty() {
-        Some("no other host has the address yet".to_owned())
+        Some("the other hosts have not yet reported their addresses on the visitors' network".to_owned())
     } else if others().any(|state| state.obstacle() != Some(Obstacle::Stopped)) {
         Some("keepalived runs on other hosts".to_owned())
     } else {
@@ -129,7 +129,7 @@ pub(super) async fn await_advertisement(
     };
     session
         .console
-        .progress(&format!("waiting for VRRP from {holder}, which learns of a new host within a minute"));
+        .progress(&format!("waiting for VRRP from {holder}, which can take a minute if this host is new"));
     let network = if settings.network == Some(Network::Visitors) { " on the visitors' network" } else { "" };
     match timeout(ADVERTISEMENT_WAIT, receive).await {
         Ok(result) => result.map_err(|error| CliError::Other(format!("cannot listen for VRRP: {error}"))),

@@ -12,6 +12,9 @@ use super::protocol::{Archive, Inspection, Place, Request};
 use super::ssh::{self, Connection, Scope};
 use super::{OnHosts, choose, originals};
 
+/// The most private files that a warning names.
+const NAMED_MAX: usize = 5;
+
 /// Sends `directory` as `version` to the hosts that have a placement, or to those of them that `on` names.
 pub(crate) async fn for_deploy(
     session: &Session<'_>,
@@ -132,11 +135,12 @@ async fn pack(session: &Session<'_>, directory: &Path, env_files: &[PathBuf]) ->
         what: format!("cannot pack {}: {error}", directory.display()),
         hint: "--upload takes the directory with the release's files".to_owned(),
     })?;
-    if let [first, others @ ..] = &packed.private[..] {
+    if !packed.private.is_empty() {
+        let (named, others) = packed.private.split_at(packed.private.len().min(NAMED_MAX));
+        let named = Vec::from_iter(named.iter().map(|path| path.display().to_string())).join(", ");
         let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         session.log(&format!(
-            "warning: on the hosts, only root can read {}{others}; if the service must, run `chmod -R o+rX` on that here",
-            first.display()
+            "warning: on the hosts, only root can read {named}{others}; if the service must, run `chmod -R o+rX PATH` here"
         ));
     }
     Ok(packed)

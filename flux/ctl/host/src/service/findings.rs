@@ -27,6 +27,12 @@ pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
         found.extend(
             service.edited_originals().into_iter().map(|it| HostFinding::warning(it, remedy.clone())),
         );
+        if layout.has(&service.trial_variables()) {
+            found.push(HostFinding::warning(
+                format!("the edited variables of {name} have not served, so this host uses the earlier ones"),
+                format!("correct {}, and run `registryctl restart {name}`", layout.shown(&service.variables)),
+            ));
+        }
         if !layout.is_system {
             continue;
         }

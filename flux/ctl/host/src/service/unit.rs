@@ -229,7 +229,7 @@ impl Service<'_> {
         changes.directory(layout::SERVICES, 0o700, None, None)?;
         changes.write(&self.marker, verb, 0o600, None)?;
         // The unit must start with these variables, even if they have failed before. Most services have no such file.
-        let _ = std::fs::remove_file(self.layout.path(&format!("{}/{}.variables", self.state, self.name)));
+        let _ = std::fs::remove_file(self.layout.path(&self.trial_variables()));
         changes.write(&self.token, &format!("{token}\n"), 0o600, None)?;
         if let Some(text) = &files.variables {
             changes.directory(layout::VARIABLES, 0o711, None, None)?;

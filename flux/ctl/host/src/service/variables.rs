@@ -67,6 +67,11 @@ impl Service<'_> {
         Ok((all, Some(text)))
     }
 
+    /// Returns the file that the supervisor has while edited variables have not served.
+    pub(super) fn trial_variables(&self) -> String {
+        format!("{}/{}.variables", self.state, self.name)
+    }
+
     /// Returns the user's lines in `NAME.env`. Fails if the user has set up the whole service.
     pub(super) fn own_lines(&self) -> Result<String, CliError> {
         let Some(text) = self.layout.read(&self.env)? else { return Ok(String::new()) };

@@ -6,6 +6,7 @@ use super::engine::{CALL_TIMEOUT, Engine};
 use super::inspect::Inspected;
 use super::mounts::{SharedVolume, normalised, shared_volumes};
 use super::words::Words;
+use crate::flags::Run;
 
 /// A reason not to start a service's containers.
 pub enum Conflict {
@@ -65,14 +66,17 @@ async fn internal_network(engine: &Engine, words: &Words) -> Option<String> {
     found
 }
 
+/// Returns the volumes and directories that no other container may write. `--volumes-from` is meant to share.
+pub(super) fn exclusive_volumes(flags: &Run) -> Vec<String> {
+    let name = |volume| match volume {
+        SharedVolume::Named(name) => Some(name),
+        SharedVolume::OfContainer(_) => None,
+    };
+    shared_volumes(flags).into_iter().filter_map(name).collect()
+}
+
 async fn writer(engine: &Engine) -> Option<Conflict> {
-    let mut own = Vec::new();
-    for volume in shared_volumes(&engine.launch.flags) {
-        // `--volumes-from` is meant to share.
-        if let SharedVolume::Named(name) = volume {
-            own.push(name);
-        }
-    }
+    let own = exclusive_volumes(&engine.launch.flags);
     if own.is_empty() {
         return None;
     }

@@ -238,16 +238,14 @@ impl Image {
         self.has_unlimited_log = (is_repeated || matches!(given.or(default), Some("json-file" | "k8s-file")))
             && !self.words.values(&["--log-opt"]).any(|it| it.starts_with("max-size"));
         let (ledger, note) = (Ledger::read(&self.engine.launch).await, &mut None);
-        match Box::pin(conflicts::find(&self.engine, &self.words)).await {
-            // A service that has served is not kept down, or in a bad release. `doctor` names the conflict.
-            Some(conflict @ Conflict::Writer { .. })
-                if matches!(cause, Cause::Start | Cause::Rollback | Cause::Revert(_))
-                    && !ledger.served.is_empty() =>
-            {
-                session.log(&format!("warning: {}", conflict.into_error().explain(&[]).1));
+        if let Some(conflict) = Box::pin(conflicts::find(&self.engine, &self.words)).await {
+            // A service that has served with the volume is not kept down, or in a bad release. `doctor` names the conflict.
+            let must_start = matches!(cause, Cause::Start | Cause::Rollback | Cause::Revert(_))
+                && matches!(&conflict, Conflict::Writer { volume, .. } if ledger.has_served_with(volume));
+            if !must_start {
+                return Err(conflict.into_error());
             }
-            Some(conflict) => return Err(conflict.into_error()),
-            None => {}
+            session.log(&format!("warning: {}", conflict.into_error().explain(&[]).1));
         }
         let pin = pin.filter(|it| it.name == self.entry.name);
         // A reload applies what the operator has put on this host.
@@ -466,7 +464,9 @@ impl Image {
         }
         let (entry, refresh, launch) = (self.entry.clone(), self.refresh, &self.engine.launch);
         let (digest, id) = (self.digest.clone(), entry.id.clone());
+        let volumes = conflicts::exclusive_volumes(&launch.flags);
         let add = move |ledger: &mut Ledger| {
+            ledger.volumes = Some(volumes);
             ledger.add_served(entry, refresh);
             ledger.add_digest(digest, &id);
         };

@@ -39,6 +39,9 @@ pub(super) struct Ledger {
     /// image by its digest.
     #[serde(default)]
     pub digests: Vec<(String, String)>,
+    /// The volumes that the last served release had to itself. `None` in a file of release 0.1.4.
+    #[serde(default)]
+    pub volumes: Option<Vec<String>>,
 }
 
 impl Ledger {
@@ -78,6 +81,10 @@ impl Ledger {
             Vec::from_iter(self.served.iter().chain(self.replaced.iter().map(|it| &it.1)).map(|it| &it.id));
         self.digests.retain(|(known, id)| kept.contains(&id) && Some(known) != digest.as_ref());
         self.digests.extend(digest.map(|digest| (digest, id.to_owned())));
+    }
+
+    pub fn has_served_with(&self, volume: &str) -> bool {
+        self.volumes.as_ref().map_or(!self.served.is_empty(), |volumes| volumes.iter().any(|it| it == volume))
     }
 
     pub fn has_pulled(&self, name: &str, id: &str) -> bool {

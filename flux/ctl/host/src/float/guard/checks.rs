@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use flux_records::floating::{AGENT_PREFIX, GuardReply, Standing};
+use flux_records::floating::{AGENT_PREFIX, GuardReply, Network, Standing};
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -70,9 +70,11 @@ pub(super) async fn observe(settings: &Settings, record: &Record) -> Round {
         join_all(on_visitors.map(check_balancer)),
         check_balancer(floating),
     );
+    let has_silent_peer = cluster.iter().any(|it| matches!(it, Outcome::Silent));
     cluster.extend(witnesses);
     let is_cut_off = !reaches_most(&cluster) || !reaches_most(&visitors);
     let standings = cluster.into_iter().chain(visitors).filter_map(Outcome::response).map(|it| it.standing());
+    let is_address_served = holder.response().is_some_and(|it| it.is_ready);
     Round {
         balancer: match own {
             Some(response) if response.is_ready => Balancer::Ready,
@@ -82,7 +84,8 @@ pub(super) async fn observe(settings: &Settings, record: &Record) -> Round {
         is_holder: interfaces::has(floating),
         is_cut_off,
         best_peer: standings.max().unwrap_or(Standing::Out),
-        is_address_served: holder.response().is_some_and(|it| it.is_ready),
+        has_silent_peer,
+        may_miss_holder: is_address_served && settings.network == Some(Network::Cluster),
     }
 }
 

@@ -1,14 +1,14 @@
 //! Decides whether this host should have the floating address. Does no I/O.
 //!
 //! A host stands aside while its balancer is not ready, or while it is cut off and another host is better placed. A holder
-//! gives the address up only for a host that can take it.
+//! that is not ready keeps the address while it knows that no other host can take it.
 
 use flux_records::floating::{Obstacle, Standing};
 
 /// A balancer counts as not ready after so many failed checks in a row.
 const UNREADY_ROUNDS: u32 = 2;
-/// How long a holder that is not ready keeps the address while it sees no host that can take it. That covers a restart of its
-/// balancer. The limit is for a firewall that hides the other hosts.
+/// How long a holder that is not ready keeps the address for lack of another host. That covers a restart of its balancer. The
+/// limit is for a firewall that refuses the checks, as a host without a running balancer does.
 const KEEP_ROUNDS: u32 = 30;
 /// How long a holder must be cut off before it yields. If a whole network has failed, the others report that by then.
 const YIELD_ROUNDS: u32 = 5;
@@ -44,8 +44,10 @@ pub(super) struct Round {
     pub is_cut_off: bool,
     /// The best standing among the other hosts that have responded on any network.
     pub best_peer: Standing,
-    /// Whether a ready balancer responds at the floating address.
-    pub is_address_served: bool,
+    /// Whether a peer has neither accepted nor refused the check. A firewall may hide a host that can take the address.
+    pub has_silent_peer: bool,
+    /// Whether a ready balancer responds at the floating address, while VRRP runs on the cluster's network.
+    pub may_miss_holder: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +58,8 @@ pub(super) enum Verdict {
     LastResort {
         was_holder: bool,
     },
+    /// The host may not hear a holder that serves. It can take the address once that holder has failed.
+    Waits,
     StandsAside(Obstacle),
 }
 
@@ -65,7 +69,7 @@ impl Verdict {
             Verdict::Fit => 0,
             Verdict::LastResort { was_holder: true } => -PENALTY,
             Verdict::LastResort { was_holder: false } => -2 * PENALTY,
-            Verdict::StandsAside(_) => FAULT,
+            Verdict::Waits | Verdict::StandsAside(_) => FAULT,
         }
     }
 
@@ -74,6 +78,9 @@ impl Verdict {
             Verdict::Fit => "this host may have the address",
             Verdict::LastResort { .. } => {
                 "this host reaches too few of the others, and may have the address as a last resort"
+            }
+            Verdict::Waits => {
+                "this host reaches too few of the others, and waits while another host serves the address"
             }
             Verdict::StandsAside(Obstacle::CutOff) => {
                 "this host stands aside, because it reaches too few of the others"
@@ -107,18 +114,17 @@ impl Judge {
             _ => None,
         };
 
-        let keeps_it =
-            round.is_holder && round.best_peer == Standing::Out && self.unready_rounds < KEEP_ROUNDS;
+        let is_only_choice = round.best_peer == Standing::Out && !round.has_silent_peer;
+        let keeps_it = round.is_holder && is_only_choice && self.unready_rounds < KEEP_ROUNDS;
         if round.balancer == Balancer::Drained || self.unready_rounds >= UNREADY_ROUNDS && !keeps_it {
             return Verdict::StandsAside(Obstacle::Unready);
         }
-        let is_another_better = if round.is_holder {
-            round.best_peer == Standing::Fit && self.cut_off_rounds >= YIELD_ROUNDS
-        } else {
-            round.best_peer == Standing::Fit || round.is_address_served
-        };
-        if round.is_cut_off && is_another_better {
+        let rounds_to_yield = if round.is_holder { YIELD_ROUNDS } else { 1 };
+        if self.cut_off_rounds >= rounds_to_yield && round.best_peer == Standing::Fit {
             return Verdict::StandsAside(Obstacle::CutOff);
+        }
+        if round.is_cut_off && round.may_miss_holder && !round.is_holder {
+            return Verdict::Waits;
         }
         self.penalty.map_or(Verdict::Fit, |(_, was_holder)| Verdict::LastResort { was_holder })
     }
@@ -133,7 +139,8 @@ mod tests {
         is_holder: true,
         is_cut_off: false,
         best_peer: Standing::Fit,
-        is_address_served: true,
+        has_silent_peer: false,
+        may_miss_holder: true,
     };
     const STANDBY: Round = Round { is_holder: false, ..HOLDER };
 
@@ -141,8 +148,8 @@ mod tests {
     fn host_stands_aside_only_for_a_better_one() {
         let unready = |round, best_peer| Round { balancer: Balancer::Unready, best_peer, ..round };
         let cut_off = |round, best_peer| Round { is_cut_off: true, best_peer, ..round };
-        let vacant = Round { is_address_served: false, ..STANDBY };
-        // Each case has the round in which the host first stands aside.
+        let vacant = Round { may_miss_holder: false, ..STANDBY };
+        // Each case has the round in which keepalived is first kept from the address.
         for (case, round, expected) in [
             ("a healthy holder", HOLDER, None),
             ("a healthy standby", STANDBY, None),
@@ -153,6 +160,11 @@ mod tests {
             ),
             ("a holder whose balancer has failed", unready(HOLDER, Standing::CutOff), Some(2)),
             ("the only holder restarts its balancer", unready(HOLDER, Standing::Out), Some(30)),
+            (
+                "a firewall may hide a standby",
+                Round { has_silent_peer: true, ..unready(HOLDER, Standing::Out) },
+                Some(2),
+            ),
             ("a standby whose balancer has failed", unready(STANDBY, Standing::Out), Some(2)),
             ("a holder has lost a network", cut_off(HOLDER, Standing::Fit), Some(5)),
             ("all hosts have lost a network", cut_off(HOLDER, Standing::CutOff), None),
@@ -162,14 +174,14 @@ mod tests {
         ] {
             let mut judge = Judge::new(round.is_holder);
             judge.decide(&Round { is_holder: round.is_holder, ..HOLDER });
-            let first = (1..100).find(|_| matches!(judge.decide(&round), Verdict::StandsAside(_)));
+            let first = (1..100).find(|_| judge.decide(&round).priority_change() == FAULT);
             assert_eq!(first, expected, "{case}");
         }
     }
 
     #[test]
     fn earlier_holder_keeps_the_address_after_a_split() {
-        let alone = Round { is_cut_off: true, best_peer: Standing::Out, is_address_served: false, ..HOLDER };
+        let alone = Round { is_cut_off: true, best_peer: Standing::Out, may_miss_holder: false, ..HOLDER };
         let priority_at_repair = |before: Round, lower_peers: usize| {
             let mut judge = Judge::new(before.is_holder);
             for round in [before, Round { is_holder: before.is_holder, ..alone }, alone] {
