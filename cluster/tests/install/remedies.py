@@ -137,7 +137,7 @@ def hosts_and_releases(operator: Operator) -> None:
     """)
     rule = ["OUTPUT", "-p", "tcp", "-m", "multiport", "--dports", "8081,9091", "-m", "owner", "--uid-owner", "65534", "-j", "REJECT"]
     run("ip", "netns", "exec", first.namespace, "iptables", "-A", *rule)
-    client = "setpriv --reuid 65534 registryctl --endpoints https://localhost:18081 --ca-file /tmp/ca.pem --token-file /tmp/root.token"
+    client = "setpriv --reuid 65534 registryctl --endpoints https://127.0.0.1:18081 --ca-file /tmp/ca.pem --token-file /tmp/root.token"
     await_no_finding(first)
     first.run(f"{client} hosts drain host-2; {client} hosts resume host-2 --deadline 60s")
 

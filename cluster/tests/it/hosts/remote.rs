@@ -178,6 +178,9 @@ fn upload_is_atomic_and_keeps_five_releases_and_those_in_use() {
         for version in ["v3", "v4", "v5", "v6", "v7", "v8", "v8"] {
             fs::write(site.file("build/stamp"), format!("{:?}", std::time::Instant::now())).unwrap();
             assert_eq!(deploy(version).await.code, 7);
+            // A cache does not keep a release.
+            fs::create_dir(releases.join(version).join("tmp")).unwrap();
+            fs::write(releases.join(version).join("tmp/compiled"), "").unwrap();
         }
         assert_eq!(names(&releases), "mine v1 v2 v4 v5 v6 v7 v8");
         fs::write(releases.join("v4/photo.jpg"), "a visitor's").unwrap();

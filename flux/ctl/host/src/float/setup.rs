@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use flux_commands::drains;
 use flux_commands::floating::{self, Holders};
+use flux_records::FloatingAddress;
 use flux_records::floating::{Obstacle, STATUS_FILE};
 use flux_session::host::layout::{Layout, failed};
 use flux_session::registry::host_list;
@@ -254,6 +255,8 @@ async fn await_holder(
 ) -> Result<String, CliError> {
     let address = settings.address;
     let is_drained = drains::drained(&session.client).await.contains_key(&record.name);
+    let is_set_up =
+        |own: &FloatingAddress| own.can_take || is_drained && own.obstacle() == Some(Obstacle::Unready);
     sleep(RELOAD_TIME).await;
     let mut end = Instant::now() + HOLDER_WAIT;
     loop {
@@ -266,7 +269,7 @@ async fn await_holder(
         let own = reports.connected.get(&record.name).filter(|it| it.guard.is_some());
         let what = match (own, &Vec::from_iter(reports.holding())[..]) {
             (None, _) => "this host's balancer does not report to the registry".to_owned(),
-            (Some(own), _) if !own.can_take && !(is_drained && own.obstacle() == Some(Obstacle::Unready)) => {
+            (Some(own), _) if !is_set_up(own) => {
                 format!("this host cannot take {address}: {}", floating::cause(own))
             }
             // The address may have arrived since the look at --on-takeover.

@@ -336,15 +336,15 @@ fn remove_within(release: &Path, name: &Path) -> io::Result<bool> {
 /// Names a file that was written in a release after its upload, and so exists nowhere else. The uploaded files have the
 /// directory's owner, and were changed before the directory was created.
 fn written_file(release: &Path) -> Option<String> {
-    /// Python derives these from the uploaded files.
-    const CACHE: &str = "__pycache__";
+    /// Python, Rails, Next.js and others write to these directories in every release, and need nothing of that later.
+    const CACHES: [&str; 5] = ["__pycache__", "tmp", ".next", "cache", ".cache"];
     let top = release.symlink_metadata().ok()?;
     let mut pending = vec![release.to_owned()];
     while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let Ok(found) = entry.metadata() else { continue };
             let is_later = matches!((found.modified(), top.created()), (Ok(changed), Ok(uploaded)) if changed > uploaded);
-            if found.is_dir() && entry.file_name() != CACHE {
+            if found.is_dir() && !CACHES.iter().any(|name| entry.file_name() == *name) {
                 pending.push(entry.path());
             } else if found.is_file() && (is_later || found.uid() != top.uid()) {
                 return Some(format!("{} was written after the upload", entry.path().display()));

@@ -1,11 +1,12 @@
 use clap::{Args, Command, FromArgMatches};
 use flux_client::ServiceSettings;
 use flux_records::Table;
+use flux_records::history::DataSource;
 use proto::registry::v1 as wire;
 
 use super::{Action, KeyState, Rules};
 use crate::snapshot::flags::Restore;
-use crate::snapshot::index::{Comparison, Index, Source};
+use crate::snapshot::index::{Comparison, Index};
 
 const OPEN: &str = r#"{"match":{"host":"a.test"}}"#;
 const SLOW: &str = r#"{"match":{"host":"a.test"},"timeouts":{"total":"9s"}}"#;
@@ -35,8 +36,8 @@ fn comparison(origin: Origin) -> Comparison {
     both.live.cluster_id = if matches!(origin, ThisCluster) { "old" } else { "new" }.to_owned();
     both.saved_index = 10;
     both.source = match origin {
-        BeforeRebuild => Some(Source { cluster_id: "old".to_owned(), index: 11 }),
-        AfterRebuild => Some(Source { cluster_id: "old".to_owned(), index: 9 }),
+        BeforeRebuild => Some(DataSource { cluster_id: "old".to_owned(), index: 11 }),
+        AfterRebuild => Some(DataSource { cluster_id: "old".to_owned(), index: 9 }),
         ThisCluster | AnotherCluster => None,
     };
     both
