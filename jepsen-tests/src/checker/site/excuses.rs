@@ -328,9 +328,17 @@ impl Failure<'_> {
         command.during.start..caught_up(self.log, &[self.request.via], end, PROPAGATION)
     }
 
+    /// If the service's only host loses the registry meanwhile, the hold lasts until that host can register its copy.
     fn is_held_by_deploy(&self, during: &Range<u64>) -> bool {
         let mut holding = self.log.commands.iter().filter(|it| stops_first(self.log, self.service, it));
-        holding.any(|command| overlap(&self.period_of(command), during))
+        holding.any(|command| {
+            let mut period = self.period_of(command);
+            if let [host] = self.hosts()[..] {
+                period.end =
+                    period.end.max(caught_up(self.log, &[Role::Services(host)], command.during.end, 0));
+            }
+            overlap(&period, during)
+        })
     }
 
     /// Copies that can overlap must be kept for a lost balancer in any case. A rollback is never refused for one.

@@ -154,10 +154,19 @@ impl<'a> Fleet<'a> {
     pub fn needs_pause(self) -> bool {
         let stopping = self.present().filter(|it| it.report.state.wants_pause && !it.has(|it| it.worker));
         let stopping: Vec<&Follower> = stopping.collect();
+        let is_paused = || self.catalog.versions(self.service).orders.paused;
         if stopping.is_empty() {
-            return false;
+            // A host that has lost the registry between two copies cannot register the new one. Releasing the requests
+            // would only fail them, unless another copy serves.
+            let lacks_copy = || {
+                let shortages = self.tracker.shortages_without(self.catalog, self.service, |_| false);
+                shortages.iter().any(|it| it.need == Need::Service)
+            };
+            return self.followers.values().any(|it| it.is_between_copies(self.now))
+                && is_paused()
+                && lacks_copy();
         }
-        let is_paused = self.catalog.versions(self.service).orders.paused;
+        let is_paused = is_paused();
         let leaves = |record: &Record| {
             stopping.iter().any(|it| it.owns(record) || it.report.host == record.spec.address())
         };

@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 pub use flux_records::FOLLOWER_KEY;
 /// A follower has vanished after this much silence. It calls at least every two seconds, and fails over within four.
 pub(super) const VANISHED_AFTER: Duration = Duration::from_secs(8);
+/// How long a pause outlasts the silence of the follower that has asked for it. No request is held for longer.
+const PAUSE_KEPT_FOR: Duration = Duration::from_secs(120);
 /// A failure counts once its follower is heard this much later. A host that dies fails requests too, but stays silent.
 const SURVIVAL: Duration = Duration::from_millis(100);
 
@@ -117,6 +119,11 @@ impl Follower {
 
     pub fn has_vanished(&self, now: Duration) -> bool {
         self.silence(now) >= VANISHED_AFTER
+    }
+
+    /// Returns whether it was between two copies when it last reported, and may still return with the new one.
+    pub fn is_between_copies(&self, now: Duration) -> bool {
+        self.report.state.wants_pause && !self.report.leaving && self.silence(now) < PAUSE_KEPT_FOR
     }
 
     /// Returns whether it has stopped or vanished.

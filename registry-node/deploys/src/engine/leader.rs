@@ -352,7 +352,9 @@ impl Engine {
         followers.retain(|service, followers| {
             // A running deploy remembers the followers that have vanished, to name them and not to expect them again.
             let is_running = self.is_running(service);
-            followers.retain(|_, follower| is_running || follower.silence(now) < FORGET_AFTER);
+            followers.retain(|_, follower| {
+                is_running || follower.silence(now) < FORGET_AFTER || follower.is_between_copies(now)
+            });
             !followers.is_empty()
         });
         (self.follower_count, self.swept) = (followers.values().map(Followers::len).sum(), now);

@@ -145,6 +145,29 @@ fn hosts_that_stop_first_take_turns_and_pause_only_if_no_other_serves() {
 }
 
 #[test]
+fn a_pause_outlasts_a_host_that_falls_silent_between_two_copies() {
+    let fall_silent = || {
+        let mut world = World::supervised(&["a"], &Profile { stop_first: true, ..profile() });
+        world.host("a").hangs = vec!["start v1"];
+        world.request(restart()).unwrap();
+        world.pass(2 * SECOND);
+        world.host("a").is_silent = true;
+        world.pass(60 * SECOND);
+        assert_eq!(world.events.join(", "), "pause, a stop v1");
+        world
+    };
+    let mut returns = fall_silent();
+    returns.host("a").hangs.clear();
+    returns.host("a").is_silent = false;
+    returns.pass(5 * SECOND);
+    assert!(returns.events.join(", ").ends_with("a start v1, resume"), "{:?}", returns.events);
+
+    let mut is_gone = fall_silent();
+    is_gone.pass(65 * SECOND);
+    assert_eq!(is_gone.events.join(", "), "pause, a stop v1, resume");
+}
+
+#[test]
 fn a_restart_stops_first_although_no_host_has_reported_to_the_new_leader() {
     let mut world = World::supervised(&["a", "b", "c"], &Profile { stop_first: true, ..profile() });
     world.change_leader();
