@@ -13,6 +13,8 @@ use crate::site_log::{
 pub(super) const SLACK: u64 = 2 * SECOND;
 /// The time for a change to reach a balancer while nothing is wrong. It takes milliseconds on an idle machine.
 pub(super) const PROPAGATION: u64 = 5 * SECOND;
+/// The silence after which the registry takes a balancer for lost.
+const LOST_AFTER: u64 = 15 * SECOND;
 /// The time after a fault for an election, for TCP's retransmissions and for the pauses between a client's attempts.
 pub(super) const RECOVERY: u64 = 20 * SECOND;
 
@@ -53,7 +55,8 @@ pub(super) fn absences(log: &SiteLog, balancer: Role) -> impl Iterator<Item = Ra
 pub(super) fn known_down(log: &SiteLog, fault: &Fault, during: &Range<u64>) -> Option<Host> {
     let (host, since) = match fault.effect {
         Effect::Stop { host, exited } => (host, exited),
-        Effect::Wipe { host, .. } => (host, fault.during.start),
+        // It was killed, and `doctor` only warns of a silent balancer until the registry takes it for lost.
+        Effect::Wipe { host, .. } => (host, fault.during.start + LOST_AFTER),
         _ => return None,
     };
     let is_down = since + PROPAGATION <= during.start && during.end <= fault.during.end;

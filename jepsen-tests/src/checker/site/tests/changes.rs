@@ -183,7 +183,9 @@ fn stopped_balancer_delays_nothing_and_fails_doctor() {
     stopped().doctor(12, &[]).doctor(30, &["balancers"]).gives("");
     stopped().doctor(30, &[]).gives("Diagnosed");
     stopped().drain_host(5, 1, "hosts drain").doctor(30, &[]).gives("");
-    Site::new().fault(10..50, Effect::Wipe { host: 1, is_removed: true }).doctor(30, &[]).gives("Diagnosed");
+    let killed = || Site::new().fault(10..50, Effect::Wipe { host: 1, is_removed: true });
+    killed().doctor(16, &[]).gives("");
+    killed().doctor(30, &[]).gives("Diagnosed");
     let missed = stopped().cut(49..70, Role::Balancer(1), Role::Node(1));
     let missed = missed.set(30, Web, Setting::State(State::Stopped));
     missed.clone().served(60, WEB_1).gives("");
