@@ -445,15 +445,15 @@ impl Failure<'_> {
         let known =
             caught_up(self.log, &[self.request.via, Role::Services(copy.host)], restartable, REPLACEMENT);
         // On the same port, the crashed copy's record can reach the replacement before its registration and its first check.
-        let is_known = |it: &Process, at: u64| it.port != copy.port || at > it.started + SLACK;
         // That record expires if the host cannot register the replacement.
         let registrable = caught_up(self.log, &[Role::Services(copy.host)], crashed, 0);
+        let is_known =
+            |it: &Process, at: u64| it.port != copy.port || at > registrable.max(it.started + SLACK);
         let is_replacement = |(response, it): (&Request, &Process)| {
             let Range { start, end } = response.during;
             it.host == copy.host
                 && it.started > crashed
                 && is_known(it, start)
-                && start >= registrable
                 && end < self.request.during.start
         };
         overlap(&(crashed..known), &self.request.during)

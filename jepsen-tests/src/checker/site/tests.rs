@@ -275,9 +275,12 @@ fn crash_of_a_copy_excuses_a_post_and_the_wait_for_its_replacement() {
     with_other.such_that(|request| request.kind = Kind::Post).gives("CopyCrashed");
     crashed.clone().failed(25).gives("CopyCrashed");
     crashed.clone().copy(Web, 1, "v1", 22).served(23, 3).failed(25).gives("Served");
-    let unregistered =
+    let mut unregistered =
         crashed.clone().fault(19..35, Effect::ExpiredToken(Role::Services(1))).copy(Web, 1, "v1", 22);
-    unregistered.served(25, 3).failed(31).gives("CopyCrashed");
+    unregistered.clone().served(25, 3).failed(31).gives("Served");
+    unregistered.0.copies[3].port = unregistered.0.copies[WEB_1].port;
+    unregistered.clone().served(25, 3).failed(31).gives("CopyCrashed");
+    unregistered.served(30, 3).served(32, 3).failed(31).gives("CopyCrashed");
     crashed.clone().failed(50).gives("Served");
     crashed.cut(22..60, Role::Balancer(1), Role::Node(1)).failed(50).gives("CopyCrashed");
     Site::new().stop(WEB_1, 20).failed(25).gives("Served");
