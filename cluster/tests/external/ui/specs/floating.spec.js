@@ -1,4 +1,5 @@
-// Who holds a floating address and who can take it, and the banners for an address without a single holder.
+// These tests check that the hosts table shows which hosts hold and can take a floating address,
+// and that a banner appears when the address has no holder or several.
 
 import { checkAccessibility, expect, follow, open, region } from "../fixtures.js";
 import { hostCell, test } from "../hosts.js";
