@@ -37,7 +37,7 @@ step() {
     if ((status != 0)); then
         cat "$log"
         echo "[$SECONDS s] FAILED with exit code $status: $name"
-        { echo "Failed: $name" && { grep -m 10 -A 12 ' panicked at ' "$log" || tail -n 10 "$log"; }; } >>"$logs/failed"
+        { echo "Failed: $name" && { grep -m 10 -A 12 ' panicked at ' "$log" || tail -n 40 "$log"; }; } >>"$logs/failed"
         wait_for_lanes
         exit "$status"
     fi

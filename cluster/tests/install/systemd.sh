@@ -37,11 +37,15 @@ run_script() {
     local result=passed
     mkdir "$work/$1" || return
     timeout --signal INT 900 python3 -Bu "$1" "$base" "$work/$1" "$work/packages" ${RELEASED_PACKAGES:+"$RELEASED_PACKAGES"} 2>&1 |
-        sed -u "s|^|$1: |" || result=FAILED
+        sed -u "s|^|$1: |" | tee "$work/$1.log" || result=FAILED
     rm -rf --one-file-system "${work:?}/$1"
     echo "systemd: $1 $result in $SECONDS s"
-    [[ $result == passed ]]
+    [[ $result == passed ]] || { tail -n 40 "$work/$1.log" >>"$work/failures" && return 1; }
 }
 export -f run_script
 export base work
-printf '%s\n' "${scripts[@]}" | xargs -P "${JOBS:-$(nproc)}" -n 1 bash -o pipefail -c 'run_script "$@"' bash
+if ! printf '%s\n' "${scripts[@]}" | xargs -P "${JOBS:-$(nproc)}" -n 1 bash -o pipefail -c 'run_script "$@"' bash; then
+    # The output of the later scripts would hide the cause.
+    cat "$work/failures"
+    exit 1
+fi
