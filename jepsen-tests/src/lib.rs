@@ -21,7 +21,7 @@
 //! nodelog      the dumps of the nodes' Raft logs
 //! ```
 //!
-//! `run` passes data to `checker` through the files. See `docs/internals/testing.md` for usage.
+//! `run` passes data to `checker` through the files. See `docs/internals/fault-tests.md` for usage.
 
 // The unit tests belong to the system tier, so the quick tier compiles nothing for them.
 #![cfg(any(not(test), feature = "system-tests"))]

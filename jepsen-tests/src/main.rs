@@ -1,4 +1,4 @@
-//! The `jepsen` binary: runs seeded fault tests and checks their histories. See `docs/internals/testing.md`.
+//! The `jepsen` binary: runs seeded fault tests and checks their histories. See `docs/internals/fault-tests.md`.
 
 // The unit tests belong to the system tier, so the quick tier compiles nothing for them.
 #![cfg(any(not(test), feature = "system-tests"))]

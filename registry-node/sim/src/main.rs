@@ -5,7 +5,7 @@
 //!     cargo sim                 the same with `--seeds 2000`, which adds the coverage and injected-fault checks
 //!     cargo sim --seeds N       the first N seeds
 //!     cargo sim --seed N        one seed
-//!     cargo sim --seed N -v     one seed with its full trace; RUST_LOG=registry_node=info adds the nodes' log
+//!     cargo sim --seed N -v     one seed with its full trace; RUST_LOG=registry_core=info adds the nodes' log
 //!     cargo planted             bugs injected into the node's code, each to be detected within its limit of seeds
 //!
 //! The simulation runs the production code for Raft, the log, the state machine, the store, the proposer, bootstrap,
@@ -206,7 +206,7 @@ fn run_all(options: &Options) -> ExitCode {
     if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Prints the nodes' log, as in `RUST_LOG=registry_node=info,openraft=debug cargo sim --seed N -v`.
+/// Prints the nodes' log, as in `RUST_LOG=registry_core=info,openraft=debug cargo sim --seed N -v`.
 fn log_to_stderr() {
     let Some(levels) = std::env::var("RUST_LOG").ok().and_then(|levels| levels.parse::<Targets>().ok())
     else {

@@ -1,6 +1,7 @@
 //! Tells the drains that are orders from those that have a guard, and finds the copies that inherit a status.
 //!
 //! An order may take the last copy of a service away. A guarded command must refuse that, so it excuses nothing.
+//! The guarded commands are `hosts drain`, and `drain --wait` with a `minReady` above 0, both without `--force`.
 
 use std::ops::Range;
 
