@@ -94,6 +94,29 @@ async fn pause_waits_for_requests_and_holds_new_ones_across_a_replacement() {
     assert!(site::logged(&lb, "path", "/post").await["held_ms"].as_f64() > Some(0.0));
 }
 
+/// Only a request of one segment survives a full accept queue, which the end of a pause can cause.
+#[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "system-tests")]
+async fn body_that_arrives_during_a_pause_shares_a_segment_with_the_head() {
+    let (registry, backend, lb) = system("routes: [{ service: web }]").await;
+    set(&registry, "web", paused(60_000)).await;
+    let mut visitor = TcpStream::connect(lb.http).await.unwrap();
+    visitor.write_all(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 5\r\n\r\n").await.unwrap();
+    wait_for_held(&lb, 1).await;
+    visitor.write_all(b"order").await.unwrap();
+    set(&registry, "web", None).await;
+    tokio::time::timeout(client::TIMEOUT, visitor.readable()).await.unwrap().unwrap();
+
+    let address = backend.url().replace("http://", "");
+    let sockets = std::process::Command::new("ss").args(["-tin", "src", &address]).output();
+    if !crate::syscalls::has("ss", sockets.is_ok()) {
+        return;
+    }
+    let sockets = String::from_utf8(sockets.unwrap().stdout).unwrap();
+    let counts = sockets.split_whitespace().filter_map(|word| word.strip_prefix("data_segs_in:"));
+    assert_eq!(counts.max(), Some("1"), "{sockets}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn held_requests_and_those_behind_them_wait_for_a_slot_beyond_the_limits_of_the_queue() {
     let (registry, backend, lb) =
