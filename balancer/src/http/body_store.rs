@@ -1,7 +1,8 @@
 //! Stores the request bodies of routes with `bufferRequests`: a small body in memory, and a larger one in a file.
 //!
 //! A file has no name, so the kernel frees it when it is closed, even after a crash. Creating, writing, reading and
-//! closing it can all block, so none of them runs on a worker's thread.
+//! closing it can all block, so none of them runs on a worker's thread. If the file cannot be written, the rest of the body
+//! stays in memory, so that a full disk does not fail the uploads of a healthy service.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use prometheus::IntGauge;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::warn;
 
@@ -23,6 +24,9 @@ use crate::config::RequestBuffering;
 
 /// The largest body that stays in memory, as in nginx. A larger one is written whenever more than this has arrived.
 const MEMORY_BYTES_MAX: usize = 16 * 1024;
+
+/// The most memory for all the bodies whose files cannot be written.
+const FALLBACK_BYTES_MAX: usize = 64 << 20;
 
 /// The size of one read from a file. A request holds this much while its endpoint is not reading.
 const READ_BYTES: u64 = 64 * 1024;
@@ -33,7 +37,7 @@ const OPERATIONS_MAX: usize = 8;
 /// A file operation fails after this time, so that a hung disk does not hold requests indefinitely.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The least time between two warnings. A full disk fails every upload.
+/// The least time between two warnings. A full disk affects every upload.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a body cannot be stored or read back.
@@ -45,6 +49,11 @@ pub enum StoreError {
     /// A file operation failed.
     #[error("{0}; check the directory and its free space, or set requestBuffering.dir")]
     File(#[from] io::Error),
+    /// The bodies whose files cannot be written have reached their limit in memory.
+    #[error(
+        "the body does not fit in memory either; check the directory and its free space, or set requestBuffering.dir"
+    )]
+    FallbackFull,
 }
 
 /// The space for bodies, which all workers share.
@@ -54,6 +63,8 @@ pub struct BodyStore {
     used_bytes: AtomicU64,
     gauge: IntGauge,
     operations: Arc<Semaphore>,
+    /// One permit for each byte of [`FALLBACK_BYTES_MAX`].
+    fallback_bytes: Arc<Semaphore>,
     last_warning: Mutex<Option<Instant>>,
 }
 
@@ -65,6 +76,7 @@ impl BodyStore {
             used_bytes: AtomicU64::new(0),
             gauge,
             operations: Arc::new(Semaphore::new(OPERATIONS_MAX)),
+            fallback_bytes: Arc::new(Semaphore::new(FALLBACK_BYTES_MAX)),
             last_warning: Mutex::default(),
         })
     }
@@ -79,7 +91,7 @@ impl BodyStore {
         let mut last = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
         if last.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *last = Some(Instant::now());
-            warn!(dir = %self.settings.dir.display(), %error, "cannot buffer a request body");
+            warn!(dir = %self.settings.dir.display(), %error, "cannot store a request body on disk");
         }
     }
 
@@ -90,6 +102,11 @@ impl BodyStore {
             .map_err(|_| StoreError::Full)?;
         self.gauge.add(bytes as i64);
         Ok(())
+    }
+
+    fn reserve_fallback(&self, bytes: usize) -> Result<OwnedSemaphorePermit, StoreError> {
+        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
+        self.fallback_bytes.clone().try_acquire_many_owned(permits).map_err(|_| StoreError::FallbackFull)
     }
 
     fn release(&self, bytes: u64) {
@@ -128,9 +145,11 @@ pub struct StoredBody {
     store: Arc<BodyStore>,
     /// The number of bytes that have been appended. All of them are reserved in the store.
     length: u64,
-    /// The bytes that are not in the file.
+    /// The bytes that follow those in the file.
     memory: Vec<u8>,
     file: Option<Arc<File>>,
+    /// Set once a write has failed. It has one permit for each byte in memory.
+    fallback: Option<OwnedSemaphorePermit>,
     read_bytes: u64,
     pending_read: Option<PendingRead>,
 }
@@ -138,7 +157,15 @@ pub struct StoredBody {
 impl StoredBody {
     /// Creates an empty body.
     pub fn new(store: Arc<BodyStore>) -> StoredBody {
-        StoredBody { store, length: 0, memory: Vec::new(), file: None, read_bytes: 0, pending_read: None }
+        StoredBody {
+            store,
+            length: 0,
+            memory: Vec::new(),
+            file: None,
+            fallback: None,
+            read_bytes: 0,
+            pending_read: None,
+        }
     }
 
     /// Returns the number of bytes.
@@ -146,12 +173,12 @@ impl StoredBody {
         self.length
     }
 
-    /// Returns the whole body if it is in memory.
+    /// Returns the whole body if it is small, and therefore in memory.
     pub fn in_memory(&self) -> Option<&[u8]> {
-        self.file.is_none().then_some(&self.memory)
+        (self.length <= MEMORY_BYTES_MAX as u64).then_some(&self.memory)
     }
 
-    /// Appends `data`. After the last part, the body is either all in memory or all in its file.
+    /// Appends `data`. After an error, the body must be dropped.
     pub async fn append(&mut self, data: Vec<u8>, is_last: bool) -> Result<(), StoreError> {
         self.store.reserve(data.len() as u64)?;
         self.length += data.len() as u64;
@@ -160,12 +187,17 @@ impl StoredBody {
         } else {
             self.memory.extend(data);
         }
-        if self.memory.len() > MEMORY_BYTES_MAX || (is_last && self.file.is_some()) {
-            self.move_to_file().await?;
+        let is_write_due = self.memory.len() > MEMORY_BYTES_MAX || (is_last && self.file.is_some());
+        if let Some(permits) = &mut self.fallback {
+            permits.merge(self.store.reserve_fallback(self.memory.len() - permits.num_permits())?);
+        } else if is_write_due && let Err(error) = self.move_to_file().await {
+            self.store.warn(&error.into());
+            self.fallback = Some(self.store.reserve_fallback(self.memory.len())?);
         }
         Ok(())
     }
 
+    /// Leaves the bytes in memory if it fails.
     async fn move_to_file(&mut self) -> io::Result<()> {
         let file = match &self.file {
             Some(file) => file.clone(),
@@ -175,9 +207,18 @@ impl StoredBody {
                 self.file.insert(Arc::new(file)).clone()
             }
         };
-        let data = std::mem::take(&mut self.memory);
-        let offset = self.length - data.len() as u64;
-        self.store.run(move || file.write_all_at(&data, offset)).await
+        let offset = self.file_bytes();
+        let data = Bytes::from(std::mem::take(&mut self.memory));
+        let shared = data.clone();
+        let written = self.store.run(move || file.write_all_at(&shared, offset)).await;
+        if written.is_err() {
+            self.memory = data.into();
+        }
+        written
+    }
+
+    fn file_bytes(&self) -> u64 {
+        self.length - self.memory.len() as u64
     }
 
     /// Makes the next read start at the beginning.
@@ -194,13 +235,19 @@ impl StoredBody {
     /// Returns the next part of a complete body. Logs a failure.
     pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, StoreError>> {
         let offset = self.read_bytes;
-        let Some(file) = &self.file else {
-            self.read_bytes = self.length;
-            return Poll::Ready(Ok(Bytes::copy_from_slice(&self.memory[offset as usize..])));
+        let file_bytes = self.file_bytes();
+        let file = match &self.file {
+            Some(file) if offset < file_bytes => file,
+            _ => {
+                let rest = &self.memory[(offset - file_bytes) as usize..];
+                let part = &rest[..rest.len().min(READ_BYTES as usize)];
+                self.read_bytes += part.len() as u64;
+                return Poll::Ready(Ok(Bytes::copy_from_slice(part)));
+            }
         };
         let read = self.pending_read.get_or_insert_with(|| {
             let file = file.clone();
-            let length = READ_BYTES.min(self.length - offset) as usize;
+            let length = READ_BYTES.min(file_bytes - offset) as usize;
             Box::pin(self.store.run(move || {
                 let mut data = vec![0; length];
                 file.read_exact_at(&mut data, offset)?;

@@ -269,7 +269,7 @@ async fn total_timeout_and_latency_start_after_the_upload() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_write_gets_503_and_leaves_no_file() {
+async fn failed_write_keeps_the_body_in_memory_up_to_a_limit() {
     let registry = crate::registry::Registry::start().await;
     let backend = Backend::start("b0");
     registry.register("b0", &backend.url());
@@ -287,13 +287,24 @@ async fn failed_write_gets_503_and_leaves_no_file() {
     let lb = Balancer::spawn_as(limited, dir, &[], &config).await;
     lb.wait_for_rotation(&["b0"]).await;
 
-    let response = Upload::begin(&lb, "/", CHUNKED, &chunk(200_000)).await.finish("", 503).await;
+    // The start of this body is in the file, and the rest is in memory.
+    let body = text(300_000);
+    let upload = Upload::begin(&lb, "/mirror", "content-length: 300000", &body[..20_000]).await;
+    wait_for_store(&lb, 20_000, 1).await;
+    assert!(upload.finish(&body[20_000..], 200).await.ends_with(&body));
+    wait_for_store(&lb, 0, 0).await;
+    // This fails if a file is left. Without the directory, no byte reaches a file.
+    std::fs::remove_dir(bodies).unwrap();
+
+    let too_large = "x".repeat((64 << 20) + 1);
+    let response =
+        Upload::begin(&lb, "/", "content-length: 70000000", &too_large).await.finish("", 503).await;
     assert!(response.contains("cannot store the request body"), "{response}");
     site::logged(&lb, "reason", "buffer_failed").await;
     eventually("the cause is logged", async || lb.log().contains("File too large")).await;
     wait_for_store(&lb, 0, 0).await;
-    assert_eq!((std::fs::read_dir(bodies).unwrap().count(), backend.requests()), (0, 0));
-    assert_eq!(client::post(lb.http, "/", &text(20_000)).await.unwrap().status, 200);
+    assert_eq!(backend.requests(), 1);
+    assert!(client::post(lb.http, "/mirror", &body).await.unwrap().body == body);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -128,7 +128,7 @@ impl<D: Downstream> Exchange<'_, D> {
                 self.context.worker.bodies.warn(&error);
                 Some(match error {
                     StoreError::Full => self.buffer_full(),
-                    StoreError::File(_) => self.buffer_failed(),
+                    StoreError::File(_) | StoreError::FallbackFull => self.buffer_failed(),
                 })
             }
         }

@@ -25,7 +25,7 @@ pub enum Reason {
     TooLarge,
     /// The [buffered bodies](routes.md#request-buffering) have reached their total limit. Status: 503.
     BufferFull,
-    /// The file of a buffered body cannot be written or read, for example because the disk is full. Status: 503.
+    /// The file of a buffered body cannot be read, or it cannot be written and the body does not fit in memory. Status: 503.
     BufferFailed,
     /// The service is [paused](pauses.md), and the request was held for too long or too many are held. Status: 503.
     Paused,
