@@ -86,6 +86,8 @@ enum Command {
     Adopt(Status, u32, oneshot::Sender<Result<(), Error>>),
     /// Stop replacing a lost lease.
     Retire(oneshot::Sender<Result<(), Error>>),
+    /// Register as draining, if the registry has lost the record.
+    Reinstate(oneshot::Sender<Result<(), Error>>),
     Shutdown(ShutdownOptions),
     Deregister,
 }

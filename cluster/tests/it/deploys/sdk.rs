@@ -86,6 +86,62 @@ fn shutdown_goes_ahead_when_min_ready_is_not_met() {
     });
 }
 
+/// A caller keeps the only instance of a service although its lease has expired.
+#[test]
+fn shutdown_waits_for_a_caller_after_the_registry_has_lost_the_record() {
+    with_cluster(only_a_node("sdk_lost_record"), async |cluster| {
+        let client = client(cluster);
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let port = listener.local_addr().expect("it is bound").port();
+        tokio::spawn(axum::serve(listener, Router::new().fallback(async || "ok")).into_future());
+        for (service, is_rolled_back, is_guarded) in
+            [("a", false, true), ("b", false, false), ("c", true, true), ("d", true, false)]
+        {
+            let ttl = Duration::from_secs(if is_rolled_back { 60 } else { 3 });
+            let instance = Instance::new(service, "127.0.0.1", port).ttl(ttl);
+            let caller = client.discover(service);
+            let mut record = client.put(&instance, Default::default()).await.expect("valid").value;
+            let open_request = caller.pick().await.expect("an instance");
+            if is_rolled_back {
+                // The registry has an earlier registration than the one that it has acknowledged.
+                record.reg_rev += 1_000;
+            } else {
+                let expired = async || instances(cluster).await.is_empty().then_some(());
+                eventually("the lease expires", TIMEOUT, expired).await;
+            }
+
+            let registration = client.resume_registration(record);
+            let shutdown = async {
+                match is_guarded {
+                    true => {
+                        assert!(registration.shutdown_within(TIMEOUT).await.expect("drained").is_confirmed())
+                    }
+                    false => registration.shutdown(ShutdownOptions::default()).await.expect("drained"),
+                }
+            };
+            let mut shutdown = Box::pin(shutdown);
+            timeout(Duration::from_secs(2), &mut shutdown).await.expect_err("a request is open");
+            drop(open_request);
+            timeout(TIMEOUT, shutdown).await.expect("the caller confirms the drain");
+            assert_eq!(instances(cluster).await, []);
+            caller.close().await;
+        }
+    });
+}
+
+#[test]
+fn shutdown_leaves_a_successor_at_the_same_address_alone() {
+    with_cluster(only_a_node("sdk_successor"), async |cluster| {
+        let client = client(cluster);
+        let instance = Instance::new("pay", "127.0.0.1", 9).ttl(Duration::from_secs(600));
+        let registration = client.register(instance.clone()).await.expect("valid");
+        let successor = client.put(&instance, Default::default()).await.expect("valid").value;
+        let error = registration.shutdown_within(TIMEOUT).await.expect_err("it has no record");
+        assert_eq!(error.code(), flux::Code::Superseded);
+        assert_eq!(instances(cluster).await, [successor]);
+    });
+}
+
 #[test]
 fn served_router_drains_only_after_the_calls_of_a_channel() {
     with_cluster(only_a_node("sdk_channel"), async |cluster| {

@@ -15,7 +15,7 @@ use crate::{Barrier, BarrierOutcome, BarrierReport, Code, DEADLINE_DEFAULT, Erro
 /// The pause before the ready barrier is tried again, while the instance is being registered again.
 const REREGISTRATION_PAUSE: Duration = Duration::from_millis(200);
 
-/// How often a drain is repeated because an operator has set the instance to up again.
+/// How often a drain is repeated because the instance is up again, or because the registry has lost its record.
 const REDRAINS_MAX: usize = 3;
 
 impl Registration {
@@ -55,7 +55,8 @@ impl Registration {
     /// if `deadline` passes. See [`Barrier::deadline`]. It always waits [`DRAIN_MIN`] for balancers that confirm nothing.
     /// It also lasts for the service's `min_drain`, even beyond `deadline`. `progress` is called about twice a second while the drain waits.
     ///
-    /// Heartbeats continue, but a lost lease is no longer replaced.
+    /// Heartbeats continue. If the registry has lost the record, the instance registers again as draining, because balancers
+    /// may keep an instance whose lease has expired.
     ///
     /// # Errors
     ///
@@ -68,7 +69,7 @@ impl Registration {
         self.request(Command::Retire).await?;
         let id = self.instance().id.clone();
         let subject = Subject::Drained { id: id.clone(), why: OWN_DRAIN_REASON.to_owned() };
-        let barrier = self.barrier(subject, deadline);
+        let barrier = || self.barrier(subject.clone(), deadline);
         // The status changed no later than the first response that was not about the budget.
         let mut draining_since = None;
         let mut observe = |report: &BarrierReport| {
@@ -77,19 +78,21 @@ impl Registration {
             }
             progress(report);
         };
-        let mut result = barrier.clone().wait_with_progress(&mut observe).await;
+        let mut result = barrier().wait_with_progress(&mut observe).await;
         if let Ok(unmet @ BarrierReport { outcome: BarrierOutcome::BudgetNotMet, .. }) = &result {
             let warning = format!("drained regardless of minReady after {deadline:?} of {unmet}");
             warn!(id, "{warning}");
-            result = barrier.clone().force().wait_with_progress(&mut observe).await;
+            result = barrier().force().wait_with_progress(&mut observe).await;
             result.iter_mut().for_each(|report| report.warnings.push(warning.clone()));
         }
-        // An operator may set the instance to up again, but the server is about to stop.
         for _ in 0..REDRAINS_MAX {
-            if !result.as_ref().is_err_and(|error| error.code() == Code::Precondition) {
-                break;
+            match result.as_ref().map_err(Error::code) {
+                // An operator may set the instance to up again, but the server is about to stop.
+                Err(Code::Precondition) => {}
+                Err(Code::NotFound | Code::Superseded) if self.request(Command::Reinstate).await.is_ok() => {}
+                _ => break,
             }
-            result = barrier.clone().force().wait_with_progress(&mut observe).await;
+            result = barrier().force().wait_with_progress(&mut observe).await;
         }
         if let Err(error) = &result
             && !cannot_serve(error)

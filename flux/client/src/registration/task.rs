@@ -165,6 +165,9 @@ impl RegistrationTask {
                     self.publish_state(RegistrationState::Draining);
                     let _ = answer.send(Ok(()));
                 }
+                Event::Command(Some(Command::Reinstate(answer))) => {
+                    let _ = answer.send(Box::pin(self.reinstate()).await);
+                }
                 Event::Command(Some(Command::Deregister)) => {
                     drop(inbox);
                     let result = match self.find_registration().await {
@@ -239,14 +242,7 @@ impl RegistrationTask {
     async fn register_again(&mut self) {
         let sent_at = Instant::now();
         match self.reclaim_id().await {
-            Ok(record) => {
-                info!(id = %record.id, reg_rev = record.reg_rev, "registered again");
-                (self.failures, self.outcome_unknown) = (0, None);
-                self.access_failures.clear("registration");
-                self.lease = Lease::registered(record.ttl, record.reg_rev, sent_at, &mut self.rng);
-                self.publish_state(RegistrationState::Registered { reg_rev: record.reg_rev });
-                self.set_record(record);
-            }
+            Ok(record) => self.registered(record, sent_at),
             Err(error) => {
                 if !error.had_no_effect() {
                     self.outcome_unknown.get_or_insert(sent_at);
@@ -255,6 +251,30 @@ impl RegistrationTask {
                 self.failed("re-registration failed, retrying", &error);
             }
         }
+    }
+
+    fn registered(&mut self, record: Instance, sent_at: Instant) {
+        info!(id = %record.id, reg_rev = record.reg_rev, "registered again");
+        (self.failures, self.outcome_unknown) = (0, None);
+        self.access_failures.clear("registration");
+        self.lease = Lease::registered(record.ttl, record.reg_rev, sent_at, &mut self.rng);
+        self.publish_state(RegistrationState::Registered { reg_rev: record.reg_rev });
+        self.set_record(record);
+    }
+
+    /// Registers the instance as draining, after an expiry or a rollback of the registry has lost its record. Balancers and
+    /// callers keep using such an instance, and only a record tells them to stop.
+    async fn reinstate(&mut self) -> Result<(), Error> {
+        let expected = match self.own_record().await? {
+            Some(earlier) if earlier.reg_rev < self.record.reg_rev => earlier.mod_rev,
+            // A later registration may be that of a successor at the same address, so it makes the write fail.
+            Some(_) | None => 0,
+        };
+        let instance = self.record.clone().status(Status::Draining);
+        let sent_at = Instant::now();
+        let record = register(&self.dispatcher, &instance, Some(expected), OWN_DRAIN_REASON, 0).await?;
+        self.registered(record, sent_at);
+        Ok(())
     }
 
     /// Registers the instance again, unless another process has taken its id since the lease was lost.
@@ -325,13 +345,19 @@ impl RegistrationTask {
     }
 
     async fn shut_down(&mut self, options: ShutdownOptions) -> Result<(), Error> {
-        if !self.find_registration().await? {
+        if !self.find_registration().await? && Box::pin(self.reinstate()).await.is_err() {
             return Ok(());
         }
         let drain = options.drain.max(DRAIN_MIN);
-        let Instance { id, service, reg_rev, .. } = self.record.clone();
         // The barrier also sets the status, but an old registry has no barriers.
-        if let Err(error) = self.set_status(Status::Draining, ANNOUNCE_TIMEOUT).await {
+        let announced = match self.set_status(Status::Draining, ANNOUNCE_TIMEOUT).await {
+            Err(error) if matches!(error.code(), Code::NotFound | Code::Superseded) => {
+                Box::pin(self.reinstate()).await
+            }
+            result => result,
+        };
+        let Instance { id, service, reg_rev, .. } = self.record.clone();
+        if let Err(error) = announced {
             warn!(id, %error, "failed to set the status to draining");
         }
         let dispatcher = Arc::clone(&self.dispatcher);

@@ -411,7 +411,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
                     Some(Cut::Overdue(format!("cut the drain of {id} after {deadline} ({remedy}): {open}")));
             }
             Ok(report) => self.log(&format!("drained: {report}")),
-            // The balancers send no new requests, but the registry cannot tell when the current ones end.
+            // Another process has the id, so the registry cannot tell when the requests of this one end.
             Err(error) if matches!(error.code(), Code::NotFound | Code::Superseded) => {
                 let wait = humantime::format_duration(grace);
                 self.log(&format!("{error}; waiting {wait} (--grace) for requests in flight"));
