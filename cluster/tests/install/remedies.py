@@ -100,6 +100,17 @@ def entry_address(operator: Operator) -> None:
     operator.repair("no host that the registry hears from holds")
 
 
+def tokens_and_backups(operator: Operator) -> None:
+    first = operator.first
+    first.run("registryctl token create reports --grant read:web --expires 1h")
+    operator.repair("the token reports expires")
+
+    first.run("echo 'copyCommand: test ! -e /root/offline' >/etc/flux/backup.yaml; touch /root/offline")
+    assert "not copied" in failure(first, "registryctl backup")
+    first.run("rm /root/offline")
+    operator.repair("the last backup of host-1 failed")
+
+
 def hosts_and_releases(operator: Operator) -> None:
     first, second, third = operator.hosts
     second.run("systemctl stop flux-registry")
@@ -158,7 +169,7 @@ def main(base: str, work: str, packages: str) -> None:
             join(first, host)
         write_release(first, "v1")
         first.run(INSTALL)
-        for step in (first_setup, entry_address):
+        for step in (tokens_and_backups, first_setup, entry_address):
             step(Operator(hosts))
             await_no_finding(first)
         hosts_and_releases(Operator(hosts))
