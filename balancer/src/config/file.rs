@@ -88,8 +88,8 @@ pub struct File {
     /// Time into a drain after which WebSockets, event streams of a GET and quiet TCP connections are closed. Other
     /// streams then end at their service's [deadline](requests.md#the-deadline). Default: none.
     pub reconnect_after: Option<GoDuration>,
-    /// Time into a drain after which those are closed, and gRPC calls and busy TCP connections are cut. Prefer
-    /// `reconnectAfter`. Default: none.
+    /// Time into a drain after which clients that reconnect are closed, and gRPC calls and busy TCP connections are cut.
+    /// Prefer `reconnectAfter`. Default: none.
     pub stream_drain_timeout: Option<GoDuration>,
     /// Size of the start line and headers of a request or response, 1024 to 1048576. HTTP/2 counts 32 more bytes per
     /// header. A higher value also enlarges the buffer of each transfer in progress. Default: `65536`.
