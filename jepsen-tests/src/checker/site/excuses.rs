@@ -52,6 +52,7 @@ impl Failure<'_> {
         match self.log.copy_of(self.request) {
             _ if self.is_from_broken_release() => Some(Excuse::BrokenRelease),
             Some(copy) if self.is_open_at_crash_of(copy) => Some(Excuse::PickCrashed),
+            Some(copy) if self.has_timed_out_waiting_for(copy) => Some(Excuse::Ordered),
             Some(copy) => self.follows_crash_of(copy).then_some(Excuse::CopyCrashed),
             None if self.request.lasted() < PICK_TIMEOUT => None,
             None if self.may_all_be_drained() || self.is_held_by_deploy(&self.request.during) => {
@@ -59,6 +60,14 @@ impl Failure<'_> {
             }
             None => self.follows_crash().then_some(Excuse::CopyCrashed),
         }
+    }
+
+    /// Returns whether a deploy that stops first has held the pick, so that too little time was left for `copy` to respond.
+    fn has_timed_out_waiting_for(&self, copy: &Process) -> bool {
+        let during = &self.request.during;
+        self.request.lasted() >= REQUEST_TIMEOUT
+            && copy.started > during.start
+            && self.is_held_by_deploy(during)
     }
 
     fn is_from_broken_release(&self) -> bool {
@@ -383,9 +392,14 @@ impl Failure<'_> {
         let is_such = |copy: &Process| {
             is_such(copy) && self.may_serve(copy.host) && !self.view().may_be_drained(copy.host)
         };
+        // The copy of a buffered upload is picked only at its end.
+        let picked_at = |it: &Request| match self.log.deliveries_of(it).first() {
+            Some(delivery) if it.kind == Kind::Upload => delivery.at,
+            _ => it.during.start,
+        };
         let used = |period: Range<u64>| -> Vec<Option<usize>> {
             let within =
-                self.responses().filter(|(it, copy)| period.contains(&it.during.start) && is_such(copy));
+                self.responses().filter(|(it, copy)| period.contains(&picked_at(it)) && is_such(copy));
             within.map(|(request, _)| request.copy).collect()
         };
         let (before, after) = (used(start.saturating_sub(SLACK)..start), used(end..end + SLACK));

@@ -274,6 +274,10 @@ fn crash_of_a_copy_excuses_a_post_and_the_wait_for_its_replacement() {
     with_other.clone().delivered(20, WEB_2).delivered(20, WEB_1).gives("CopyCrashed");
     with_other.such_that(|request| request.kind = Kind::Post).gives("CopyCrashed");
     crashed.clone().failed(25).gives("CopyCrashed");
+    let upload =
+        crashed.clone().failed(25).served(26, WEB_2).served(24, WEB_2).of_kind(Kind::Upload).lasting(6);
+    upload.clone().delivered(24, WEB_2).gives("Served");
+    upload.delivered(30, WEB_2).gives("CopyCrashed");
     crashed.clone().copy(Web, 1, "v1", 22).served(23, 3).failed(25).gives("Served");
     let mut unregistered =
         crashed.clone().fault(19..35, Effect::ExpiredToken(Role::Services(1))).copy(Web, 1, "v1", 22);
@@ -631,6 +635,10 @@ fn pick_fails_only_after_waiting_for_a_service_without_copies() {
     waited().deployed("v2", "deploy").gives("Served");
     waited().fault(10..50, Effect::Crash(vec![Role::Node(1)])).gives("Served");
     Site::new().deployed("v2", "deploy --stop-first").failed_call(32, None).gives("Served");
+    let timed_out =
+        |at| Site::new().deployed("v2", "deploy --stop-first").failed_call(at, Some(4)).lasting(20);
+    timed_out(31).gives("Ordered");
+    timed_out(33).gives("Served");
 }
 
 #[test]
