@@ -16,7 +16,8 @@ const FALLBACK_ADDRESS: &str = "fallback-address";
 pub fn change(update: flux_client::Update) -> Change {
     match update {
         flux_client::Update::Reset { revision, instances } => {
-            Change::Reset { revision, records: instances.iter().map(|i| record(i)).collect() }
+            // Each instance is freed at once, so that a large catalog is not in memory twice.
+            Change::Reset { revision, records: instances.into_iter().map(|i| record(&i)).collect() }
         }
         flux_client::Update::Events { revision, events } => {
             Change::Events { revision, events: events.iter().map(event).collect() }

@@ -13,7 +13,8 @@ use crate::route::Selector;
 /// All endpoint states. Modifications go through [`EndpointSet::change`], which keeps the deadline indexes current.
 #[derive(Default)]
 pub struct EndpointSet {
-    by_id: BTreeMap<String, EndpointState>,
+    /// The states are boxed, because the map's nodes are often half empty.
+    by_id: BTreeMap<String, Box<EndpointState>>,
     /// Pairs of service name and instance id.
     by_service: BTreeSet<(Arc<str>, String)>,
     /// Instance ids by endpoint key.
@@ -33,17 +34,26 @@ impl EndpointSet {
         EndpointSet { slow_start, ..EndpointSet::default() }
     }
 
-    pub fn by_id(&self) -> &BTreeMap<String, EndpointState> {
+    pub fn by_id(&self) -> &BTreeMap<String, Box<EndpointState>> {
         &self.by_id
+    }
+
+    pub fn get(&self, id: &str) -> Option<&EndpointState> {
+        self.by_id.get(id).map(Box::as_ref)
+    }
+
+    /// Iterates over all endpoints, ordered by id.
+    pub fn iter(&self) -> impl Iterator<Item = &EndpointState> {
+        self.by_id.values().map(Box::as_ref)
     }
 
     /// Iterates over the endpoints that match `selector`, ordered by id. If it names a service, only that service is
     /// scanned.
     pub fn matching<'a>(&'a self, selector: &Selector) -> impl Iterator<Item = &'a EndpointState> {
-        let unfiltered = selector.service.is_none().then(|| self.by_id.values());
+        let unfiltered = selector.service.is_none().then(|| self.iter());
         let of_service = selector.service.iter().flat_map(move |service| {
             let ids = self.by_service.range((service.clone(), String::new())..);
-            ids.take_while(move |(s, _)| s == service).filter_map(move |(_, id)| self.by_id.get(id))
+            ids.take_while(move |(s, _)| s == service).filter_map(move |(_, id)| self.get(id))
         });
         let all = unfiltered.into_iter().flatten().chain(of_service);
         all.filter(move |m| m.record.is_selected_by(selector))
@@ -60,7 +70,7 @@ impl EndpointSet {
         self.requeue(key, [None; 3], deadlines(&member, self.slow_start));
         self.ids.insert(key, id.clone());
         self.by_service.insert((member.endpoint.service.clone(), id.clone()));
-        self.by_id.insert(id, member);
+        self.by_id.insert(id, Box::new(member));
     }
 
     pub fn remove(&mut self, id: &str) -> Option<EndpointState> {
@@ -69,7 +79,7 @@ impl EndpointSet {
         self.requeue(key, deadlines(&member, self.slow_start), [None; 3]);
         self.ids.remove(&key);
         self.by_service.remove(&(member.endpoint.service.clone(), id.to_owned()));
-        Some(member)
+        Some(*member)
     }
 
     /// Applies `change` to one endpoint state and updates its deadlines. `change` must not replace the `endpoint`
@@ -100,7 +110,11 @@ impl EndpointSet {
     pub fn count_requests(&mut self, now: Instant) {
         // Counting does not affect deadlines, so it can bypass `change`.
         let has_new = |member: &&mut EndpointState| member.endpoint.served() != member.served_seen;
-        self.by_id.values_mut().filter(has_new).for_each(|member| member.count_requests(now));
+        self.by_id
+            .values_mut()
+            .map(Box::as_mut)
+            .filter(has_new)
+            .for_each(|member| member.count_requests(now));
     }
 
     /// Returns the number of endpoints that wait for their next probe.

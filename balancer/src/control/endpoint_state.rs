@@ -46,7 +46,8 @@ pub struct Superseded {
 
 /// The record, health and probe schedule of one endpoint.
 pub struct EndpointState {
-    pub record: Record,
+    /// Shared with a save in progress.
+    pub record: Arc<Record>,
     pub endpoint: Arc<Endpoint>,
     pub zone: Arc<str>,
     /// The reason that the record is invalid, if it is. Such an endpoint is never probed.
@@ -82,6 +83,8 @@ pub struct EndpointState {
     pub form_search: Arc<Mutex<FormSearch>>,
     /// Whether the last probe failed only after a long wait, as that of a silent host does.
     pub is_probe_slow: bool,
+    /// Whether the endpoint had open requests when that happened. A single worker answers no probe while it serves one.
+    pub was_busy: bool,
     /// Whether a route uses its service. If not, it is not probed.
     pub is_routed: bool,
     /// The time of the first failed probe since one passed or the instance registered.
@@ -119,7 +122,7 @@ impl EndpointState {
         EndpointState {
             endpoint: Arc::new(endpoint),
             zone: record.zone.as_str().into(),
-            record,
+            record: Arc::new(record),
             unusable,
             verdict: Verdict::Unproven,
             why: "not probed yet".into(),
@@ -139,6 +142,7 @@ impl EndpointState {
             connections: ProbeConnections::default(),
             form_search: Arc::default(),
             is_probe_slow: false,
+            was_busy: false,
             is_routed: true,
             failing_since: None,
             expires_at: None,
@@ -224,7 +228,7 @@ impl EndpointState {
             self.endpoint.set_version(&record.version);
         }
         self.endpoint.set_deadline(record.deadline());
-        self.record = record;
+        self.record = Arc::new(record);
         self.expires_at = None;
         self.expired_at = None;
         if is_new_incarnation || self.record.intent != InstanceStatus::Drain {
@@ -287,6 +291,11 @@ impl EndpointState {
     /// Whether its last probe, if any, has passed, and no connection has been refused since.
     pub fn passes_checks(&self) -> bool {
         matches!(self.verdict, Verdict::Up | Verdict::Unproven) && self.probe_failure.is_none()
+    }
+
+    /// Whether the registered process still seems to have the address: it has passed its last probe, or was too busy for it.
+    pub fn seems_alive(&self) -> bool {
+        self.verdict != Verdict::Down && (self.probe_failure.is_none() || self.was_busy)
     }
 
     /// Changes the verdict and resets the counters that lead to a change.

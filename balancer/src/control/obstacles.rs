@@ -115,7 +115,7 @@ impl Obstacles {
 
     /// Reopens the endpoints that have returned to service. Call it before publishing a table.
     pub fn reopen(&self, endpoints: &EndpointSet) {
-        let touched = self.touched.iter().filter_map(|id| endpoints.by_id().get(id));
+        let touched = self.touched.iter().filter_map(|id| endpoints.get(id));
         touched.filter(|member| member.takes_requests()).for_each(|member| member.endpoint.reopen());
     }
 
@@ -144,7 +144,7 @@ impl Obstacles {
             self.touched.extend(self.in_use.iter().cloned());
         }
         let touched = std::mem::take(&mut self.touched);
-        let members = touched.iter().filter_map(|id| endpoints.by_id().get(id));
+        let members = touched.iter().filter_map(|id| endpoints.get(id));
         let leaving = members.filter(|member| !member.takes_requests()).map(|member| member.endpoint.clone());
         for endpoint in std::mem::take(&mut self.retired).into_iter().chain(leaving) {
             self.closed.push(endpoint.authority.clone());
@@ -155,7 +155,7 @@ impl Obstacles {
         }
         let mut changes = Vec::new();
         for id in touched {
-            let obstacle = self.obstacle(&id, endpoints.by_id().get(&id), routes);
+            let obstacle = self.obstacle(&id, endpoints.get(&id), routes);
             if obstacle.as_ref() != self.current.get(&id) {
                 self.set(&id, obstacle.clone());
                 changes.push((id, obstacle));

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::endpoint_state::{AgeRank, EndpointState, Superseded, Verdict};
@@ -26,7 +27,7 @@ type Socket = (String, u16);
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     socket: Socket,
-    service: String,
+    service: Arc<str>,
     base_path: String,
 }
 
@@ -36,7 +37,7 @@ impl Place {
         let address = &member.endpoint.address;
         member.unusable.is_none().then(|| Place {
             socket: (canonical(&address.host), address.port),
-            service: member.record.service.clone(),
+            service: member.endpoint.service.clone(),
             base_path: address.base_path.clone(),
         })
     }
@@ -52,8 +53,9 @@ fn canonical(host: &str) -> String {
 /// The ids of all records, by address.
 #[derive(Default)]
 pub struct Occupancy {
-    /// The records of each place, oldest first. See [`EndpointState::age_rank`].
-    places: BTreeMap<Place, BTreeSet<(AgeRank, String)>>,
+    /// The records of each place, oldest first. See [`EndpointState::age_rank`]. Most places have one record, for which
+    /// a set would take ten times the memory.
+    places: BTreeMap<Place, Vec<(AgeRank, String)>>,
     /// The records that have refused a connection.
     refusing: BTreeMap<Socket, BTreeSet<String>>,
 }
@@ -61,15 +63,27 @@ pub struct Occupancy {
 impl Occupancy {
     pub fn insert(&mut self, member: &EndpointState) {
         let Some(place) = Place::of(member) else { return };
-        self.places.entry(place).or_default().insert((member.age_rank(), member.record.id.clone()));
+        let records = self.places.entry(place).or_insert_with(|| Vec::with_capacity(1));
+        let record = (member.age_rank(), member.record.id.clone());
+        if let Err(index) = records.binary_search(&record) {
+            records.insert(index, record);
+        }
         self.note_refusal(member);
     }
 
     pub fn remove(&mut self, member: &EndpointState) {
         let Some(place) = Place::of(member) else { return };
         let id = &member.record.id;
-        remove_from(&mut self.refusing, &place.socket, id);
-        remove_from(&mut self.places, &place, &(member.age_rank(), id.clone()));
+        if self.refusing.get_mut(&place.socket).is_some_and(|ids| ids.remove(id) && ids.is_empty()) {
+            self.refusing.remove(&place.socket);
+        }
+        let Some(records) = self.places.get_mut(&place) else { return };
+        if let Ok(index) = records.binary_search(&(member.age_rank(), id.clone())) {
+            records.remove(index);
+        }
+        if records.is_empty() {
+            self.places.remove(&place);
+        }
     }
 
     /// Remembers `member` if it has refused a connection.
@@ -103,12 +117,6 @@ impl Occupancy {
         let first = Place { socket: (host.clone(), 0), ..Place::default() };
         let places = self.places.range(first..).take_while(move |(place, _)| place.socket.0 == host);
         places.flat_map(|(_, records)| records).map(|(_, id)| id)
-    }
-}
-
-fn remove_from<K: Ord, V: Ord>(sets: &mut BTreeMap<K, BTreeSet<V>>, key: &K, value: &V) {
-    if sets.get_mut(key).is_some_and(|set| set.remove(value) && set.is_empty()) {
-        sets.remove(key);
     }
 }
 

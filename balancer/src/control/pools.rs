@@ -300,7 +300,7 @@ impl Pools {
     /// the ejection from other pools. Results are cached until the next change, because an endpoint that cannot be
     /// ejected may fail thousands of requests per second.
     pub fn can_eject(&mut self, id: &str, endpoints: &EndpointSet, policy: &Policy) -> bool {
-        let Some(EndpointState { record, endpoint, .. }) = endpoints.by_id().get(id) else { return false };
+        let Some(EndpointState { record, endpoint, .. }) = endpoints.get(id) else { return false };
         let matches_record = |s: &Selector| record.is_selected_by(s);
         let routes = &self.table.routes;
         let registered = routes.subsets_of(&endpoint.service).map(|(subset, _)| &subset.selector);

@@ -1,5 +1,6 @@
 //! Decides when the control task saves its state, and restores that state at startup.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio::sync::{mpsc, oneshot};
@@ -106,7 +107,8 @@ impl Control {
                     "catalog restored from disk"
                 );
                 let age = saved.age();
-                let reset = Change::Reset { revision: saved.revision, records: saved.records };
+                let records = saved.records.into_iter().map(Arc::unwrap_or_clone).collect();
+                let reset = Change::Reset { revision: saved.revision, records };
                 self.apply_change(reset, Instant::now());
                 self.state.set_traffic(saved.traffic, 0);
                 self.state.set_previous_traffic(saved.previous_traffic);

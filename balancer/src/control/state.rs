@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use self::expired::{Evidence, Expired};
 use self::routed::Routed;
 use super::endpoint_set::EndpointSet;
-use super::endpoint_state::{EndpointState, Verdict};
+use super::endpoint_state::Verdict;
 use super::hosts::Hosts;
 use super::notes::Findings;
 use super::obstacles::{Obstacle, Obstacles};
@@ -224,6 +224,7 @@ impl State {
             member.probe_running = None;
             // While a probe runs, `probe_due` is its start.
             member.is_probe_slow = result != ProbeResult::Healthy && now >= member.probe_due + SLOW_PROBE;
+            member.was_busy = member.is_probe_slow && member.endpoint.in_flight() > 0;
             let is_news = result != ProbeResult::Healthy || !member.is_settled();
             let before = member.verdict;
             let reason = (before == Verdict::Failing).then(|| member.why.clone());
@@ -285,7 +286,7 @@ impl State {
         }
         self.hosts.sweep(now, |name| self.occupancy.on_host(name).next().is_some());
         for id in self.endpoints.due_timers(now).cloned().collect::<Vec<_>>() {
-            if self.endpoints.by_id().get(&id).is_some_and(|m| m.expires_at.is_some_and(|at| at <= now)) {
+            if self.endpoints.get(&id).is_some_and(|m| m.expires_at.is_some_and(|at| at <= now)) {
                 self.remove(&id, now);
                 continue;
             }
@@ -447,8 +448,8 @@ impl State {
     }
 
     /// Iterates over all records, ordered by id.
-    pub fn records(&self) -> impl Iterator<Item = &Record> {
-        self.endpoints.by_id().values().map(|m| &m.record)
+    pub fn records(&self) -> impl Iterator<Item = &Arc<Record>> {
+        self.endpoints.iter().map(|m| &m.record)
     }
 
     fn table(&mut self) -> Table {
@@ -460,21 +461,18 @@ impl State {
     /// Marks the pools that contain `id` for rebuilding, and its obstacle for review.
     fn touch(&mut self, id: &str) {
         self.obstacles.touch(id);
-        if let Some(member) = self.endpoints.by_id().get(id) {
+        if let Some(member) = self.endpoints.get(id) {
             self.pools.touch(member);
         }
     }
 
     /// Removes a stale or expired endpoint once it also fails its health check.
     fn remove_stale(&mut self, id: &str, now: Instant) {
-        let dead = |m: &EndpointState| {
-            (m.expires_at.is_some() && matches!(m.verdict, Verdict::Down | Verdict::Failing))
-                || (m.expired_at.is_some()
-                    && !m.passes_checks()
-                    && !failpoints::is(Bug::ExpiredOutlivesCheck))
-        };
-        if self.endpoints.by_id().get(id).is_some_and(dead) {
+        let Some(member) = self.endpoints.get(id) else { return };
+        if member.expires_at.is_some() && matches!(member.verdict, Verdict::Down | Verdict::Failing) {
             self.remove(id, now);
+        } else if !member.seems_alive() && !failpoints::is(Bug::ExpiredOutlivesCheck) {
+            self.drop_expired(id, "it has failed a health check or a connection", now);
         }
     }
 
@@ -507,7 +505,7 @@ impl State {
     }
 
     fn record_health_change(&mut self, id: &str) {
-        let Some(member) = self.endpoints.by_id().get(id) else { return };
+        let Some(member) = self.endpoints.get(id) else { return };
         let (health, why) = member.health();
         let authority = member.endpoint.authority.clone();
         self.touch(id);

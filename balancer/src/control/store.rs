@@ -6,6 +6,7 @@ use std::fs::{File, Permissions};
 use std::io;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use flux_client::internal::Following;
@@ -37,7 +38,7 @@ pub struct Saved {
     /// The catalog's revision.
     pub revision: u64,
     /// All records.
-    pub records: Vec<Record>,
+    pub records: Vec<Arc<Record>>,
     /// The internal services.
     #[serde(default, skip_serializing_if = "Marks::is_empty")]
     pub internal: Marks,
@@ -46,7 +47,7 @@ pub struct Saved {
     pub calls: Calls,
     /// Their records, which the file keeps where an older balancer does not find them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    internal_records: Vec<Record>,
+    internal_records: Vec<Arc<Record>>,
     /// The traffic shares of the services that have any.
     #[serde(default, skip_serializing_if = "Traffic::is_empty")]
     pub traffic: Traffic,
@@ -82,7 +83,7 @@ fn is_unknown(following: &Following) -> bool {
 
 impl Saved {
     /// Wraps `records` with the current time.
-    pub fn new(revision: u64, records: Vec<Record>) -> Saved {
+    pub fn new(revision: u64, records: Vec<Arc<Record>>) -> Saved {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let saved_at_ms = now.as_millis() as u64;
         Saved {
@@ -178,7 +179,7 @@ impl Store {
         saved.records.append(&mut saved.internal_records);
         if !saved.protocols_are_named {
             let unnamed = saved.records.iter_mut().filter(|r| r.protocol == Some(Protocol::Http1));
-            unnamed.for_each(|record| record.protocol = None);
+            unnamed.for_each(|record| Arc::make_mut(record).protocol = None);
         }
         Ok((saved.version == VERSION).then_some(saved))
     }

@@ -120,7 +120,7 @@ async fn probed_flag_is_set_by_a_received_catalog_without_endpoints_to_probe() {
         |record: &record::Record| record::Record { intent: record::InstanceStatus::Drain, ..record.clone() };
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), "lb").unwrap();
-    store.save(&store::Saved::new(7, received.state.records().map(drain).collect())).unwrap();
+    store.save(&store::Saved::new(7, received.state.records().map(|it| drain(it).into()).collect())).unwrap();
     assert!(!control(Some(store)).discovery.probed.initialized(), "a saved catalog may be outdated");
 }
 

@@ -18,7 +18,7 @@ pub fn rebuild(table: &mut Table, service: &Arc<str>, endpoints: &EndpointSet, r
     let subsets = table.routes.subsets_of(service).map(|(subset, _)| subset);
     for subset in subsets.filter(|subset| subset.whole_service().is_none()) {
         let is_member = |entry: &Entry| {
-            endpoints.by_id().get(&*entry.endpoint.id).is_some_and(|member| member.record.is_in(subset))
+            endpoints.get(&entry.endpoint.id).is_some_and(|member| member.record.is_in(subset))
         };
         let narrow = |pool: &Pool, before: Option<&Pool>| {
             let entries = pool.entries().iter().filter(|entry| is_member(entry)).cloned().collect();

@@ -17,7 +17,7 @@ impl State {
 
     pub(super) fn compare_endpoints(&mut self, now: Instant) {
         let mut services: BTreeMap<&str, Vec<&EndpointState>> = BTreeMap::new();
-        for member in self.endpoints.by_id().values().filter(|it| it.endpoint.vitals.started_at() > 0) {
+        for member in self.endpoints.iter().filter(|it| it.endpoint.vitals.started_at() > 0) {
             match member.is_up() {
                 true => services.entry(&member.record.service).or_default().push(member),
                 false => member.endpoint.set_note(None),

@@ -54,8 +54,11 @@ impl Expired {
 
     fn remember(&mut self, member: &EndpointState, at: Instant) {
         if self.dropped.len() < DROPPED_MAX {
-            let dropped =
-                Dropped { at, authority: member.endpoint.authority.clone(), record: member.record.clone() };
+            let dropped = Dropped {
+                at,
+                authority: member.endpoint.authority.clone(),
+                record: Record::clone(&member.record),
+            };
             self.dropped.insert(member.record.id.clone(), dropped);
         }
     }
@@ -64,8 +67,8 @@ impl Expired {
 impl State {
     /// Iterates over the records that are kept, each with the time of its expiry.
     pub fn expired(&self) -> impl Iterator<Item = (&Record, Instant)> {
-        let members = self.expired.kept.iter().filter_map(|id| self.endpoints.by_id().get(id));
-        members.filter_map(|member| Some((&member.record, member.expired_at?)))
+        let members = self.expired.kept.iter().filter_map(|id| self.endpoints.get(id));
+        members.filter_map(|member| Some((&*member.record, member.expired_at?)))
     }
 
     /// Returns whether [`State::expired`] has changed since the last call.
@@ -88,7 +91,7 @@ impl State {
 
     /// Removes the endpoint `id` if it is kept.
     pub fn drop_expired(&mut self, id: &str, why: &str, now: Instant) {
-        if self.endpoints.by_id().get(id).is_some_and(|member| member.expired_at.is_some()) {
+        if self.endpoints.get(id).is_some_and(|member| member.expired_at.is_some()) {
             warn!(instance = id, why, "no longer serving an expired instance");
             self.remove(id, now);
         }
@@ -96,14 +99,14 @@ impl State {
 
     /// Notes an expiry. Returns whether the endpoint stays until [`State::judge_expiries`], or is kept already.
     pub(super) fn expire(&mut self, id: &str, evidence: Evidence, now: Instant) -> bool {
-        let Some(member) = self.endpoints.by_id().get(id) else { return false };
+        let Some(member) = self.endpoints.get(id) else { return false };
         if member.expired_at.is_some() {
             return true;
         }
         if self.pools.routes().keep_expired().is_zero() || !member.is_probed() {
             return false;
         }
-        let may_stay = member.passes_checks()
+        let may_stay = member.seems_alive()
             && !rotation::may_have_crashed(member.down_at, member.record.ttl(), now)
             && self.obstacle_to_keeping(member).is_none();
         // Even an endpoint that leaves changes the count for those that were dropped.
@@ -120,8 +123,7 @@ impl State {
     pub(super) fn judge_expiries(&mut self, now: Instant) {
         for (service, mut pending) in std::mem::take(&mut self.expired.pending) {
             // The same change may have registered one again.
-            pending
-                .retain(|(id, _)| self.endpoints.by_id().get(id).is_some_and(|it| it.expired_at.is_some()));
+            pending.retain(|(id, _)| self.endpoints.get(id).is_some_and(|it| it.expired_at.is_some()));
             let is_recent = |it: &Dropped| *it.record.service == *service && now < it.at + TOGETHER;
             let mut members = self.members(&service);
             let dropped = self.expired.dropped.values().filter(|it| is_recent(it));
@@ -132,7 +134,7 @@ impl State {
             }));
             if !rotation::keeps_expired(&members, self.shares(&service)) {
                 for (id, evidence) in pending {
-                    if let (Some(member), Evidence::Event) = (self.endpoints.by_id().get(&id), evidence) {
+                    if let (Some(member), Evidence::Event) = (self.endpoints.get(&id), evidence) {
                         self.expired.remember(member, now);
                     }
                     self.remove(&id, now);
@@ -245,7 +247,7 @@ impl State {
             && self
                 .occupancy
                 .at(&address.host, address.port)
-                .filter_map(|id| self.endpoints.by_id().get(id))
+                .filter_map(|id| self.endpoints.get(id))
                 .any(|it| it.expired_at.is_none() && it.record.incarnation > record.incarnation)
     }
 
@@ -270,7 +272,7 @@ impl State {
 
     /// Returns whether other versions have taken over from that of `member`.
     fn is_replaced(&self, member: &EndpointState) -> bool {
-        let Record { service, version, .. } = &member.record;
+        let Record { service, version, .. } = &*member.record;
         let has_share =
             self.pools.traffic().get(service).is_some_and(|all| rotation::has_share(all, version));
         let is_deploying = self.pools.deploys().get(service).is_some_and(|deploy| !deploy.is_standby);

@@ -16,7 +16,7 @@ impl State {
     /// Returns how many requests have been refused at a limit since the last call, by service.
     pub(super) fn take_refusals(&self) -> BTreeMap<Arc<str>, u64> {
         let mut refused = BTreeMap::<Arc<str>, u64>::new();
-        for member in self.endpoints.by_id().values() {
+        for member in self.endpoints.iter() {
             if let count @ 1.. = member.endpoint.take_refusals() {
                 *refused.entry(member.endpoint.service.clone()).or_default() += count;
             }

@@ -61,7 +61,7 @@ impl State {
             let endpoint = &member.endpoint;
             endpoint.address.is_tls && self.tls.is_outdated(&endpoint.service, endpoint.tls.as_deref())
         };
-        let outdated = self.endpoints.by_id().values().filter(is_outdated);
+        let outdated = self.endpoints.iter().filter(is_outdated);
         for id in outdated.map(|member| member.record.id.clone()).collect::<Vec<_>>() {
             if self.endpoints.by_id()[&id].unusable.is_some() {
                 self.recreate(&id, now);
@@ -116,7 +116,7 @@ impl State {
         now: Instant,
     ) {
         let (id, protocol, epoch) = (record.id.clone(), self.protocol(&record), self.epoch);
-        let before = self.endpoints.by_id().get(&id);
+        let before = self.endpoints.get(&id);
         if record.tags.read().or(before.and_then(|member| member.record.tags.read())).is_some() {
             self.retagged.insert(record.service.as_str().into());
         }
@@ -230,6 +230,7 @@ impl State {
         let Some(old) = self.endpoints.remove(id) else { return };
         let EndpointState { record, endpoint, expires_at, expired_at, epoch, superseded, .. } = old;
         self.obstacles.retire(endpoint);
+        let record = Arc::unwrap_or_clone(record);
         let member =
             EndpointState { expires_at, expired_at, epoch, superseded, ..self.new_member(record, now) };
         self.endpoints.insert(member);

@@ -44,7 +44,7 @@ impl State {
 
     /// Starts the probes of `id` if it has gained a route, and notes if it has lost the last one.
     pub(super) fn review_routing(&mut self, id: &str, now: Instant) {
-        let Some(member) = self.endpoints.by_id().get(id) else { return };
+        let Some(member) = self.endpoints.get(id) else { return };
         match (member.is_routed, self.is_routed(&member.record, &member.endpoint.service)) {
             (false, true) => {
                 if member.is_probed() {
@@ -61,7 +61,7 @@ impl State {
 
     pub(super) fn stop_unrouted_probes(&mut self, now: Instant) {
         for id in std::mem::take(&mut self.routed.lost) {
-            let Some(member) = self.endpoints.by_id().get(&id) else { continue };
+            let Some(member) = self.endpoints.get(&id) else { continue };
             if member.is_routed && !self.is_routed(&member.record, &member.endpoint.service) {
                 self.endpoints.change(&id, |member| member.set_routed(false, now));
                 self.routed.unchecked.remove(&id);

@@ -35,11 +35,11 @@ impl State {
 
     /// Reads the tags of all records again, for other `formats`.
     pub fn read_tags(&mut self, formats: &[Format], now: Instant) {
-        for mut record in self.records().filter(|record| !record.tags.is_empty()).cloned().collect::<Vec<_>>()
-        {
+        for record in self.records().filter(|record| !record.tags.is_empty()).cloned().collect::<Vec<_>>() {
             // An earlier record may have displaced it.
-            let Some(member) = self.endpoints.by_id().get(&record.id) else { continue };
+            let Some(member) = self.endpoints.get(&record.id) else { continue };
             let (id, expired_at) = (record.id.clone(), member.expired_at);
+            let mut record = Arc::unwrap_or_clone(record);
             record.read_tags(formats);
             self.put(record, None, now);
             if let Some(at) = expired_at {
@@ -55,7 +55,7 @@ impl State {
 
     /// Returns the records of `service`, ordered by id.
     pub fn records_of(&self, service: &Arc<str>) -> Vec<&Record> {
-        self.ids_of(service).iter().map(|id| &self.endpoints.by_id()[id].record).collect()
+        self.ids_of(service).iter().map(|id| &*self.endpoints.by_id()[id].record).collect()
     }
 
     fn ids_of(&self, service: &Arc<str>) -> Vec<String> {

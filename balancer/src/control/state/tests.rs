@@ -4,6 +4,7 @@ use expect_test::{Expect, expect};
 use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
 use super::*;
+use crate::control::endpoint_state::EndpointState;
 use crate::control::outlier;
 use crate::control::pools::FORMER_POOL_LIFETIME;
 use crate::control::record::{InstanceStatus, Probe};
@@ -199,7 +200,7 @@ fn probe_intervals_are_jittered() {
         script.line(&format!("0 put e{n}"));
         script.line(&format!("0 ok e{n}"));
     }
-    let due = script.state.endpoints.by_id().values().map(|member| member.probe_due - script.start);
+    let due = script.state.endpoints.iter().map(|member| member.probe_due - script.start);
     let mut due: Vec<f64> = due.map(|after| after.as_secs_f64() / interval).collect();
     due.sort_by(f64::total_cmp);
     assert!(0.9 <= due[0] && due[99] <= 1.1, "jitter must stay within 10%: {due:?}");
@@ -749,9 +750,9 @@ fn routes_set_the_upstream_protocol() {
         let routes = Routes::over(vec![Selector::default()]).with_protocols(protocols.collect());
         state.set_routes(Arc::new(routes), now);
         let text = |e: &Endpoint| format!("{}#{} {}", e.id, e.key, e.protocol.name());
-        let told: Vec<String> = state.endpoints.by_id().values().map(|m| text(&m.endpoint)).collect();
+        let told: Vec<String> = state.endpoints.iter().map(|m| text(&m.endpoint)).collect();
         assert_eq!(told.join(", "), want);
-        assert!(state.endpoints.by_id().values().all(|m| m.expires_at.is_some()));
+        assert!(state.endpoints.iter().all(|m| m.expires_at.is_some()));
     }
     let orders = state.due(now, usize::MAX);
     let probes: BTreeMap<&str, _> = orders.iter().map(|o| (&*o.endpoint.id, o.definition.kind)).collect();
@@ -825,19 +826,12 @@ fn placed(id: u8) -> Record {
 fn matches_full_rebuild(state: &State, table: &Table) -> Result<(), proptest::test_runner::TestCaseError> {
     let text = |entries: Vec<Entry>| format!("{entries:?}");
     for (selector, pool) in table.routes.selectors().iter().zip(&table.pools) {
-        let taken = state
-            .endpoints
-            .by_id()
-            .values()
-            .filter(|m| selector.matches(&m.record.service, &m.record.version));
+        let taken = state.endpoints.iter().filter(|m| selector.matches(&m.record.service, &m.record.version));
         prop_assert_eq!(text(pool.entries().to_vec()), text(taken.map(EndpointState::entry).collect()));
     }
     let mut unfiltered: Vec<Entry> = table.entries().cloned().collect();
     unfiltered.sort_by(|a, b| a.endpoint.id.cmp(&b.endpoint.id));
-    prop_assert_eq!(
-        text(unfiltered),
-        text(state.endpoints.by_id().values().map(EndpointState::entry).collect())
-    );
+    prop_assert_eq!(text(unfiltered), text(state.endpoints.iter().map(EndpointState::entry).collect()));
     Ok(())
 }
 
@@ -903,7 +897,7 @@ proptest! {
                 }
                 Op::Fail(id, kind) => {
                     let kinds = [Failure::Refused, Failure::Unreachable, Failure::Aborted, Failure::Reset];
-                    if let Some(member) = state.endpoints.by_id().get(&name(id)) {
+                    if let Some(member) = state.endpoints.get(&name(id)) {
                         let report = Report::new(&member.endpoint, kinds[usize::from(kind)], now);
                         state.report(report, now);
                     }
@@ -912,7 +906,7 @@ proptest! {
             }
             prop_assert!(cache_matches_recount(&mut state));
             state.tick(now);
-            let all = state.endpoints.by_id().values().flat_map(|member| member.due(slow_start)).flatten();
+            let all = state.endpoints.iter().flat_map(|member| member.due(slow_start)).flatten();
             prop_assert_eq!(state.endpoints.next(true), all.min());
             for order in state.due(now, usize::MAX) {
                 tickets.insert(order.endpoint.id.to_string(), order.ticket);

@@ -39,7 +39,8 @@ fn saved_catalog_round_trips() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("deep"), "lb/1").unwrap();
     assert_eq!(store.load().unwrap(), None);
-    let saved = Saved::new(7, vec![record(), Record { protocol: Some(Protocol::Http1), ..record() }]);
+    let saved =
+        Saved::new(7, vec![record().into(), Record { protocol: Some(Protocol::Http1), ..record() }.into()]);
     store.save(&saved).unwrap();
     assert_eq!(store.load().unwrap(), Some(saved));
 }
@@ -53,7 +54,7 @@ fn concurrent_saves_do_not_interfere() {
             let store = Store::open(dir.path(), "lb").unwrap();
             scope.spawn(move || {
                 for _ in 0..20 {
-                    store.save(&Saved::new(7, vec![record(); records])).unwrap();
+                    store.save(&Saved::new(7, vec![record().into(); records])).unwrap();
                     assert!(store.load().unwrap().is_some());
                 }
             });
@@ -67,7 +68,7 @@ fn corrupt_file_fails_and_other_version_is_ignored() {
     let store = Store::open(dir.path(), "lb").unwrap();
     std::fs::write(&store.path, b"{\"version\":1,").unwrap();
     assert!(store.load().is_err());
-    let other = Saved { version: 2, ..Saved::new(7, vec![record()]) };
+    let other = Saved { version: 2, ..Saved::new(7, vec![record().into()]) };
     store.save(&other).unwrap();
     assert_eq!(store.load().unwrap(), None);
 }
@@ -151,6 +152,7 @@ fn written_format_suits_older_balancers() {
     };
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), "lb").unwrap();
+    let records: Vec<_> = records.into_iter().map(Arc::new).collect();
     store.save(&Saved { saved_at_ms: 1, ..Saved::new(revision, records.clone()) }).unwrap();
     let written = std::fs::read_to_string(&store.path).unwrap();
     expect![[r#"

@@ -36,8 +36,10 @@ pub(super) enum Verdict {
 pub(super) struct Health {
     pub(super) verdict: Verdict,
     /// The failed checks since it was last up.
-    pub(super) failures: u32,
-    /// When it was last found to be refusing or silent.
+    failures: u32,
+    /// Whether it has passed its last check, or was too busy for it.
+    pub(super) seems_alive: bool,
+    /// When it was last found to be refusing, or silent without being busy.
     pub(super) down_at: Option<Instant>,
     /// The start of the running check.
     pub(super) checking_since: Option<Instant>,
@@ -51,6 +53,7 @@ impl Health {
         Health {
             verdict: Verdict::Unchecked,
             failures: 0,
+            seems_alive: true,
             down_at: None,
             checking_since: None,
             checked_at: now,
@@ -86,7 +89,9 @@ impl Health {
     }
 
     /// Applies the result of the running check.
-    pub(super) fn checked(&mut self, result: Verdict, now: Instant) {
+    pub(super) fn checked(&mut self, result: Verdict, has_open_requests: bool, now: Instant) {
+        // A single worker answers no check while it serves a request.
+        self.seems_alive = result == Verdict::Up || (result == Verdict::Silent && has_open_requests);
         let began = self.checking_since.take().unwrap_or(now);
         self.checked_at = now;
         self.took = now.saturating_duration_since(began);
@@ -103,7 +108,7 @@ impl Health {
         };
         match self.verdict {
             Verdict::Up => self.failures = 0,
-            Verdict::Silent | Verdict::Refusing => self.down_at = Some(now),
+            Verdict::Silent | Verdict::Refusing if !self.seems_alive => self.down_at = Some(now),
             _ => {}
         }
     }

@@ -212,7 +212,7 @@ impl Pool {
         // The result of an earlier registration does not count.
         if entry.health.checking_since == Some(check.began) {
             let before = entry.health.verdict;
-            entry.health.checked(result, now);
+            entry.health.checked(result, self.requests.contains_key(&check.instance.id), now);
             // The time limits of an expired instance are reviewed after each of its checks.
             self.has_changed |= entry.health.verdict != before || entry.expired_at.is_some();
         }

@@ -92,6 +92,22 @@ fn keeping_ends_at_the_first_sign_against_the_instance() {
 }
 
 #[test]
+fn instance_that_is_too_busy_for_its_checks_is_kept() {
+    let late_checks = "6000 tick, 7000 bad a, 8000 tick, 9000 bad a, 10000 tick, 11000 bad a";
+    for (has_request, lines, expected) in [
+        (true, format!("200 expire a, {late_checks}, 12000 tick, 12010 ok a"), "a*"),
+        (true, format!("{late_checks}, 11010 expire a"), "a*"),
+        (true, format!("200 expire a, {late_checks}, 12000 tick, 12010 bad a"), ""),
+        (true, format!("200 expire a, {late_checks}, 12000 tick, 13000 refused a"), ""),
+        (false, "200 expire a, 1200 bad a".to_owned(), ""),
+    ] {
+        let mut script = serving("a");
+        let _request = has_request.then(|| script.state.endpoints.by_id()["a"].endpoint.begin());
+        assert_eq!(script.pool_after(&lines), expected, "{lines}");
+    }
+}
+
+#[test]
 fn reset_neither_ends_nor_extends_the_time() {
     for reset in ["reset", "reset c"] {
         let mut script = serving("a b");

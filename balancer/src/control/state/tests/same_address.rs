@@ -54,7 +54,7 @@ fn snapshot_order_does_not_matter() {
         let at = |(id, incarnation)| Record { incarnation, ..record(id, Some(URL)) };
         let records = ["a", "b", "c"].into_iter().zip(incarnations).map(at).collect();
         s.state.apply(Change::Reset { revision: 3, records }, s.start);
-        let counts = s.state.endpoints.by_id().values().map(|member| member.superseded.is_none());
+        let counts = s.state.endpoints.iter().map(|member| member.superseded.is_none());
         assert!(counts.eq(incarnations.map(|incarnation| incarnation == 3)), "{incarnations:?}");
     }
 }

@@ -70,7 +70,7 @@ impl Pool {
             let is_replaced = *replaced.entry(version).or_insert_with(|| {
                 !rotation::has_share(shares, version) && rotation::is_replaced(version, &members, recent)
             });
-            if health.failures > 0 || taken.contains(&instance.url) || is_replaced {
+            if !health.seems_alive || taken.contains(&instance.url) || is_replaced {
                 ids.push(instance.id.clone());
             }
         }
