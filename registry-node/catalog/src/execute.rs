@@ -153,10 +153,13 @@ impl Catalog {
         }
         self.revision += 1;
         let (reg_rev, mod_rev) = (self.revision, self.revision);
+        let stored = self.get(&spec.id).cloned();
+        // An instance usually registers again with the same spec, which the history then holds only once.
+        let spec = stored.as_ref().map(|record| &record.spec).filter(|same| *same == spec).unwrap_or(spec);
         let in_maintenance = self
             .maintenance
             .remove(&spec.id)
-            .or_else(|| self.get(&spec.id).filter(|record| self.stays_in_maintenance(record)).cloned());
+            .or_else(|| stored.clone().filter(|record| self.stays_in_maintenance(record)));
         let changed = match &in_maintenance {
             Some(stored) if spec.foreign.is_some() => stored.changed.clone(),
             _ => cause.clone(),

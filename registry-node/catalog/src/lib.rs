@@ -159,7 +159,7 @@ impl Catalog {
             // A registration that is merged with the stored record stores another spec than the one that was hashed.
             let spec = spec.filter(|_| {
                 matches!((command, &outcome), (Command::Register { spec, .. }, Outcome::Registered(record))
-                    if Arc::ptr_eq(spec, &record.spec))
+                    if *spec == record.spec)
             });
             // Writes of keys must count too, or a new client could be the first to be evicted.
             let used = self.revision.saturating_add(self.keys.revision() - 1);
