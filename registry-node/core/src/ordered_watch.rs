@@ -95,11 +95,16 @@ impl<T> Sender<T> {
 
     /// Replaces the value and wakes the receivers. If there are none, changes nothing and returns `value` as the error.
     pub fn send(&self, value: T) -> Result<(), T> {
-        if self.0.receivers.load(Ordering::Acquire) == 0 {
+        if self.receiver_count() == 0 {
             return Err(value);
         }
         self.send_replace(value);
         Ok(())
+    }
+
+    /// Returns the number of receivers.
+    pub fn receiver_count(&self) -> usize {
+        self.0.receivers.load(Ordering::Acquire)
     }
 
     /// Returns whether both senders belong to the same channel.

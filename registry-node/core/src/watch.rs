@@ -1,5 +1,6 @@
 //! Watches: the history of recent events and the cursors that read it.
 
+mod fanout;
 mod key_history;
 mod key_origins;
 mod key_topics;

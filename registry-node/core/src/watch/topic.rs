@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use registry_catalog::{Event, Record, ServiceName};
 
-use super::{Batch, Slice};
+use super::{Batch, Slice, fanout::Fanout};
 use crate::ordered_watch;
 
 /// The number of batches that a topic caches. A watcher that is further behind reads the event history directly and
@@ -25,13 +25,15 @@ const PART_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub struct Shared {
     batch: Arc<Batch>,
+    /// The result of [`Batch::bytes`], which every watcher needs.
+    pub(super) bytes: usize,
     wire: OnceLock<Bytes>,
 }
 
 impl Shared {
     /// Wraps a batch without encoding it.
     pub fn new(batch: Arc<Batch>) -> Self {
-        Self { batch, wire: OnceLock::new() }
+        Self { bytes: batch.bytes(), batch, wire: OnceLock::new() }
     }
 
     /// Returns the batch, which has at least one event.
@@ -100,7 +102,7 @@ pub struct Topic {
     after: u64,
     /// Batches in strictly increasing revision order.
     recent: VecDeque<Arc<Shared>>,
-    wake: ordered_watch::Sender<u64>,
+    fanout: Fanout,
     /// The number of watchers.
     pub watchers: usize,
     /// The snapshot that is currently being sent, if any.
@@ -110,12 +112,11 @@ pub struct Topic {
 impl Topic {
     /// Creates a topic that caches events after `revision`.
     pub fn new(service: Option<ServiceName>, revision: u64) -> Self {
-        let (wake, _) = ordered_watch::channel(revision);
         Self {
             service,
             after: revision,
             recent: VecDeque::new(),
-            wake,
+            fanout: Fanout::new(revision),
             watchers: 0,
             snapshot: Mutex::default(),
         }
@@ -123,7 +124,12 @@ impl Topic {
 
     /// Returns the channel that wakes the topic's watchers.
     pub fn notifier(&self) -> &ordered_watch::Sender<u64> {
-        &self.wake
+        self.fanout.notifier()
+    }
+
+    /// Returns the channel on which a new watcher waits.
+    pub fn subscribe(&self) -> ordered_watch::Receiver<u64> {
+        self.fanout.subscribe()
     }
 
     /// Caches the matching events of `batch`. Returns whether there were any.

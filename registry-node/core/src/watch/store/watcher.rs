@@ -54,7 +54,7 @@ impl Subscription {
         let topic = state.topics.entry(service.clone());
         let topic = topic.or_insert_with(|| Topic::new(service.clone(), revision));
         topic.watchers += 1;
-        let notifier = topic.notifier().subscribe();
+        let notifier = topic.subscribe();
         drop(state);
         Some((Self { watchable: watchable.clone(), service }, notifier))
     }
@@ -242,7 +242,7 @@ impl Watcher {
 fn take_message(batches: impl Iterator<Item = Arc<Shared>>) -> (Vec<Arc<Shared>>, bool) {
     let (mut some, mut bytes) = (Vec::new(), 0);
     for shared in batches {
-        bytes += shared.batch().bytes();
+        bytes += shared.bytes;
         if some.len() == BATCHES_AT_ONCE || (bytes > BYTES_AT_ONCE && !some.is_empty()) {
             return (some, false);
         }
