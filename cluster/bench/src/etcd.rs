@@ -1,6 +1,8 @@
 //! The etcd baseline: three local nodes with default settings, and the few messages of its gRPC API
 //! (api/etcdserverpb/rpc.proto and v3lock.proto) that the comparisons need.
 
+mod watch;
+
 use std::{
     path::Path,
     process::{Child, Command, Stdio},
@@ -12,6 +14,7 @@ use http::uri::PathAndQuery;
 use tonic::{Request, Status, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
+pub(crate) use self::watch::Watch;
 use super::{
     external::spawn,
     load::Caller,

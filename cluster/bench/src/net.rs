@@ -4,7 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 use anyhow::{Context as _, Result, ensure};
 use cluster::internal::{Access, is_free};
+use futures_util::{Stream, StreamExt as _, stream};
 use hyper_util::client::legacy::connect::HttpConnector;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 
 /// Returns a loopback port that is currently free.
@@ -34,4 +37,13 @@ pub(crate) async fn connect_with(access: &Access, url: &str) -> Result<Channel> 
 pub(crate) async fn connect(url: &str) -> Result<Channel> {
     let endpoint = Endpoint::from_shared(url.to_owned()).context("invalid URL")?.tcp_nodelay(true);
     endpoint.connect().await.with_context(|| format!("cannot connect to {url}"))
+}
+
+/// Returns a request stream with one message. Like a real client's, it stays open until the guard is dropped. Dropping only
+/// the responses would leave a stalled watcher on the node.
+pub(crate) fn open_stream<T>(message: T) -> (Request<impl Stream<Item = T>>, DropGuard) {
+    let dropped = CancellationToken::new();
+    let requests =
+        stream::iter([message]).chain(stream::pending()).take_until(dropped.clone().cancelled_owned());
+    (Request::new(requests), dropped.drop_guard())
 }

@@ -5,6 +5,7 @@
 //! section starts new nodes, so it inherits no state from another.
 
 mod consul;
+mod delivery;
 mod fanout;
 mod heartbeats;
 mod keys;
@@ -63,7 +64,7 @@ pub(crate) struct Args {
     /// Number of HTTP/2 connections to the system under test. A pipeline uses one stream on each.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     connections: u16,
-    /// Number of watchers on one node in the fanout section.
+    /// Number of watchers on one node in the delivery and fanout sections.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=9_000))]
     watchers: u16,
     /// Number of times the leader is sent each of SIGKILL, SIGSTOP and SIGTERM.
@@ -99,7 +100,9 @@ enum Section {
     Writes,
     /// Heartbeat throughput, and keeping many instances alive.
     Heartbeats,
-    /// Event delivery and memory with many watchers on one node.
+    /// The delay and the CPU time of events compared with etcd, by number of watchers.
+    Delivery,
+    /// Memory with many watchers on one node.
     Fanout,
     /// Latency from a commit to the event at a watcher.
     Latency,
@@ -132,6 +135,7 @@ impl Section {
         match self {
             Self::Writes => writes::NAME,
             Self::Heartbeats => heartbeats::NAME,
+            Self::Delivery => delivery::NAME,
             Self::Fanout => fanout::NAME,
             Self::Latency => latency::NAME,
             Self::Kills => kills::NAME,
@@ -148,6 +152,7 @@ impl Section {
         match self {
             Self::Writes => writes::estimate(run),
             Self::Heartbeats => heartbeats::estimate(run),
+            Self::Delivery => delivery::estimate(run),
             Self::Fanout => fanout::estimate(run),
             Self::Latency => latency::estimate(run),
             Self::Kills => kills::estimate(run),
@@ -164,6 +169,7 @@ impl Section {
         match self {
             Self::Writes => writes::measure(run).await,
             Self::Heartbeats => heartbeats::measure(run).await,
+            Self::Delivery => delivery::measure(run).await,
             Self::Fanout => fanout::measure(run).await,
             Self::Latency => latency::measure(run).await,
             Self::Kills => kills::measure(run).await,

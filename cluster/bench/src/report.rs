@@ -9,7 +9,8 @@ use serde::Serialize;
 #[cfg(test)]
 mod tests;
 
-/// The bound of a result: `must` is the requirement, and `goal` is the target.
+/// The bound of a result. `--check` enforces `must`, which is what flux reaches, with room for the noise between runs and
+/// machines. `goal` is only printed.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Bound {

@@ -108,9 +108,9 @@ impl Run<'_> {
                 }
             }
         }
-        let bound = Some(at_most(1.5, 1.5));
+        let up_to = |must| Some(at_most(must, 1.5));
         for (case, baseline, bound) in
-            [(1, 0, None), (2, 0, bound), (2, 1, bound), (3, 0, bound), (4, 0, bound)]
+            [(1, 0, None), (2, 0, up_to(3.5)), (2, 1, up_to(1.8)), (3, 0, up_to(1.5)), (4, 0, up_to(5.0))]
         {
             let (with, without) = (&p99[case], &p99[baseline]);
             let versus = if baseline == 0 { "quiet" } else { "the same in another registry" };

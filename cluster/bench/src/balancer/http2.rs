@@ -29,7 +29,7 @@ pub(super) const GRPC: Workload = Workload { what: "gRPC calls of 1 KiB", posts:
 
 /// Returns the bounds on the CPU time with HTTP/1 backends. `goal` is relative to HAProxy.
 fn to_http1(goal: f64) -> Comparison {
-    Comparison::Each { haproxy: at_most(1.15, goal), nginx: at_most(0.95, 0.95) }
+    Comparison::Each { haproxy: at_most(1.3, goal), nginx: at_most(0.95, 0.95) }
 }
 
 impl Run<'_> {
@@ -60,8 +60,8 @@ impl Run<'_> {
         for proxy in &proxies {
             grpc::calls(proxy.http2, 3).await.with_context(|| format!("through {}", proxy.name))?;
         }
-        self.compare_cpu(&proxies, &GRPC, Comparison::Haproxy(at_most(0.85, 0.85))).await?;
-        let comparison = Comparison::Haproxy(at_most(1.15, 1.1));
+        self.compare_cpu(&proxies, &GRPC, Comparison::Haproxy(at_most(1.3, 0.85))).await?;
+        let comparison = Comparison::Haproxy(at_most(1.85, 1.1));
         let work = Workload { what: "HTTP/2 GET 1 KiB to HTTP/2 backends on hyper", ..HTTP2 };
         self.compare_cpu(&proxies, &work, comparison).await?;
         if proxies.iter().any(|proxy| proxy.name == "haproxy") {

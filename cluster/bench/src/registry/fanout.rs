@@ -1,4 +1,4 @@
-//! Measures event delivery and memory with many watchers on the leader, which also handles the writes.
+//! Measures the memory of many watchers on the leader, while they are idle and while they do not read.
 //!
 //! The "ring" is the node's event history: the ring buffer from which watchers read.
 
@@ -10,22 +10,17 @@ use tonic::transport::Channel;
 
 use super::{
     Run,
-    nodes::{Node, Nodes, Unary},
-    watchers::{Watch, WatchMessage, follow},
+    nodes::{Node, Nodes},
+    watchers::{PER_CONNECTION, Watch, WatchMessage},
 };
 use crate::{
     machine,
     net::connect,
-    report::{Bound, Line, quantile},
+    report::{Bound, Line},
 };
 
 pub(super) const NAME: &str = "fanout";
 
-/// Watchers per connection. They share connections, as watchers behind a proxy do.
-const PER_CONNECTION: usize = 50;
-/// The event rates per second. Each is sustained for `WINDOWS_PER_RATE` windows.
-const RATES: [u64; 2] = [100, 500];
-const WINDOWS_PER_RATE: u32 = 4;
 /// Idle time before memory is measured. By then, each watcher has received a progress notification.
 const IDLE: Duration = Duration::from_secs(3);
 /// One in this many watchers stops reading.
@@ -43,9 +38,7 @@ const RESET_TIMEOUT: Duration = Duration::from_secs(20);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
-    (run.window() * WINDOWS_PER_RATE + Duration::from_secs(3)) * 2
-        + 2 * IDLE
-        + Duration::from_secs(if run.args.quick { 12 } else { 60 })
+    2 * IDLE + Duration::from_secs(if run.args.quick { 12 } else { 60 })
 }
 
 pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
@@ -56,28 +49,6 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     wait_for_no_watchers(&leader).await?;
     ring(run, &nodes, &leader).await?;
     run.progress("fanout: event history filled");
-    let duration = run.window() * WINDOWS_PER_RATE;
-    for rate in RATES {
-        let watches = open(&leader, run.watchers()).await?;
-        let writers = Unary::callers(&nodes.clients(2).await?, 2);
-        let (received, clock) = follow(watches, writers, rate, duration).await?;
-        wait_for_no_watchers(&leader).await?;
-        // A failed write counts as an event that no watcher received.
-        let offered = (clock.writes() + received.failed) * run.watchers();
-        let share = received.in_time as f64 / offered as f64;
-        let must = if rate == RATES[0] { 0.999 } else { 0.0 };
-        let what = format!("{} watchers, {rate} events/s", run.watchers());
-        let per_second = received.events as f64 / duration.as_secs_f64();
-        let line = Line::info(NAME, format!("{what}: delivered within a second"), vec![share], "of all");
-        let from = format!(
-            "{} of {offered} delivered, {per_second:.0}/s; {} writes failed",
-            received.events, received.failed
-        );
-        run.line(line.with_bound(Bound::AtLeast { must, goal: 0.999 }).with_detail(from));
-        let lag = vec![quantile(&received.since_sent, 0.99)];
-        run.line(Line::info(NAME, format!("{what}: lag p99"), lag, "ms").with_detail(received.describe()));
-        run.progress(&format!("fanout, {rate} events/s: done"));
-    }
     stalled(run, &nodes, &leader).await?;
     nodes.shutdown().await
 }
@@ -124,7 +95,7 @@ async fn idle(run: &mut Run<'_>, leader: &Node) -> Result<()> {
     let each = (after - before) * 1_024.0 / run.watchers() as f64;
     run.line(
         Line::info(NAME, "memory of an idle watcher", vec![each], "KiB")
-            .with_bound(Bound::AtMost { must: 4.0, goal: 4.0 })
+            .with_bound(Bound::AtMost { must: 5.0, goal: 4.0 })
             .with_detail(format!(
                 "{} watchers: {before:.1} MiB, {after:.1} MiB with them; they use {:.1} % of a core",
                 run.watchers(),

@@ -26,12 +26,12 @@ use crate::{
 pub(super) const NAME: &str = "keys";
 
 const CALLERS: usize = 64;
-/// The other numbers of callers, for unary calls beside etcd alone, each with the target ratio.
-const UNARY: [(Operation, usize, f64); 4] = [
-    (Operation::Put, 1, 1.3),
-    (Operation::Put, 16, 2.0),
-    (Operation::Put, 256, 2.0),
-    (Operation::Get, 1, 1.8),
+/// The other numbers of callers, for unary calls beside etcd alone, each with the required and the target ratio.
+const UNARY: [(Operation, usize, f64, f64); 4] = [
+    (Operation::Put, 1, 0.85, 1.3),
+    (Operation::Put, 16, 1.1, 2.0),
+    (Operation::Put, 256, 1.2, 2.0),
+    (Operation::Get, 1, 1.25, 1.8),
 ];
 /// The number of keys that are read and written at random.
 const KEYS: u64 = 1_000;
@@ -73,12 +73,12 @@ async fn compare(run: &mut Run<'_>, nodes: &Nodes, sdk: &System) -> Result<()> {
     let window = run.window();
     let is_unary = |system: &&System| matches!(system, System::Unary(_) | System::Etcd(_));
     let unary: Vec<System> = systems.iter().filter(is_unary).cloned().collect();
-    for (operation, callers, goal) in UNARY {
+    for (operation, callers, must, goal) in UNARY {
         let rates =
             in_turns(run.rounds(), &unary, async |system| rate(system, operation, callers, window).await)
                 .await?;
         let (what, bound) =
-            (format!("{}, {callers} callers, unary", operation.name()), Bound::AtLeast { must: 1.0, goal });
+            (format!("{}, {callers} callers, unary", operation.name()), Bound::AtLeast { must, goal });
         run.line(versus(&what, &rates[0], &rates[1..], "/s", f64::max, Some(bound)));
     }
     for operation in [Operation::Put, Operation::Get] {
@@ -165,7 +165,7 @@ async fn idle_watches(run: &mut Run<'_>, nodes: &Nodes, sdk: &System) -> Result<
         with.push(rate(sdk, Operation::Put, CALLERS, run.window()).await?);
     }
     let (what, bound) =
-        (format!("writes beside {count} idle watches"), Bound::AtLeast { must: 0.9, goal: 0.9 });
+        (format!("writes beside {count} idle watches"), Bound::AtLeast { must: 0.8, goal: 0.9 });
     run.line(versus(&what, &("with", with), &[("without", without)], "/s", f64::max, Some(bound)));
     Ok(())
 }

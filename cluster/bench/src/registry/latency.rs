@@ -33,14 +33,14 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
         for _ in 0..run.rounds() {
             let watch = Watch::open(&connect(&node.grpc).await?).await?;
             let writers = Unary::callers(&[client(&leader.grpc).await?, client(&leader.grpc).await?], 2);
-            let (received, clock) = follow(vec![watch], writers, WRITES_PER_SECOND, run.window()).await?;
+            let received = follow(vec![watch], writers, WRITES_PER_SECOND, run.window()).await?;
             ensure!(received.failed == 0, "{} writes failed", received.failed);
             // `follow` has already waited for the events that were in flight at the end.
-            let missing = clock.writes().saturating_sub(received.events);
+            let missing = received.acknowledged.saturating_sub(received.events);
             ensure!(
                 missing == 0,
                 "{missing} of {} events did not reach the watcher on the {who}",
-                clock.writes()
+                received.acknowledged
             );
             p50.push(quantile(&received.since_acknowledged, 0.5));
             p99.push(quantile(&received.since_acknowledged, 0.99));

@@ -289,7 +289,9 @@ impl Nodes {
             for mut writer in writers.clone() {
                 callers.spawn(async move {
                     for _ in 0..FILL_STEP / FILLERS as u64 {
-                        writer.put(make(fastrand::u64(..below))).await?;
+                        // A node would share the memory of a record that does not change.
+                        let weight = fastrand::u32(1..=1_000);
+                        writer.put(pb::Instance { weight, ..make(fastrand::u64(..below)) }).await?;
                     }
                     Ok::<_, Status>(())
                 });

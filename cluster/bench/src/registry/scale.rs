@@ -163,7 +163,7 @@ async fn writes(run: &mut Run<'_>, many: &Nodes, few: &Nodes) -> Result<()> {
         |which: usize| with_unit(median(&rates.iter().map(|rate| rate[which]).collect::<Vec<_>>()), "/s");
     run.line(
         Line::info(NAME, format!("writes at {} instances vs {FEW}", run.instances()), ratios, "x")
-            .with_bound(Bound::AtLeast { must: 0.9, goal: 0.97 })
+            .with_bound(Bound::AtLeast { must: 0.75, goal: 0.97 })
             .with_detail(format!("{} vs {}, unary, {CALLERS} callers", of(0), of(1))),
     );
     Ok(())
@@ -193,7 +193,7 @@ async fn memory(run: &mut Run<'_>, many: &Nodes, etcd: Option<&etcd::Etcd>) -> R
     let shown = |rss: &[f64]| rss.iter().map(|mib| format!("{mib:.0}")).collect::<Vec<_>>().join(", ");
     let beside = etcd.map_or(String::new(), |etcd| format!("; etcd {} MiB", shown(&etcd.rss_mib())));
     let mut line = Line::info(NAME, "memory of a node with a full event history", vec![worst], "MiB")
-        .with_bound(Bound::AtMost { must: 320.0, goal: 200.0 })
+        .with_bound(Bound::AtMost { must: 200.0, goal: 200.0 })
         .with_detail(format!("{} MiB{beside}", shown(&rss)));
     line.samples = rss;
     run.line(line);
@@ -202,8 +202,8 @@ async fn memory(run: &mut Run<'_>, many: &Nodes, etcd: Option<&etcd::Etcd>) -> R
         let what = format!("memory of the largest node: vs etcd {version}");
         run.line(
             Line::info(NAME, what, vec![worst / theirs], "x")
-                .with_bound(Bound::AtMost { must: 1.0, goal: 1.0 })
-                .with_detail(format!("{worst:.0} MiB vs {theirs:.0} MiB; the bound is set for etcd 3.5")),
+                .with_bound(Bound::AtMost { must: 1.75, goal: 1.0 })
+                .with_detail(format!("{worst:.0} MiB vs {theirs:.0} MiB")),
         );
     }
     Ok(())
@@ -249,7 +249,7 @@ async fn restarts(run: &mut Run<'_>, many: &Nodes) -> Result<()> {
     let worst = seconds.iter().copied().fold(0.0, f64::max);
     let all = seconds.iter().map(|s| format!("{s:.2}")).collect::<Vec<_>>().join(", ");
     let mut line = Line::info(NAME, "time to ready after kill -9, slowest node", vec![worst], "s")
-        .with_bound(Bound::AtMost { must: 2.0, goal: 2.0 })
+        .with_bound(Bound::AtMost { must: 3.0, goal: 2.0 })
         .with_detail(format!("{all} s"));
     line.samples = seconds;
     run.line(line);

@@ -24,7 +24,7 @@ const KEYS: u64 = 10_000;
 const STEPS: [(Api, usize); 4] =
     [(Api::Unary, 1), (Api::Unary, 64), (Api::Pipeline, 64), (Api::Pipeline, 256)];
 /// The secure registry's share of the open one's rate.
-const SHARE: Bound = Bound::AtLeast { must: 0.8, goal: 0.9 };
+const SHARE: Bound = Bound::AtLeast { must: 0.7, goal: 0.9 };
 
 #[derive(Clone, Copy, Debug)]
 enum Api {

@@ -9,21 +9,27 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
-use futures_util::{Stream, StreamExt as _, stream};
+use anyhow::{Context as _, Result, bail};
+use flux_records::history::{HISTORY_HEADER, NO_HISTORY};
+use flux_records::internal::{PARTICIPANT, WATCHER_HEADER};
+use futures_util::Stream;
 use http::uri::PathAndQuery;
+use prost::Message as _;
 use proto::registry::v1 as pb;
 use tokio::{task::JoinSet, time::Instant};
-use tokio_util::sync::{CancellationToken, DropGuard};
-use tonic::{Request, Streaming, client::Grpc, transport::Channel};
+use tokio_util::sync::DropGuard;
+use tonic::{Request, Status, Streaming, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
 use super::nodes::{Unary, instance};
-use crate::report::quantile;
+use crate::{etcd, net::open_stream, report::quantile};
+
+/// Watchers per connection. They share connections, as watchers behind a proxy do.
+pub(super) const PER_CONNECTION: usize = 50;
 
 /// The send and acknowledgement time of each write, in microseconds since the start of the run.
 #[derive(Clone, Debug)]
-pub(super) struct WriteTimes {
+struct WriteTimes {
     begun: Instant,
     sent: Arc<[AtomicU64]>,
     acknowledged: Arc<[AtomicU64]>,
@@ -31,7 +37,7 @@ pub(super) struct WriteTimes {
 
 impl WriteTimes {
     /// Creates the timestamps for `writes` writes.
-    pub fn new(writes: usize) -> Self {
+    fn new(writes: usize) -> Self {
         let blank = || (0..writes).map(|_| AtomicU64::new(0)).collect();
         Self { begun: Instant::now(), sent: blank(), acknowledged: blank() }
     }
@@ -39,11 +45,6 @@ impl WriteTimes {
     fn now(&self) -> u64 {
         // Add 1, because zero means unset.
         self.begun.elapsed().as_micros() as u64 + 1
-    }
-
-    /// Returns the number of acknowledged writes.
-    pub fn writes(&self) -> usize {
-        self.acknowledged.iter().filter(|at| at.load(Ordering::Relaxed) > 0).count()
     }
 
     /// Returns the delay of each event in milliseconds, from sending the write and from its acknowledgement. An event
@@ -78,14 +79,9 @@ pub(super) struct Watch {
     _requests: DropGuard,
 }
 
-/// Returns the request stream of a watch. Like a real client's, it stays open until the guard is dropped. Dropping only the
-/// responses would leave a stalled watcher on the node.
+/// Returns the request stream of a watch, which stays open until the guard is dropped.
 pub(super) fn requests(open: pb::WatchOpen) -> (Request<impl Stream<Item = pb::WatchRequest>>, DropGuard) {
-    let open = pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) };
-    let dropped = CancellationToken::new();
-    let requests =
-        stream::iter([open]).chain(stream::pending()).take_until(dropped.clone().cancelled_owned());
-    (Request::new(requests), dropped.drop_guard())
+    open_stream(pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) })
 }
 
 impl Watch {
@@ -112,7 +108,10 @@ impl Watch {
         grpc.ready().await?;
         let watcher = "bench".into();
         let open = pb::WatchOpen { watcher, cluster_id, after_revision, ..pb::WatchOpen::default() };
-        let (requests, guard) = requests(open);
+        let (mut requests, guard) = requests(open);
+        // The node does the same work as for a balancer.
+        requests.metadata_mut().insert(WATCHER_HEADER, PARTICIPANT.parse()?);
+        requests.metadata_mut().insert(HISTORY_HEADER, NO_HISTORY.parse()?);
         let path = PathAndQuery::from_static("/registry.v1.Registry/Watch");
         let codec = ProstCodec::<pb::WatchRequest, Response>::default();
         let response = grpc.streaming(requests, path, codec).await.context("the node rejected the watch")?;
@@ -134,9 +133,50 @@ impl Watch {
     }
 }
 
+/// A watch of flux or etcd.
+pub(super) trait Watcher: Send + 'static {
+    /// Returns the numbers of the writes in the next message. Fails if the watch has ended or has missed events.
+    fn next_writes(&mut self) -> impl Future<Output = Result<Vec<u32>>> + Send;
+}
+
+impl Watcher for Watch {
+    async fn next_writes(&mut self) -> Result<Vec<u32>> {
+        match self.next().await? {
+            WatchMessage::Events(numbers) => Ok(numbers),
+            WatchMessage::Progress(_) => Ok(Vec::new()),
+            WatchMessage::Reset => bail!("the watcher has fallen behind the event history"),
+        }
+    }
+}
+
+impl Watcher for etcd::Watch {
+    async fn next_writes(&mut self) -> Result<Vec<u32>> {
+        Ok(self.next_versions().await?.filter_map(|version| version.parse().ok()).collect())
+    }
+}
+
+/// A client that stores instance records in flux or etcd.
+pub(super) trait Writer: Clone + Send + 'static {
+    fn write(&mut self, instance: pb::Instance) -> impl Future<Output = Result<(), Status>> + Send;
+}
+
+impl Writer for Unary {
+    async fn write(&mut self, instance: pb::Instance) -> Result<(), Status> {
+        self.put(instance).await
+    }
+}
+
+impl Writer for etcd::Client {
+    async fn write(&mut self, instance: pb::Instance) -> Result<(), Status> {
+        self.put(format!("{}/{}", instance.service, instance.id).into_bytes(), instance.encode_to_vec()).await
+    }
+}
+
 /// The events that the watchers received during one series of writes.
 #[derive(Debug, Default)]
 pub(super) struct Received {
+    /// The number of acknowledged writes.
+    pub acknowledged: usize,
     /// The number of failed writes, for which no event is expected.
     pub failed: usize,
     /// The number of events received, over all watchers.
@@ -168,45 +208,49 @@ const DRAIN: Duration = Duration::from_secs(5);
 
 /// Sends `per_second` writes per second for `duration`, and returns what `watches` received.
 pub(super) async fn follow(
-    watches: Vec<Watch>,
-    writers: Vec<Unary>,
+    watches: Vec<impl Watcher>,
+    writers: Vec<impl Writer>,
     per_second: u64,
     duration: Duration,
-) -> Result<(Received, WriteTimes)> {
+) -> Result<Received> {
     let writes = (per_second as f64 * duration.as_secs_f64()) as usize;
     let clock = WriteTimes::new(writes);
     let deadline = Instant::now() + duration + DRAIN;
     let mut watching = JoinSet::new();
-    for watch in watches {
-        watching.spawn(collect(watch, clock.clone(), writes, deadline));
+    for mut watch in watches {
+        let clock = clock.clone();
+        // Closing a watch would delay the last events of the others, so all stay open until the end.
+        watching.spawn(async move { (collect(&mut watch, clock, writes, deadline).await, watch) });
     }
     let failed = pace(writers, &clock, writes, per_second).await?;
-    let mut received = Received { failed, ..Received::default() };
-    while let Some(arrivals) = watching.join_next().await {
-        let (sent, acknowledged) = clock.lags(&arrivals.context("a watcher task panicked")?);
+    let mut received = Received { acknowledged: writes - failed, failed, ..Received::default() };
+    for (arrivals, _watch) in watching.join_all().await {
+        let (sent, acknowledged) = clock.lags(&arrivals);
         received.events += sent.len();
         received.in_time += sent.iter().filter(|lag| **lag <= 1_000.0).count();
         received.since_sent.extend(sent);
         received.since_acknowledged.extend(acknowledged);
     }
-    Ok((received, clock))
+    Ok(received)
 }
 
 /// Returns the write number and arrival time of each event, once all have arrived or the deadline has passed.
-async fn collect(mut watch: Watch, clock: WriteTimes, writes: usize, deadline: Instant) -> Vec<(u32, u64)> {
+async fn collect(
+    watch: &mut impl Watcher,
+    clock: WriteTimes,
+    writes: usize,
+    deadline: Instant,
+) -> Vec<(u32, u64)> {
     let mut arrivals = Vec::with_capacity(writes);
     let mut timeout = pin!(tokio::time::sleep_until(deadline));
     while arrivals.len() < writes {
         tokio::select! {
-            message = watch.next() => match message {
-                Ok(WatchMessage::Events(numbers)) => {
-                    let now = clock.now();
-                    arrivals.extend(numbers.into_iter().map(|nth| (nth, now)));
-                }
-                Ok(WatchMessage::Progress(_)) => {}
-                // The watcher fell behind the event history or was disconnected. Its remaining events count as missed.
-                Ok(WatchMessage::Reset) | Err(_) => break,
-            },
+            numbers = watch.next_writes() => {
+                // After an error, the remaining events count as missed.
+                let Ok(numbers) = numbers else { break };
+                let now = clock.now();
+                arrivals.extend(numbers.into_iter().map(|nth| (nth, now)));
+            }
             () = &mut timeout => break,
         }
     }
@@ -217,7 +261,12 @@ async fn collect(mut watch: Watch, clock: WriteTimes, writes: usize, deadline: I
 const INSTANCES: u64 = 1_000;
 
 /// Sends `writes` writes at a fixed rate without waiting for responses. Returns the number that failed.
-async fn pace(writers: Vec<Unary>, clock: &WriteTimes, writes: usize, per_second: u64) -> Result<usize> {
+async fn pace(
+    writers: Vec<impl Writer>,
+    clock: &WriteTimes,
+    writes: usize,
+    per_second: u64,
+) -> Result<usize> {
     let mut calls = JoinSet::new();
     let begun = Instant::now();
     for (nth, writer) in (0..writes).zip(writers.iter().cycle()) {
@@ -229,7 +278,7 @@ async fn pace(writers: Vec<Unary>, clock: &WriteTimes, writes: usize, per_second
             if let Some(sent) = clock.sent.get(nth) {
                 sent.store(clock.now(), Ordering::Relaxed);
             }
-            let answered = writer.put(instance).await;
+            let answered = writer.write(instance).await;
             if let (Ok(()), Some(at)) = (&answered, clock.acknowledged.get(nth)) {
                 at.store(clock.now(), Ordering::Relaxed);
             }

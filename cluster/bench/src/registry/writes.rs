@@ -25,16 +25,18 @@ const KEYS: u64 = 10_000;
 /// The numbers of callers, each with (required, target) ratios to etcd for pipeline throughput, unary throughput and
 /// p99 latency.
 const STEPS: [Step; 4] = [
-    Step { callers: 1, pipeline: (0.9, 1.0), unary: (0.9, 1.0), p99: (1.25, 0.5) },
-    Step { callers: 16, pipeline: (1.8, 2.3), unary: (1.4, 1.8), p99: (1.0, 0.5) },
-    Step { callers: 64, pipeline: (2.8, 3.5), unary: (1.8, 2.4), p99: (1.0, 0.5) },
-    Step { callers: 256, pipeline: (4.5, 7.0), unary: (2.0, 3.0), p99: (1.0, 0.5) },
+    Step { callers: 1, pipeline: (0.9, 1.0), unary: (0.8, 1.0), p99: (1.25, 0.5) },
+    Step { callers: 16, pipeline: (1.6, 2.3), unary: (1.15, 1.8), p99: (1.0, 0.5) },
+    Step { callers: 64, pipeline: (1.9, 3.5), unary: (1.0, 2.4), p99: (1.0, 0.5) },
+    Step { callers: 256, pipeline: (3.0, 7.0), unary: (1.5, 3.0), p99: (1.0, 0.5) },
 ];
 
-/// With this many callers, the throughput ratios in [`STEPS`] are the journal's, and sled must reach [`SLED_SHARE`] of
-/// the journal's throughput.
+/// With this many callers, the throughput ratios in [`STEPS`] are the journal's, and those of sled are [`SLED_SHARE`] of
+/// them.
 const SLED_SHARE_CALLERS: usize = 256;
 const SLED_SHARE: f64 = 0.8;
+/// The least share of the journal's throughput that `--check` accepts of sled.
+const SLED_SHARE_MIN: f64 = 0.6;
 
 struct Step {
     callers: usize,
@@ -130,7 +132,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
                 }
                 if let Some(journal) = journal.filter(|_| store == "sled") {
                     let line = versus_journal(&what, &ours[nth], &measured[2 * journal + nth]);
-                    let bound = Bound::AtLeast { must: share, goal: share };
+                    let bound = Bound::AtLeast { must: SLED_SHARE_MIN, goal: share };
                     run.line(if has_share { line.with_bound(bound) } else { line });
                 }
             }

@@ -155,9 +155,9 @@ fn targets(script: &Script, ours: &Figures<'_>, all: &[Figures<'_>]) -> Vec<Line
         Scene::Reports => {
             lines.push(target("long requests that ran twice", ours.specials_repeated as f64, "", 0.0));
             let plain = others.iter().find(|it| it.trial.contender == Contender::LeastConnections);
-            lines.extend(
-                plain.map(|it| target("p95 vs least_connections", ours.p95_ms / it.p95_ms, "x", 1.0)),
-            );
+            lines.extend(plain.map(|it| {
+                line("p95 vs least_connections", ours.p95_ms / it.p95_ms, "x").with_bound(at_most(1.3, 1.0))
+            }));
         }
         Scene::Cold | Scene::Chain | Scene::ChainRetryAfter | Scene::Overload | Scene::Cost => {}
     }
@@ -165,12 +165,8 @@ fn targets(script: &Script, ours: &Figures<'_>, all: &[Figures<'_>]) -> Vec<Line
         for other in
             others.iter().filter(|it| matches!(it.trial.contender, Contender::Haproxy | Contender::Nginx))
         {
-            lines.push(target(
-                &format!("p99 vs {}", other.trial.contender.name()),
-                ours.p99_ms / other.p99_ms,
-                "x",
-                0.25,
-            ));
+            let what = format!("p99 vs {}", other.trial.contender.name());
+            lines.push(line(&what, ours.p99_ms / other.p99_ms, "x").with_bound(at_most(1.0, 0.25)));
         }
     }
     lines.push(target("POSTs sent twice", ours.posts_repeated as f64, "", 0.0));

@@ -6,12 +6,15 @@ use anyhow::{Context as _, Result, ensure};
 use cluster::{Cluster, Kind, Options, Ports};
 use tokio::time::{Instant, sleep};
 
-use super::{STEP_WITHIN, Size, backends::Backends};
+use super::{NAME, STEP_WITHIN, Size, backends::Backends};
 use crate::{
     machine,
     registry::{Run, nodes::service},
-    report::with_unit,
+    report::{Bound, Line, with_unit},
 };
+
+/// The memory of a balancer with 100,000 instances.
+const MEMORY_MIB: Bound = Bound::AtMost { must: 450.0, goal: 310.0 };
 
 /// How often the number of health checks is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -96,7 +99,9 @@ async fn observe(
         "%",
         format!("of one core; {rate}, {each} each, at {} addresses", backends.addresses.len()),
     );
-    size.record(run, "real balancer: memory", vec![machine::rss_mib(pid)], "MiB", String::new());
+    let memory =
+        Line::info(NAME, format!("{size}: real balancer: memory"), vec![machine::rss_mib(pid)], "MiB");
+    run.line(if size.instances == 100_000 { memory.with_bound(MEMORY_MIB) } else { memory });
     Ok(())
 }
 
