@@ -665,3 +665,14 @@ fn exit_of_a_caller_disturbs_neither_a_deploy_nor_doctor() {
     blamed.0.diagnoses[0].problems[0].message = format!("{CALLER_NAME} is lost");
     blamed.gives("Diagnosed");
 }
+
+#[test]
+fn drain_during_the_supervisors_own_does_not_reach_the_next_copy_on_its_port() {
+    let drained = Action::Set(Web, Setting::Status { host: 1, port: WEB_1 as u16, is_up: false });
+    for (at, expected) in [(20, "True"), (30, ""), (35, "True")] {
+        let mut site =
+            Site::new().command(at..at + 1, drained, "drain --wait").deployed("v2", "deploy --stop-first");
+        site.0.copies[3].port = WEB_1 as u16;
+        site.served(50, 3).gives(expected);
+    }
+}
