@@ -428,6 +428,16 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         if is_complete { Drained::Everywhere } else { Drained::Partly(cut) }
     }
 
+    /// Returns whether the registry has this registration as up. Without a response, it has not.
+    pub async fn is_up(&self) -> bool {
+        let Some(reg_rev) = self.reg_rev() else { return false };
+        let client = &self.session.client;
+        match within(client, QUIET_TIME, Box::pin(client.get(&self.instance.id))).await {
+            Some(Ok(record)) => record.value.reg_rev == reg_rev && record.value.status == Status::Up,
+            _ => false,
+        }
+    }
+
     /// Returns the deadline of the requests that still await their response.
     async fn deadline_of_pending(&self) -> Duration {
         let service = &self.instance.service;

@@ -98,6 +98,20 @@ fn rollback_returns_to_the_process_that_is_still_draining() {
 }
 
 #[test]
+fn copy_that_is_set_to_up_after_its_barrier_drains_again() {
+    with_cluster(one_node("follow_up_after_barrier"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1 --drain 8s --deadline 5m").await;
+        let id = instance(&site, "good1").await.id;
+        site.signal(0, Signal::SIGTERM);
+        site.logged(0, "drained: confirmed").await;
+        site.registry.set_status(&id, Status::Up, None).await.expect("it is registered");
+        assert!(site.registry.ready_barrier(&id).wait().await.expect("a report").is_confirmed());
+        let _download = hold_request(&site).await;
+        site.logged(0, "1 request in flight").await;
+    });
+}
+
+#[test]
 fn end_of_a_drain_applies_while_the_supervisor_drains_the_copy_itself() {
     with_cluster(one_node("follow_up_in_drain"), async |cluster| {
         let site = Site::start(cluster, 1, "--version good1 --stop-first --deadline 5m").await;

@@ -15,6 +15,9 @@ use crate::registration::{CopyRegistration, Cut, Drain, Drained};
 /// How long a copy is kept. The registry forgets a lost balancer after the same time.
 const KEEP_MAX: Duration = Duration::from_hours(24);
 
+/// How often a copy is drained before it stops regardless of its status.
+const DRAINS_MAX: usize = 3;
+
 /// The pause between two readings of the roster.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -23,6 +26,25 @@ const UNKNOWN: &str = "balancers whose state is unknown";
 
 /// Returns once the copy may stop, and describes the requests that this will cut. A forced drain keeps no copy.
 pub(super) async fn drain(
+    entry: &mut CopyRegistration<'_, '_>,
+    context: &Context<'_, '_>,
+    drain: Drain,
+    released: &CancellationToken,
+) -> Option<Cut> {
+    // An operator may set the instance to up after its barrier has held.
+    for _ in 0..DRAINS_MAX {
+        let cut = Box::pin(drain_and_keep(entry, context, drain, released)).await;
+        if cut.is_some() || !entry.is_up().await {
+            return cut;
+        }
+    }
+    Some(Cut::Unknown(format!(
+        "may have cut requests at {}, because it was repeatedly set to up",
+        entry.instance.id
+    )))
+}
+
+async fn drain_and_keep(
     entry: &mut CopyRegistration<'_, '_>,
     context: &Context<'_, '_>,
     drain: Drain,
