@@ -199,7 +199,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         loop {
             match Box::pin(self.register()).await {
                 Err(CliError::Call { error, .. })
-                    if error.is_access_error() && self.slot.was_registered.get() =>
+                    if error.is_access_error() && self.slot.saved.borrow().was_registered =>
                 {
                     self.progress(&format!("not registered yet, retrying: {error}"));
                     sleep(ACCESS_PAUSE).await;

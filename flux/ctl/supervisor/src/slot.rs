@@ -39,6 +39,9 @@ pub(super) struct Saved {
     /// The instance from whose record they were read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
+    /// Whether a copy has been registered in the slot since the last requested stop. Balancers may then know its port.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_registered: bool,
 }
 
 impl Saved {
@@ -96,8 +99,6 @@ pub(super) struct Slot {
     wanted: Cell<Option<u64>>,
     /// Whether the last attempt of this process to compare `saved` with the registry has succeeded.
     is_current: Cell<bool>,
-    /// Whether a copy of this process has been registered in the slot.
-    pub was_registered: Cell<bool>,
     changed: Notify,
 }
 
@@ -132,7 +133,7 @@ impl Slot {
 
     /// Makes a registered copy the holder, if its release is the wanted one.
     pub fn offer(&self, release: u64, given: &Instance, reg_rev: u64) {
-        self.was_registered.set(true);
+        self.saved.borrow_mut().was_registered = true;
         if self.wanted.get() == Some(release) && !self.is_held_by(&given.id) {
             self.holder.replace(Some(Rc::new(given.clone())));
             self.leaving.take();
@@ -234,6 +235,7 @@ impl Slot {
         let mut saved = self.saved.borrow_mut();
         saved.status.take_if(|status| !is_installed || *status != Status::Maintenance.as_str());
         saved.weight.take_if(|_| !is_installed);
+        saved.was_registered = false;
     }
 }
 

@@ -112,5 +112,14 @@ fn restarted_copy_keeps_running_while_the_registry_denies_its_token() {
         let is_registered = async || site.log(0).matches("healthy and registered").count() == 2;
         eventually("the copy registers", TIMEOUT, is_registered).await;
         assert_eq!(site.programs(0).len(), 2, "{}", site.log(0));
+
+        // The same holds after a crash of the supervisor.
+        root.revoke_token("web").await.expect("it exists");
+        site.hosts[0].kill().await.expect("the host is running");
+        site.hosts[0] = site.spawn(0);
+        site.logged(0, "not registered yet, retrying: ").await;
+        security.create_token(&nodes, "web", &["register:web"]).await.expect("a token");
+        site.logged(0, "healthy and registered").await;
+        assert_eq!(site.programs(0).len(), 1, "{}", site.log(0));
     });
 }
