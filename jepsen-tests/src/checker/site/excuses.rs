@@ -52,6 +52,9 @@ impl Failure<'_> {
         match self.log.copy_of(self.request) {
             _ if self.is_from_broken_release() => Some(Excuse::BrokenRelease),
             Some(copy) if self.is_open_at_crash_of(copy) => Some(Excuse::PickCrashed),
+            _ if self.log.faults.iter().any(|fault| self.has_picked_port_at_end_of_reuse(fault)) => {
+                Some(Excuse::PortReused)
+            }
             Some(copy) if self.has_timed_out_waiting_for(copy) => Some(Excuse::Ordered),
             Some(copy) => self.follows_crash_of(copy).then_some(Excuse::CopyCrashed),
             None if self.request.lasted() < PICK_TIMEOUT => None,
@@ -100,6 +103,15 @@ impl Failure<'_> {
         matches!(fault.effect, Effect::ReusePorts(_))
             && self.request.during.end + SLACK > fault.during.end
             && self.log.copy_of(self.request).is_none()
+            && may_reach_reused_port(self.log, self.request)
+    }
+
+    /// The same for a call whose pick is one of the dead copies.
+    fn has_picked_port_at_end_of_reuse(&self, fault: &Fault) -> bool {
+        let Effect::ReusePorts(host) = fault.effect else { return false };
+        let is_dead = |copy: &Process| copy.host == host && !copy.runs_at(self.request.during.start);
+        self.log.copy_of(self.request).is_some_and(is_dead)
+            && overlap(&(fault.during.end.saturating_sub(SLACK)..fault.during.end), &self.request.during)
             && may_reach_reused_port(self.log, self.request)
     }
 

@@ -676,3 +676,10 @@ fn drain_during_the_supervisors_own_does_not_reach_the_next_copy_on_its_port() {
         site.served(50, 3).gives(expected);
     }
 }
+
+#[test]
+fn call_to_a_reused_port_may_break_when_the_other_program_ends() {
+    let reused = || Site::new().fault(20..30, Effect::ReusePorts(1)).stop(WEB_1, 20);
+    reused().failed_call(29, Some(WEB_1)).lasting(1).gives("PortReused");
+    reused().failed_call(29, Some(WEB_2)).lasting(1).gives("Served");
+}
