@@ -4,7 +4,7 @@ use failpoints::Bug;
 use flux_probe::{Definition, key};
 
 use super::record::{
-    Change, Deploys, Event, InstanceStatus, PreviousTraffic, Record, RequestLimits, RouteTags,
+    Change, Deploys, Event, InstanceStatus, PreviousTraffic, ProbeOptions, Record, RequestLimits, RouteTags,
     TTL_MS_DEFAULT, Traffic,
 };
 use crate::pool::{Deploy, DeployPhase, Protocol};
@@ -81,7 +81,8 @@ fn event(event: &flux_client::Event) -> Event {
 fn record(instance: &flux_client::Instance) -> Record {
     // Other values are ignored, because applications may use this key for their own purposes.
     let protocol = instance.metadata.get(key::PROTOCOL).and_then(|name| Protocol::from_name(name));
-    let check = Definition::from_metadata(&instance.metadata);
+    let Definition { kind, service, host, port, scheme, timeout, statuses } =
+        Definition::from_metadata(&instance.metadata);
     let is_grpc = protocol == Some(Protocol::Grpc);
     Record {
         id: instance.id.clone(),
@@ -95,13 +96,8 @@ fn record(instance: &flux_client::Instance) -> Record {
         weight: instance.weight.max(1),
         zone: instance.zone.clone(),
         version: instance.version.clone(),
-        probe: check.kind,
-        probe_service: check.service,
-        probe_host: check.host,
-        probe_port: check.port,
-        probe_scheme: check.scheme,
-        probe_timeout: check.timeout,
-        probe_statuses: check.statuses,
+        probe: kind,
+        probe_options: ProbeOptions { service, host, port, scheme, timeout, statuses }.shared(),
         is_being_checked: instance.metadata.contains_key(flux_records::CHECKING_KEY),
         deadline: instance
             .metadata

@@ -14,11 +14,11 @@ use crate::route::Selector;
 #[derive(Default)]
 pub struct EndpointSet {
     /// The states are boxed, because the map's nodes are often half empty.
-    by_id: BTreeMap<String, Box<EndpointState>>,
+    by_id: BTreeMap<Arc<str>, Box<EndpointState>>,
     /// Pairs of service name and instance id.
-    by_service: BTreeSet<(Arc<str>, String)>,
+    by_service: BTreeSet<(Arc<str>, Arc<str>)>,
     /// Instance ids by endpoint key.
-    ids: HashMap<u64, String>,
+    ids: HashMap<u64, Arc<str>>,
     /// Endpoint keys by the time of their next probe.
     probes: BTreeSet<(Instant, u64)>,
     /// The same for the endpoints whose last probe was slow, which are not in `probes`.
@@ -34,7 +34,7 @@ impl EndpointSet {
         EndpointSet { slow_start, ..EndpointSet::default() }
     }
 
-    pub fn by_id(&self) -> &BTreeMap<String, Box<EndpointState>> {
+    pub fn by_id(&self) -> &BTreeMap<Arc<str>, Box<EndpointState>> {
         &self.by_id
     }
 
@@ -52,7 +52,7 @@ impl EndpointSet {
     pub fn matching<'a>(&'a self, selector: &Selector) -> impl Iterator<Item = &'a EndpointState> {
         let unfiltered = selector.service.is_none().then(|| self.iter());
         let of_service = selector.service.iter().flat_map(move |service| {
-            let ids = self.by_service.range((service.clone(), String::new())..);
+            let ids = self.by_service.range((service.clone(), Arc::default())..);
             ids.take_while(move |(s, _)| s == service).filter_map(move |(_, id)| self.get(id))
         });
         let all = unfiltered.into_iter().flatten().chain(of_service);
@@ -60,13 +60,13 @@ impl EndpointSet {
     }
 
     /// Returns the instance id of the endpoint with this key.
-    pub fn id_of(&self, key: u64) -> Option<&String> {
+    pub fn id_of(&self, key: u64) -> Option<&Arc<str>> {
         self.ids.get(&key)
     }
 
     /// Adds an endpoint whose id is not in the set.
     pub fn insert(&mut self, member: EndpointState) {
-        let (id, key) = (member.record.id.clone(), member.endpoint.key);
+        let (id, key) = (member.endpoint.id.clone(), member.endpoint.key);
         self.requeue(key, [None; 3], deadlines(&member, self.slow_start));
         self.ids.insert(key, id.clone());
         self.by_service.insert((member.endpoint.service.clone(), id.clone()));
@@ -78,7 +78,7 @@ impl EndpointSet {
         let key = member.endpoint.key;
         self.requeue(key, deadlines(&member, self.slow_start), [None; 3]);
         self.ids.remove(&key);
-        self.by_service.remove(&(member.endpoint.service.clone(), id.to_owned()));
+        self.by_service.remove(&(member.endpoint.service.clone(), member.endpoint.id.clone()));
         Some(*member)
     }
 
@@ -124,13 +124,13 @@ impl EndpointSet {
 
     /// Iterates over the ids whose probe is due by `now`, most overdue first. `slow` selects the endpoints whose last probe
     /// was slow, or the others.
-    pub fn due_probes(&self, now: Instant, slow: bool) -> impl Iterator<Item = &String> {
+    pub fn due_probes(&self, now: Instant, slow: bool) -> impl Iterator<Item = &Arc<str>> {
         let queue = if slow { &self.slow_probes } else { &self.probes };
         queue.range(..=(now, u64::MAX)).filter_map(|(_, key)| self.ids.get(key))
     }
 
     /// Iterates over the ids whose timer is due by `now`. See [`EndpointState::due`].
-    pub fn due_timers(&self, now: Instant) -> impl Iterator<Item = &String> {
+    pub fn due_timers(&self, now: Instant) -> impl Iterator<Item = &Arc<str>> {
         self.timers.range(..=(now, u64::MAX)).filter_map(|(_, key)| self.ids.get(key))
     }
 

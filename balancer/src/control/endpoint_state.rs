@@ -44,7 +44,7 @@ pub struct Superseded {
     pub is_duplicate: bool,
 }
 
-/// The record, health and probe schedule of one endpoint.
+/// The record, health and probe schedule of one endpoint. Large fields that few endpoints need are boxed.
 pub struct EndpointState {
     /// Shared with a save in progress.
     pub record: Arc<Record>,
@@ -95,7 +95,7 @@ pub struct EndpointState {
     pub expired_at: Option<Instant>,
     /// How often the catalog had been reset to empty when the record was last received.
     pub epoch: u64,
-    pub superseded: Option<Superseded>,
+    pub superseded: Option<Box<Superseded>>,
     /// When this incarnation last refused a connection.
     pub refused_at: Option<Instant>,
     /// When the verdict last ceased to be [`Verdict::Down`].
@@ -107,7 +107,7 @@ pub struct EndpointState {
     /// Describes the last probe if it failed, as the reason for an unconfirmed ready barrier.
     pub probe_failure: Option<String>,
     /// Set while the endpoint is draining and keeps its sticky sessions.
-    pub sessions: Option<KeptSessions>,
+    pub sessions: Option<Box<KeptSessions>>,
 }
 
 impl EndpointState {
@@ -192,7 +192,7 @@ impl EndpointState {
             (self.probe_due, self.probe_running, self.probe_failure) = (now, None, None);
             (self.refused_at, self.sessions) = (None, None);
         }
-        self.superseded = superseded;
+        self.superseded = superseded.map(Box::new);
     }
 
     /// Starts or stops the probes. Either way, its health is unknown.
@@ -273,7 +273,7 @@ impl EndpointState {
             self.expires_at,
             self.next_ramp(slow_start),
             self.superseded.as_ref().filter(|s| !s.is_duplicate).map(|s| s.until),
-            self.sessions.map(|sessions| sessions.check_at),
+            self.sessions.as_ref().map(|sessions| sessions.check_at),
         ];
         [awaits_probe.then(|| self.probe_due.max(self.probe_not_before)), timers.into_iter().flatten().min()]
     }

@@ -54,8 +54,9 @@ type Index = BTreeMap<(Arc<str>, u64), Arc<Endpoint>>;
 pub struct Obstacles {
     /// The `host:port` of the endpoints that were closed, until the control task takes them.
     pub closed: Vec<Arc<str>>,
-    /// The obstacles as of the last [`Obstacles::update`].
-    current: HashMap<String, Obstacle>,
+    /// The obstacles as of the last [`Obstacles::update`]. At startup every instance has one, and a hash table would keep
+    /// that size.
+    current: BTreeMap<String, Obstacle>,
     /// The ids whose obstacle may have changed since then.
     touched: BTreeSet<String>,
     /// The endpoints that have left the catalog or were replaced since then.
@@ -77,7 +78,7 @@ impl Obstacles {
     pub fn new(idle: mpsc::Sender<Arc<str>>) -> Obstacles {
         Obstacles {
             closed: Vec::new(),
-            current: HashMap::new(),
+            current: BTreeMap::new(),
             touched: BTreeSet::new(),
             retired: Vec::new(),
             busy_by_id: Index::new(),

@@ -23,6 +23,8 @@ const STARTUP_GRACE: Duration = Duration::from_secs(2);
 /// A host, in its canonical spelling, and a port.
 type Socket = (String, u16);
 
+type RankedId = (AgeRank, Arc<str>);
+
 /// A service at one URL. At most one record per place gets traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
@@ -55,7 +57,7 @@ fn canonical(host: &str) -> String {
 pub struct Occupancy {
     /// The records of each place, oldest first. See [`EndpointState::age_rank`]. Most places have one record, for which
     /// a set would take ten times the memory.
-    places: BTreeMap<Place, Vec<(AgeRank, String)>>,
+    places: BTreeMap<Place, Vec<RankedId>>,
     /// The records that have refused a connection.
     refusing: BTreeMap<Socket, BTreeSet<String>>,
 }
@@ -64,7 +66,7 @@ impl Occupancy {
     pub fn insert(&mut self, member: &EndpointState) {
         let Some(place) = Place::of(member) else { return };
         let records = self.places.entry(place).or_insert_with(|| Vec::with_capacity(1));
-        let record = (member.age_rank(), member.record.id.clone());
+        let record = (member.age_rank(), member.endpoint.id.clone());
         if let Err(index) = records.binary_search(&record) {
             records.insert(index, record);
         }
@@ -78,7 +80,7 @@ impl Occupancy {
             self.refusing.remove(&place.socket);
         }
         let Some(records) = self.places.get_mut(&place) else { return };
-        if let Ok(index) = records.binary_search(&(member.age_rank(), id.clone())) {
+        if let Ok(index) = records.binary_search(&(member.age_rank(), member.endpoint.id.clone())) {
             records.remove(index);
         }
         if records.is_empty() {
@@ -99,12 +101,12 @@ impl Occupancy {
     }
 
     /// Returns the id of the newest record at `place`.
-    pub fn newest(&self, place: &Place) -> Option<&String> {
+    pub fn newest(&self, place: &Place) -> Option<&Arc<str>> {
         self.places.get(place)?.last().map(|(_, id)| id)
     }
 
     /// Iterates over the ids of the records at `host` and `port`.
-    pub fn at(&self, host: &str, port: u16) -> impl Iterator<Item = &String> {
+    pub fn at(&self, host: &str, port: u16) -> impl Iterator<Item = &Arc<str>> {
         let socket = (canonical(host), port);
         let first = Place { socket: socket.clone(), ..Place::default() };
         let places = self.places.range(first..).take_while(move |(place, _)| place.socket == socket);
@@ -112,7 +114,7 @@ impl Occupancy {
     }
 
     /// Iterates over the ids of the records on `host`.
-    pub fn on_host(&self, host: &str) -> impl Iterator<Item = &String> {
+    pub fn on_host(&self, host: &str) -> impl Iterator<Item = &Arc<str>> {
         let host = canonical(host);
         let first = Place { socket: (host.clone(), 0), ..Place::default() };
         let places = self.places.range(first..).take_while(move |(place, _)| place.socket.0 == host);
@@ -131,7 +133,7 @@ pub fn within_service(
     is_here: impl Fn(&str) -> bool,
     now: Instant,
 ) -> Option<Superseded> {
-    let before = member.superseded.clone();
+    let before = member.superseded.as_deref().cloned();
     if newest != member.record.id {
         let until = before.map_or(now + member.record.ttl(), |before| before.until);
         return Some(Superseded { by: newest.to_owned(), until, is_duplicate: true });

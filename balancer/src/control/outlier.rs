@@ -54,7 +54,7 @@ impl Policy {
 #[derive(Clone, Copy, Debug, Default)]
 struct Bucket {
     failures: u32,
-    requests: u64,
+    requests: u32,
 }
 
 /// The failure window and ejection history of one endpoint.
@@ -65,8 +65,9 @@ pub struct Outlier {
     /// The current second, whose bucket is `buckets[second % buckets.len()]`. The other buckets hold the preceding
     /// seconds.
     second: u64,
-    /// One for each second of the window.
+    /// One for each second of the window, or none before the first request.
     buckets: Box<[Bucket]>,
+    window_seconds: u32,
     ejections: u32,
     ejected_until: Option<Instant>,
     last_ejected: Option<Instant>,
@@ -75,11 +76,11 @@ pub struct Outlier {
 impl Outlier {
     /// Creates an empty window that starts at `now`.
     pub fn new(policy: &Policy, now: Instant) -> Outlier {
-        let buckets = vec![Bucket::default(); policy.window.as_secs().max(1) as usize];
         Outlier {
             epoch: now,
             second: 0,
-            buckets: buckets.into(),
+            buckets: Box::default(),
+            window_seconds: policy.window.as_secs().max(1) as u32,
             ejections: 0,
             ejected_until: None,
             last_ejected: None,
@@ -89,7 +90,8 @@ impl Outlier {
     /// Counts requests, failed ones included.
     pub fn requests(&mut self, n: u64, now: Instant) {
         self.advance(now);
-        self.bucket().requests += n;
+        let bucket = self.bucket();
+        bucket.requests = u32::try_from(u64::from(bucket.requests) + n).unwrap_or(u32::MAX);
     }
 
     /// Counts a failure.
@@ -106,7 +108,7 @@ impl Outlier {
     /// Whether the window, as last updated, exceeds the thresholds of `policy`.
     pub fn should_eject(&self, policy: &Policy) -> bool {
         let failures = self.failures();
-        let requests: u64 = self.buckets.iter().map(|b| b.requests).sum();
+        let requests: u64 = self.buckets.iter().map(|b| u64::from(b.requests)).sum();
         policy.failures_min.is_some_and(|min| failures >= min)
             && u64::from(failures) * 100 >= requests * u64::from(policy.share_min_percent)
     }
@@ -139,6 +141,9 @@ impl Outlier {
     }
 
     fn bucket(&mut self) -> &mut Bucket {
+        if self.buckets.is_empty() {
+            self.buckets = vec![Bucket::default(); self.window_seconds as usize].into();
+        }
         let n = self.buckets.len() as u64;
         &mut self.buckets[(self.second % n) as usize]
     }

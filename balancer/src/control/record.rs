@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use flux_probe::Definition;
@@ -10,8 +11,10 @@ use flux_records::deadline::DrainDeadline;
 
 use crate::pool::{Deploy, Protocol, Shares};
 
+mod probe_options;
 mod tags;
 
+pub use probe_options::ProbeOptions;
 pub use tags::RouteTags;
 
 /// The TTL of records that were saved without one: the SDK's default.
@@ -54,24 +57,9 @@ pub struct Record {
     /// The probe type, if the instance specifies one.
     #[serde(default, with = "probe_name")]
     pub probe: Option<Probe>,
-    /// The service name for a gRPC probe, or empty for the whole server.
-    #[serde(default)]
-    pub probe_service: String,
-    /// The `Host` header of a probe, or empty for the probed host and port. Not validated.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub probe_host: String,
-    /// The port of a probe, or empty for the port in the URL. Not validated.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub probe_port: String,
-    /// The scheme of a probe on a separate port, or empty for the scheme of the URL. Not validated.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub probe_scheme: String,
-    /// The timeout of a probe, or empty for the default. Not validated.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub probe_timeout: String,
-    /// The status codes that pass a probe, or empty for the default. Not validated.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub probe_statuses: String,
+    /// The other settings of the probe.
+    #[serde(flatten, deserialize_with = "ProbeOptions::deserialize_shared")]
+    pub probe_options: Arc<ProbeOptions>,
     /// Whether the health path is that of a Consul check. Every 2xx passes such a check, and the registry follows its
     /// redirects and drains the instance if they end in a failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -111,15 +99,8 @@ impl Record {
 
     /// Returns what the record says about its health check, apart from the path.
     pub fn definition(&self) -> Definition {
-        Definition {
-            kind: self.probe,
-            service: self.probe_service.clone(),
-            host: self.probe_host.clone(),
-            port: self.probe_port.clone(),
-            scheme: self.probe_scheme.clone(),
-            timeout: self.probe_timeout.clone(),
-            statuses: self.probe_statuses.clone(),
-        }
+        let ProbeOptions { service, host, port, scheme, timeout, statuses } = (*self.probe_options).clone();
+        Definition { kind: self.probe, service, host, port, scheme, timeout, statuses }
     }
 
     /// Whether `other` is probed in the same way.

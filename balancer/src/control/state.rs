@@ -91,7 +91,7 @@ pub struct ProbeOrder {
 /// Identifies the probe that a result belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbeTicket {
-    id: String,
+    id: Arc<str>,
     number: u64,
 }
 
@@ -244,7 +244,7 @@ impl State {
         });
         let Some(changed) = changed.flatten() else { return };
         self.obstacles.touch(&ticket.id);
-        self.routed.unchecked.remove(&ticket.id);
+        self.routed.unchecked.remove(&*ticket.id);
         if changed {
             self.record_health_change(&ticket.id);
         }
@@ -294,7 +294,8 @@ impl State {
             let changed = self.endpoints.change(&id, |member| {
                 let before = (member.ramp, member.outlier.ejected_until(), member.sessions.is_some());
                 member.ramp = member.ramp_at(self.policy.slow_start, now);
-                member.sessions = member.sessions.and_then(|sessions| sessions.check(&member.endpoint, now));
+                member.sessions =
+                    member.sessions.take().and_then(|kept| kept.check(&member.endpoint, now)).map(Box::new);
                 let is_readmitted = member.readmit(now);
                 let after = (member.ramp, member.outlier.ejected_until(), member.sessions.is_some());
                 (is_readmitted, before != after)
@@ -319,7 +320,7 @@ impl State {
         let is_any_due = self.endpoints.due_probes(now, false).next().is_some();
         let until = if keeps_alive && is_any_due { now + PROBE_BATCH_WINDOW } else { now };
         let slow = self.endpoints.due_probes(now, true).take(SLOW_PROBES_MAX - self.slow_tickets.len());
-        let due: Vec<String> =
+        let due: Vec<Arc<str>> =
             self.endpoints.due_probes(until, false).chain(slow).take(max).cloned().collect();
         let orders = due.into_iter().filter_map(|id| {
             let number = self.next_ticket;
@@ -353,7 +354,7 @@ impl State {
                     is_consul_check: member.record.is_consul_check,
                     is_plain: tcp.is_some()
                         && member.probe().is_none_or(|kind| kind == Kind::Tcp)
-                        && member.record.probe_scheme.is_empty(),
+                        && member.record.probe_options.scheme.is_empty(),
                 }
             })
         });

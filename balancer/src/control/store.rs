@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
-use std::io;
+use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,6 +26,9 @@ const VERSION: u32 = 1;
 
 /// The permissions of the files. Routes and tags can hold credentials.
 const MODE: u32 = 0o600;
+
+/// The catalog is written in parts of this size, because a large one has tens of megabytes.
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// The contents of the cache file.
 #[derive(Serialize, Deserialize, Debug, PartialEq)]
@@ -186,7 +189,11 @@ impl Store {
 
     /// Replaces the cache atomically: a crash leaves either the old or the new file. Blocks.
     pub fn save(&self, saved: &Saved) -> io::Result<()> {
-        self.replace(&self.path, &serde_json::to_vec(saved)?)
+        self.replace(&self.path, |file| {
+            let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, file);
+            serde_json::to_writer(&mut buffered, saved)?;
+            buffered.flush()
+        })
     }
 
     /// Reads the stored routes. There are none if the file does not exist or has another version.
@@ -207,17 +214,19 @@ impl Store {
 
     /// Like [`Store::save`], for the stored routes.
     pub fn save_routes(&self, contents: &[u8]) -> io::Result<()> {
-        self.replace(&self.routes_path, contents)
+        self.replace(&self.routes_path, |file| file.write_all(contents))
     }
 
-    fn replace(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
+    fn replace(&self, path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
         if self.closed.is_cancelled() {
             return Ok(());
         }
         // During an upgrade, two processes save through the same temporary file. Some file systems have no locks.
         let lock = File::options().append(true).create(true).mode(MODE).open(path.with_extension("lock"))?;
         let _ = lock.lock();
-        Replacement::prepare_exclusive(path, MODE)?.commit(contents)
+        let mut replacement = Replacement::prepare_exclusive(path, MODE)?;
+        write(replacement.file())?;
+        replacement.commit(&[])
     }
 }
 

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 use flux_records::deadline::DrainDeadline;
@@ -56,8 +56,7 @@ pub struct Endpoint {
     pub tls: Option<Box<TlsTarget>>,
     /// The index of the host's address that last accepted a connection.
     pub preferred_address: AtomicUsize,
-    /// The instance's version, which a new registration can change.
-    version: RwLock<Arc<str>>,
+    details: RwLock<Details>,
     version_key: AtomicU64,
     /// See [`Endpoint::close`].
     closed: AtomicBool,
@@ -69,15 +68,22 @@ pub struct Endpoint {
     sampled: AtomicU32,
     /// The service's limit on requests in flight. `u32::MAX` means none.
     requests_max: AtomicU32,
-    /// See [`Endpoint::note`].
-    note: RwLock<Option<String>>,
-    deadline: RwLock<DrainDeadline>,
-    /// The time that its slowest recent response took, and when that is forgotten.
-    slowest: RwLock<Option<(Duration, Instant)>>,
     /// Only the strategy `adaptive` records all of them.
     pub(crate) vitals: Vitals,
     load: Load,
     pending_queue: Arc<PendingQueue>,
+}
+
+/// The fields that seldom change. They share a lock, which takes 16 bytes.
+#[derive(Default)]
+struct Details {
+    /// The instance's version, which a new registration can change.
+    version: Arc<str>,
+    /// See [`Endpoint::note`].
+    note: Option<Box<str>>,
+    deadline: DrainDeadline,
+    /// The time that its slowest recent response took, and when that is forgotten.
+    slowest: Option<(Duration, Instant)>,
 }
 
 /// The counters that all workers write. They have their own cache line, which also separates the `Arc` counts from the
@@ -113,16 +119,13 @@ impl Endpoint {
             networks: AllowedNetworks::default(),
             tls: None,
             preferred_address: AtomicUsize::new(0),
-            version: RwLock::default(),
+            details: RwLock::default(),
             version_key: AtomicU64::new(mix(hash(service.as_bytes()))),
             closed: AtomicBool::new(false),
             paused: AtomicBool::new(false),
             idle: OnceLock::new(),
             sampled: AtomicU32::new(0),
             requests_max: AtomicU32::new(u32::MAX),
-            note: RwLock::default(),
-            deadline: RwLock::default(),
-            slowest: RwLock::default(),
             vitals: Vitals::default(),
             load: Load::default(),
             pending_queue: Arc::default(),
@@ -159,14 +162,22 @@ impl Endpoint {
         Endpoint { tls: tls.map(Box::new), ..self }
     }
 
+    fn details(&self) -> RwLockReadGuard<'_, Details> {
+        self.details.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn details_mut(&self) -> RwLockWriteGuard<'_, Details> {
+        self.details.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns the instance's version, or an empty string.
     pub fn version(&self) -> Arc<str> {
-        self.version.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.details().version.clone()
     }
 
     /// Sets the instance's version.
     pub fn set_version(&self, version: &str) {
-        *self.version.write().unwrap_or_else(PoisonError::into_inner) = version.into();
+        self.details_mut().version = version.into();
         let key = mix(hash(self.service.as_bytes())) ^ hash(version.as_bytes());
         self.version_key.store(key, Ordering::Release);
     }
@@ -178,22 +189,22 @@ impl Endpoint {
 
     /// Returns why the strategy `adaptive` gives the endpoint less traffic, as of the last second.
     pub fn note(&self) -> Option<String> {
-        self.note.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.details().note.as_deref().map(str::to_owned)
     }
 
     /// Sets the result of [`Endpoint::note`].
     pub fn set_note(&self, note: Option<String>) {
-        *self.note.write().unwrap_or_else(PoisonError::into_inner) = note;
+        self.details_mut().note = note.map(String::into_boxed_str);
     }
 
     /// Returns the deadline of the instance's drains.
     pub fn deadline(&self) -> DrainDeadline {
-        *self.deadline.read().unwrap_or_else(PoisonError::into_inner)
+        self.details().deadline
     }
 
     /// Sets the result of [`Endpoint::deadline`].
     pub fn set_deadline(&self, deadline: DrainDeadline) {
-        *self.deadline.write().unwrap_or_else(PoisonError::into_inner) = deadline;
+        self.details_mut().deadline = deadline;
     }
 
     /// Sets the service's limit on requests in flight.
@@ -304,7 +315,7 @@ impl Endpoint {
     /// Records a good response that `took` long.
     #[cold]
     pub fn record_slow_response(&self, took: Duration, now: Instant) {
-        let mut slowest = self.slowest.write().unwrap_or_else(PoisonError::into_inner);
+        let slowest = &mut self.details_mut().slowest;
         // A similar time renews the memory.
         if slowest.is_none_or(|(known, until)| took >= known * 3 / 4 || until <= now) {
             *slowest = Some((took, now + SLOWEST_MEMORY));
@@ -314,7 +325,7 @@ impl Endpoint {
     /// Returns the [unusual wait](Endpoint::unusual_wait), and at least twice the time of the slowest recent response. A few
     /// slow exports among many quick pages hardly change the mean.
     pub fn overdue_after(&self, now: Instant) -> Option<Duration> {
-        let slowest = *self.slowest.read().unwrap_or_else(PoisonError::into_inner);
+        let slowest = self.details().slowest;
         let recent = slowest.filter(|(_, until)| now < *until).map(|(took, _)| 2 * took);
         self.unusual_wait().max(recent)
     }

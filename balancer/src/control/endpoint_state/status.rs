@@ -26,7 +26,7 @@ impl EndpointState {
         if let Some(why) = &self.unusable {
             return (HealthStatus::Unusable, why.clone());
         }
-        if let Some(Superseded { by, .. }) = &self.superseded {
+        if let Some(Superseded { by, .. }) = self.superseded.as_deref() {
             return (HealthStatus::Superseded, format!("the newer instance {by} has taken its address"));
         }
         match self.record.intent {

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::control::record::{Change, Event, InstanceStatus, Record};
+use crate::control::record::{Change, Event, InstanceStatus, ProbeOptions, Record};
 use crate::control::state::{Policy, State};
 
 /// Only a hanging probe takes this long.
@@ -24,15 +24,10 @@ fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
         zone: String::new(),
         version: String::new(),
         probe: method,
-        probe_service: "shop.Cart".into(),
+        probe_options: ProbeOptions { service: "shop.Cart".into(), ..ProbeOptions::default() }.shared(),
         protocol: None,
         intent: InstanceStatus::Serve,
         incarnation: 1,
-        probe_host: String::new(),
-        probe_port: String::new(),
-        probe_scheme: String::new(),
-        probe_timeout: String::new(),
-        probe_statuses: String::new(),
         is_consul_check: false,
         fallback_address: None,
         ttl_ms: None,

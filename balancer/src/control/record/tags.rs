@@ -72,8 +72,9 @@ impl Record {
             self.protocol = Some(Protocol::H2c);
         }
         // The health path belongs to the registered port.
-        if port != old.port && !self.health_path.is_empty() && self.probe_port.is_empty() {
-            (self.probe_port, self.probe_scheme) = (old.port.to_string(), scheme(&old).to_owned());
+        if port != old.port && !self.health_path.is_empty() && self.probe_options.port.is_empty() {
+            let options = Arc::make_mut(&mut self.probe_options);
+            (options.port, options.scheme) = (old.port.to_string(), scheme(&old).to_owned());
         }
     }
 

@@ -176,13 +176,13 @@ impl State {
         let Expired { kept, dropped, has_changed, .. } = &mut self.expired;
         dropped.retain(|_, it| now < it.at + TOGETHER);
         let (members, count) = (self.endpoints.by_id(), kept.len());
-        kept.retain(|id| members.get(id).is_some_and(|member| member.expired_at.is_some()));
+        kept.retain(|id| members.get(id.as_str()).is_some_and(|member| member.expired_at.is_some()));
         *has_changed |= kept.len() < count;
         let limit = self.pools.routes().keep_expired();
         let mut replaced = BTreeMap::new();
         let mut needed = BTreeMap::new();
         let mut ended = Vec::new();
-        for member in self.expired.kept.iter().map(|id| &members[id]) {
+        for member in self.expired.kept.iter().map(|id| &members[id.as_str()]) {
             let version = (&member.record.service, &member.record.version);
             let service = &member.endpoint.service;
             let is_needed = || rotation::keeps_expired(&self.members(service), self.shares(service));

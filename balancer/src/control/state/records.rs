@@ -30,7 +30,7 @@ impl State {
         let member = &self.endpoints.by_id()[id];
         if member.endpoint.protocol != self.protocol(&member.record) {
             self.recreate(id, now);
-        } else if let Some(kept) = member.sessions {
+        } else if let Some(kept) = &member.sessions {
             let timeout = sessions::idle_timeout(self.pools.routes(), &member.record);
             if timeout != Some(kept.idle_timeout) {
                 self.keep_sessions(id, now);
@@ -62,7 +62,7 @@ impl State {
             endpoint.address.is_tls && self.tls.is_outdated(&endpoint.service, endpoint.tls.as_deref())
         };
         let outdated = self.endpoints.iter().filter(is_outdated);
-        for id in outdated.map(|member| member.record.id.clone()).collect::<Vec<_>>() {
+        for id in outdated.map(|member| member.endpoint.id.clone()).collect::<Vec<_>>() {
             if self.endpoints.by_id()[&id].unusable.is_some() {
                 self.recreate(&id, now);
                 self.occupancy.insert(&self.endpoints.by_id()[&id]);
@@ -86,8 +86,8 @@ impl State {
     pub(super) fn reset(&mut self, records: Vec<Record>, now: Instant) {
         self.expired.forget_dropped();
         let listed: BTreeSet<&str> = records.iter().map(|r| r.id.as_str()).collect();
-        let mut gone: Vec<String> =
-            self.endpoints.by_id().keys().filter(|id| !listed.contains(id.as_str())).cloned().collect();
+        let mut gone: Vec<Arc<str>> =
+            self.endpoints.by_id().keys().filter(|id| !listed.contains(id.as_ref())).cloned().collect();
         gone.retain(|id| !self.expire(id, Evidence::Absence, now));
         if records.is_empty() {
             self.epoch += 1;
@@ -151,11 +151,11 @@ impl State {
         if is_new_here && displaces {
             self.displace_expired(&id, now);
         }
-        let member = &self.endpoints.by_id()[&id];
+        let member = &self.endpoints.by_id()[id.as_str()];
         let Some(place) = Place::of(member) else { return };
         let previous = self.occupancy.newest(&place).cloned();
         self.occupancy.insert(member);
-        previous.iter().chain([&id]).for_each(|id| self.settle(id, now));
+        previous.as_deref().into_iter().chain([id.as_str()]).for_each(|id| self.settle(id, now));
         if is_registration {
             self.supersede_refusing(&id, &place, is_new_here, now);
         }
@@ -184,7 +184,7 @@ impl State {
         let Some(newest) = place.as_ref().and_then(|place| self.occupancy.newest(place)) else { return };
         let is_here = |other: &str| members.get(other).is_some_and(|other| Place::of(other) == place);
         let superseded = occupancy::within_service(member, newest, is_here, now);
-        if superseded != member.superseded {
+        if superseded.as_ref() != member.superseded.as_deref() {
             self.set_superseded(id, superseded, now);
         }
     }
@@ -193,7 +193,7 @@ impl State {
     fn supersede_refusing(&mut self, id: &str, place: &Place, is_new_here: bool, now: Instant) {
         for other in self.occupancy.take_refusing(place) {
             let members = self.endpoints.by_id();
-            let Some(member) = members.get(&other) else { continue };
+            let Some(member) = members.get(other.as_str()) else { continue };
             match occupancy::across_services(member, &members[id], is_new_here, now) {
                 None => self.occupancy.note_refusal(member),
                 superseded => self.set_superseded(&other, superseded, now),
@@ -221,7 +221,8 @@ impl State {
                 && member.outlier.ejected_until().is_none()
                 && member.superseded.is_none();
             let timeout = sessions::idle_timeout(routes, &member.record).filter(|_| can_serve);
-            member.sessions = timeout.map(|timeout| KeptSessions::new(&member.endpoint, timeout, now));
+            member.sessions =
+                timeout.map(|timeout| Box::new(KeptSessions::new(&member.endpoint, timeout, now)));
         });
     }
 

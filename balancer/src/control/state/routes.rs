@@ -58,10 +58,10 @@ impl State {
         self.ids_of(service).iter().map(|id| &*self.endpoints.by_id()[id].record).collect()
     }
 
-    fn ids_of(&self, service: &Arc<str>) -> Vec<String> {
+    fn ids_of(&self, service: &Arc<str>) -> Vec<Arc<str>> {
         self.endpoints
             .matching(&Selector::of(service.clone()))
-            .map(|member| member.record.id.clone())
+            .map(|member| member.endpoint.id.clone())
             .collect()
     }
 }

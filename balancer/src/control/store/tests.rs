@@ -4,7 +4,7 @@ use expect_test::expect;
 
 use super::*;
 use crate::control::discovery;
-use crate::control::record::{Change, InstanceStatus, Probe};
+use crate::control::record::{Change, InstanceStatus, Probe, ProbeOptions};
 
 fn record() -> Record {
     Record {
@@ -16,15 +16,10 @@ fn record() -> Record {
         version: "v".into(),
         weight: 3,
         probe: Some(Probe::Grpc),
-        probe_service: "shop.Cart".into(),
+        probe_options: ProbeOptions { service: "shop.Cart".into(), ..ProbeOptions::default() }.shared(),
         protocol: Some(Protocol::H2c),
         intent: InstanceStatus::Drain,
         incarnation: 9,
-        probe_host: String::new(),
-        probe_port: String::new(),
-        probe_scheme: String::new(),
-        probe_timeout: String::new(),
-        probe_statuses: String::new(),
         is_consul_check: false,
         is_being_checked: false,
         deadline: None,
@@ -132,7 +127,7 @@ fn older_formats_are_readable() {
     assert_eq!(protocols, [None, None, Some(Protocol::H2c)]);
     let loaded = &records[0];
     assert_eq!((loaded.id.as_str(), loaded.zone.as_str(), loaded.version.as_str()), ("a", "", ""));
-    assert_eq!((loaded.probe, loaded.probe_service.as_str()), (None, ""));
+    assert_eq!((loaded.probe, loaded.probe_options.service.as_str()), (None, ""));
 }
 
 /// Older balancers accept only `http1` and `h2c`, and store `grpc` the same way, so no endpoint changes once they reach

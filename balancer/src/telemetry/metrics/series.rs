@@ -23,7 +23,7 @@ const METHODS: [&str; 9] = ["GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OP
 /// Records the series of each backend and service, so that they can be removed with it.
 #[derive(Default)]
 pub struct Series {
-    backends: HashMap<String, Backend>,
+    backends: HashMap<Arc<str>, Backend>,
     /// The backends that have series of each route.
     by_route: HashMap<Arc<str>, HashSet<String>>,
     /// The worker-local series that were created since the last scrape.
@@ -38,7 +38,7 @@ pub struct Series {
 
 impl Series {
     pub fn new() -> Series {
-        Series { backends: HashMap::from([(NO_BACKEND.to_owned(), Backend::default())]), ..Series::default() }
+        Series { backends: HashMap::from([(NO_BACKEND.into(), Backend::default())]), ..Series::default() }
     }
 }
 
@@ -74,11 +74,11 @@ impl Metrics {
         let pools = |of: &Services| table.changed.iter().filter_map(|name| of.get(name)).cloned().collect();
         let (stale, fresh): (Vec<Arc<Pool>>, Vec<Arc<Pool>>) = (pools(&before), pools(&table.services));
         // An instance that moved to another service keeps its series.
-        let current: HashSet<&str> =
-            fresh.iter().flat_map(|pool| pool.entries()).map(|e| &*e.endpoint.id).collect();
-        let stale = stale.iter().flat_map(|pool| pool.entries()).map(|e| &*e.endpoint.id);
+        let current: HashSet<&Arc<str>> =
+            fresh.iter().flat_map(|pool| pool.entries()).map(|e| &e.endpoint.id).collect();
+        let stale = stale.iter().flat_map(|pool| pool.entries()).map(|e| &e.endpoint.id);
         // An instance may have the id `none`. Keep those series, which also count requests without a backend.
-        for id in stale.filter(|id| !current.contains(id) && *id != NO_BACKEND) {
+        for id in stale.filter(|id| !current.contains(id) && id.as_ref() != NO_BACKEND) {
             if let Some(backend) = series.backends.remove(id) {
                 self.remove(id, backend, &mut series);
             }
@@ -87,9 +87,7 @@ impl Metrics {
             self.upstream.remove([name]);
         }
         for id in current {
-            if !series.backends.contains_key(id) {
-                series.backends.insert(id.to_owned(), Backend::default());
-            }
+            series.backends.entry(id.clone()).or_default();
         }
         self.pool_revision.set(table.revision as i64);
     }
@@ -106,7 +104,7 @@ impl Metrics {
         };
         for name in names {
             for id in series.by_route.get(&name).into_iter().flatten() {
-                let Some(backend) = series.backends.get_mut(id) else { continue };
+                let Some(backend) = series.backends.get_mut(id.as_str()) else { continue };
                 let Some(requests) = backend.get_mut(&name) else { continue };
                 requests.locals.flush();
                 let is_gone = |(strategy, ..): &mut (&'static str, _, _)| !routes.has_route(&name, strategy);

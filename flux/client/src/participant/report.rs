@@ -1,6 +1,6 @@
 //! The state that a participant acknowledges, and its division into calls. Does no I/O.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flux_records::calls::{SELECTIVE_BYTES_MAX, SELECTIVE_ROUTES_MAX, SELECTIVE_TARGETS_MAX};
@@ -47,7 +47,8 @@ pub struct Report {
     history: String,
     settings_history: String,
     pub(super) positions: Arc<Positions>,
-    obstacles: HashMap<String, (Kind, String)>,
+    /// At startup every instance has one, and a hash table would keep that size.
+    obstacles: BTreeMap<String, (Kind, String)>,
     /// The instances whose obstacle has not been sent since it changed.
     changed: BTreeSet<String>,
     revision_changed: bool,
@@ -153,7 +154,7 @@ impl Report {
     /// Declares that this process takes no new requests. From now on it reports only those that it still has.
     pub fn retire(&mut self) {
         self.set_selectors([]);
-        let not_ready = self.obstacles.extract_if(|_, (kind, _)| *kind == Kind::NotReady);
+        let not_ready = self.obstacles.extract_if(.., |_, (kind, _)| *kind == Kind::NotReady);
         self.changed.extend(not_ready.map(|(id, _)| id));
         self.tables.retire();
     }
@@ -223,7 +224,7 @@ impl Report {
 
     /// Removes all exceptions.
     pub fn clear_all(&mut self) {
-        self.changed.extend(self.obstacles.drain().map(|(id, _)| id));
+        self.changed.extend(std::mem::take(&mut self.obstacles).into_keys());
     }
 
     fn set(&mut self, id: &str, kind: Kind, reason: &str) {
