@@ -26,8 +26,7 @@ long_cpu_bound_steps() {
     done
     step "type check for macOS" .ci/cross macos
     step "type check for aarch64" .ci/cross aarch64
-    # The suite `simulation` runs seeds 1 to 1,000.
-    simulation 1001 1000
+    simulation 1 2000
     simulation "$sim_from" "$sim_seeds"
 }
 
@@ -139,6 +138,7 @@ step "all adapter clients, and the comparison with Consul" cluster/tests/externa
 step "benchmark smoke tests" benchmark_smoke_tests
 step "two-minute certificates renew under load" ignored_tests acme::
 step "backup and restore with every table at its limit" ignored_tests restore::sizes
+CORRUPTION_CASES=1500 step "1,500 single storage faults" cargo system-test --test it corruption
 # These two use the build of the previous step, because a release has no injected bugs.
 step "injected bugs in real processes" injected_bugs
 step "injected bugs in the simulation" cargo planted

@@ -81,8 +81,8 @@ cpu_bound_steps() {
         # With the examples, the dependencies have the features that clippy has just checked.
         step "the quick tier compiles without the system tier" cargo check --workspace --test it --features cluster/examples
     fi
-    # The release suite runs the other half of `cargo sim`.
-    if selected simulation; then step "simulation, 1,000 seeds" cargo sim --seeds 1000; fi
+    # The release suite runs all of `cargo sim`, which also checks that every kind of event occurs.
+    if selected simulation; then step "simulation, 250 seeds" cargo sim --seeds 250; fi
 }
 
 # script_suite DIRECTORY DESCRIPTION: the suite has the directory's name.
@@ -100,8 +100,7 @@ suites_on_loopback() {
     script_suite cluster/tests/external/ui "web interfaces in Chromium, ESLint and tsc"
     if selected tests system; then
         if [[ $profile == checked ]]; then step "Pebble" cluster/testkit/scripts/pebble.sh --install; fi
-        # This raises the number of single storage faults above the default.
-        CORRUPTION_CASES=1500 step "${tests[*]}" "${tests[@]}" --no-fail-fast
+        step "${tests[*]}" "${tests[@]}" --no-fail-fast
     fi
 }
 
