@@ -48,11 +48,14 @@ class Host:
         self.shell = subprocess.Popen([*self.enter, "bash", "-e"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.run("cd /root")
 
-    def reboot(self):
+    def shut_down(self, command="poweroff"):
         # systemd stops the remaining processes, and this one's parent would then never reap it.
         self.shell.communicate()
-        self.output("systemctl reboot")
+        self.output(f"systemctl {command}")
         self.machine.wait(180)
+
+    def reboot(self):
+        self.shut_down("reboot")
         self.boot()
 
     def lose_power(self):

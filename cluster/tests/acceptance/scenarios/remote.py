@@ -78,4 +78,4 @@ def fourth_host(world: World) -> None:
         assert "has other" not in (report := computer.run("registryctl doctor", (0, 1))) and "compared" not in report, report
         computer.run(f"registryctl uninstall web --on {host.name}; registryctl uninstall jobs --on {host.name}")
     computer.run(f"registryctl hosts remove {host.name}")
-    host.output("systemctl poweroff")
+    host.shut_down()
