@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The memory of a balancer with 100,000 instances.
-const MEMORY_MIB: Bound = Bound::AtMost { must: 450.0, goal: 310.0 };
+const MEMORY_MIB: Bound = Bound::AtMost { must: 370.0, goal: 310.0 };
 
 /// How often the number of health checks is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
