@@ -6676,6 +6676,8 @@ pub mod loss {
         Route = 2,
         /// The setting `min_ready`.
         MinReady = 3,
+        /// The requests that a deploy holds until it has replaced the copies.
+        HeldRequests = 4,
     }
     impl Need {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -6688,6 +6690,7 @@ pub mod loss {
                 Self::Service => "SERVICE",
                 Self::Route => "ROUTE",
                 Self::MinReady => "MIN_READY",
+                Self::HeldRequests => "HELD_REQUESTS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6697,6 +6700,7 @@ pub mod loss {
                 "SERVICE" => Some(Self::Service),
                 "ROUTE" => Some(Self::Route),
                 "MIN_READY" => Some(Self::MinReady),
+                "HELD_REQUESTS" => Some(Self::HeldRequests),
                 _ => None,
             }
         }

@@ -23482,6 +23482,7 @@ impl serde::Serialize for loss::Need {
             Self::Service => "SERVICE",
             Self::Route => "ROUTE",
             Self::MinReady => "MIN_READY",
+            Self::HeldRequests => "HELD_REQUESTS",
         };
         serializer.serialize_str(variant)
     }
@@ -23497,6 +23498,7 @@ impl<'de> serde::Deserialize<'de> for loss::Need {
             "SERVICE",
             "ROUTE",
             "MIN_READY",
+            "HELD_REQUESTS",
         ];
 
         struct GeneratedVisitor;
@@ -23541,6 +23543,7 @@ impl<'de> serde::Deserialize<'de> for loss::Need {
                     "SERVICE" => Ok(loss::Need::Service),
                     "ROUTE" => Ok(loss::Need::Route),
                     "MIN_READY" => Ok(loss::Need::MinReady),
+                    "HELD_REQUESTS" => Ok(loss::Need::HeldRequests),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }

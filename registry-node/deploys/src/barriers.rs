@@ -34,7 +34,7 @@ pub use self::{
     roster::{AbsentBalancer, absent_balancers},
     rotation::{Rotation, RotationList, RotationState, RotationSummary},
     selectors::{SELECTOR_BYTES_MAX, Selectors},
-    shortages::{FileRoute, Need, Shortage, Target, UnservedRoutes, worker_shortages},
+    shortages::{FileRoute, Need, Shortage, Target, UnservedRoutes, placement_shortages},
     tables::{Details, Extension, ParticipantReport, Problem, ProblemKind, TableBarrier, TableVerdict},
     verdict::{Barrier, BarrierKind, Goal, Unconfirmed, Verdict},
 };

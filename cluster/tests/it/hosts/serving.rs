@@ -85,6 +85,24 @@ fn primary_is_not_replaced_by_its_replica() {
 }
 
 #[test]
+fn host_is_not_drained_while_a_deploy_has_stopped_its_copy() {
+    run(async {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let broken = directory.path().join("broken");
+        let flags = ["--stop-first", "--env", &format!("BROKEN={}", broken.display())];
+        let (first, [second, _third]) = site("stopped_copy", [&flags, &flags]).await;
+        fs::write(&broken, "").expect("the directory is writable");
+        first.ctl("deploy web v2 --stop-first --hold 1s --detach").await.ok();
+        eventually("the copy stops", TIMEOUT, async || statuses(&first, &second).await.is_empty()).await;
+        first.ctl("hosts drain second").await.fails(6, "web: its requests are held");
+
+        fs::remove_file(&broken).expect("it exists");
+        first.ctl("rollback web").await.ok();
+        first.ctl("hosts drain second").await.ok();
+    });
+}
+
+#[test]
 fn maintenance_outlasts_a_drain_and_a_deploy() {
     run(async {
         let (first, [second, _third]) = site("own_status", [&[], &[]]).await;

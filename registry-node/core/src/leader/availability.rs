@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flux_records::Placement;
 use registry_catalog::ServiceName;
-use registry_deploys::barriers::{Shortage, UnservedRoutes, worker_shortages};
+use registry_deploys::barriers::{Shortage, UnservedRoutes, placement_shortages};
 
 use super::{Coordinator, Inner};
 use crate::consensus::Error;
@@ -26,7 +26,7 @@ impl Inner {
         self.read(|term, catalog, _| {
             let placements = Vec::from_iter(term.engine.placements((catalog, &term.tracker), service, ""));
             let mut shortages = term.tracker.shortages(catalog, service, hosts);
-            shortages.extend(worker_shortages(catalog, &placements, hosts));
+            shortages.extend(placement_shortages(catalog, &placements, hosts));
             shortages.into_iter().filter(|it| it.is_loss).take(LISTED_MAX).collect()
         })
         .await

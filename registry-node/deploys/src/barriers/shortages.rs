@@ -11,7 +11,7 @@ mod supply;
 
 use std::collections::BTreeSet;
 
-use flux_records::{Placement, host_of_url};
+use flux_records::{PauseOwner, Placement, host_of_url};
 use registry_catalog::{Catalog, Record, ServiceName, tables::Table};
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,8 @@ pub enum Need {
     Service,
     /// The setting `min_ready`.
     MinReady,
+    /// The requests that a deploy holds until it has replaced the copies.
+    HeldRequests,
 }
 
 /// A need that the ready instances which stay do not meet.
@@ -124,29 +126,41 @@ impl Tracker {
     }
 }
 
-/// Lists the workers whose last ready copy is at one of the addresses `hosts`. They have placements, and no instances.
-pub fn worker_shortages(
+/// Lists the losses of the copies at the addresses `hosts` that have a placement but no instance. These are workers, and
+/// the copies that a deploy has stopped while it holds the requests. Their tags are unknown, so any of them may be needed.
+pub fn placement_shortages(
     catalog: &Catalog,
     placements: &[Placement],
     hosts: &BTreeSet<String>,
 ) -> Vec<Shortage> {
-    let mut leaving = BTreeSet::new();
-    let mut staying = BTreeSet::new();
-    for placement in placements.iter().filter(|it| it.worker && it.ready > 0) {
-        if hosts.contains(&placement.host) {
-            leaving.insert(&placement.service);
-        } else if !catalog.is_drained_address(&placement.host) {
-            staying.insert(&placement.service);
-        }
-    }
-    let services = leaving.difference(&staying).filter_map(|name| ServiceName::new(*name).ok());
-    let shortage = |service: ServiceName| Shortage {
-        service,
-        need: Need::Service,
-        routes: 0,
-        is_loss: true,
-        is_uncertain: false,
-        problem: "it would have no ready worker".to_owned(),
+    let is_in_service = |placement: &Placement| !catalog.is_drained_address(&placement.host);
+    let is_ready_worker = |placement: &Placement| placement.worker && placement.ready > 0;
+    let is_held = |placement: &Placement| {
+        let pause = catalog.table(Table::Pauses).get(&placement.service);
+        pause.is_some_and(|row| PauseOwner::of(&row.value) == PauseOwner::Deploy)
     };
-    services.map(shortage).collect()
+    let (leaving, staying): (Vec<_>, Vec<_>) = placements.iter().partition(|it| hosts.contains(&it.host));
+    let staying = staying.into_iter().filter(|it| is_ready_worker(it) && is_in_service(it));
+    let worked_elsewhere = BTreeSet::from_iter(staying.map(|it| &it.service));
+    let shortage = |placement: &Placement| {
+        let (need, problem) = if is_ready_worker(placement) && !worked_elsewhere.contains(&placement.service)
+        {
+            (Need::Service, "it would have no ready worker")
+        } else if is_held(placement) && is_in_service(placement) {
+            (Need::HeldRequests, "its requests are held until its copies have been replaced")
+        } else {
+            return None;
+        };
+        Some(Shortage {
+            service: ServiceName::new(&placement.service).ok()?,
+            need,
+            routes: 0,
+            is_loss: true,
+            is_uncertain: need == Need::HeldRequests,
+            problem: problem.to_owned(),
+        })
+    };
+    let mut shortages = Vec::from_iter(leaving.into_iter().filter_map(shortage));
+    shortages.dedup();
+    shortages
 }

@@ -174,7 +174,7 @@ impl<'a> Fleet<'a> {
             Need::Service => true,
             // A route that was unserved anyway starts no pause. Once the old copy has stopped, its routes look like that.
             Need::Route | Need::TagRoute => it.is_loss || is_paused,
-            Need::MinReady => false,
+            Need::MinReady | Need::HeldRequests => false,
         })
     }
 

@@ -31,6 +31,7 @@ pub async fn list_losses(
             Need::Service => pb::loss::Need::Service,
             Need::Route | Need::TagRoute => pb::loss::Need::Route,
             Need::MinReady => pb::loss::Need::MinReady,
+            Need::HeldRequests => pb::loss::Need::HeldRequests,
         });
         to.uncertain = from.is_uncertain;
         to.problem = from.problem;

@@ -54,6 +54,7 @@ pub(super) async fn objections(
                 }
                 _ if is_lost(&loss.service) => continue,
                 Need::Route => SWITCHOVER,
+                Need::HeldRequests => "wait for the end of the deploy or restart",
                 _ => OTHER_HOST,
             };
             objections.push(Objection { what: format!("{}: {}", loss.service, loss.problem), remedy });
