@@ -123,7 +123,12 @@ impl Follower {
 
     /// Returns whether it was between two copies when it last reported, and may still return with the new one.
     pub fn is_between_copies(&self, now: Duration) -> bool {
-        self.report.state.wants_pause && !self.report.leaving && self.silence(now) < PAUSE_KEPT_FOR
+        self.report.state.wants_pause && self.may_return(now)
+    }
+
+    /// Returns whether it reports, or may do so again while requests are held for it.
+    pub fn may_return(&self, now: Duration) -> bool {
+        !self.report.leaving && self.silence(now) < PAUSE_KEPT_FOR
     }
 
     /// Returns whether it has stopped or vanished.

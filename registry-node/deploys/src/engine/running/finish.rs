@@ -55,7 +55,11 @@ pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>
         {
             return Next::Apply(Decision::order("resume", rows, |it| it.paused = false));
         }
-        let starting = view.followers().filter(|it| {
+        // While no other host serves, releasing the requests without a vanished host would only fail them.
+        let awaited = view.hosts.values().filter_map(|host| {
+            host.follower.filter(|it| !host.is_absent() || orders.paused && it.may_return(view.now))
+        });
+        let starting = awaited.filter(|it| {
             !has(it, CopyState::Ready)
                 && (has(it, CopyState::Starting) || !has(it, CopyState::Failed))
                 && !it.awaits_first_start()

@@ -260,6 +260,27 @@ fn stop_first_holds_the_requests_while_no_copy_runs() {
 }
 
 #[test]
+fn a_rollback_holds_the_requests_for_the_only_host_if_it_vanishes_without_a_copy() {
+    for (hosts, returns) in [(&["a"][..], true), (&["a"], false), (&["a", "b"], false)] {
+        let mut world = World::supervised(hosts, &profile());
+        world.host("a").hangs = vec!["start v2"];
+        world.deploy("v2", DeployPlan { stop_first: true, ..plan() }).unwrap();
+        world.pass(3 * SECOND);
+        world.host("a").is_silent = true;
+        world.request(ROLL_BACK).unwrap();
+        world.pass(20 * SECOND);
+        let is_held = |world: &World| world.catalog.table(Table::Pauses).get("web").is_some();
+        assert_eq!(is_held(&world), hosts.len() == 1);
+        assert_eq!(world.latest().stage().phase == Phase::Done, hosts.len() > 1);
+
+        world.host("a").is_silent = !returns;
+        world.pass(if returns { 2 * SECOND } else { 105 * SECOND });
+        assert_eq!((world.latest().stage().phase, is_held(&world)), (Phase::Done, false));
+        assert_eq!(world.events.join(", ").ends_with("a start v1, resume"), returns, "{:?}", world.events);
+    }
+}
+
+#[test]
 fn a_deploy_and_an_operator_do_not_lift_each_others_pause() {
     let mut world = World::supervised(&["a"], &Profile { stop_first: true, ..profile() });
     let stop = Pause::Stopped { message: String::new(), allow: Vec::new() }.encode();
