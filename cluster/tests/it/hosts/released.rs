@@ -251,6 +251,7 @@ async fn rebuild(release: &str, settings: &[(&str, Value)]) {
         "etc/flux/backup.pub",
         "etc/flux/registry/ca-key.pem",
         "etc/flux/balancer/seal.key",
+        "etc/flux/balancer/acme-ca",
         "etc/flux/services/web.env",
         "etc/flux/services/cache.env",
         "etc/flux/variables/web.env",
@@ -262,6 +263,9 @@ async fn rebuild(release: &str, settings: &[(&str, Value)]) {
         assert_eq!(new.read(file), original(file), "{file}");
     }
     assert!(new.read("etc/flux/registry-node.yaml").contains(&format!("consul: {}:8500", new.address)));
+    // Pebble's CA in the backup of 789f6c7 has expired.
+    let acme_ca = "etc/flux/balancer/acme-ca";
+    fs::copy(old.path(acme_ca), new.path(acme_ca)).expect("the file is writable");
     Outcome::of(&mut new.server("balancer", "check")).await.ok();
 
     for name in ["early", "late"] {
