@@ -77,7 +77,7 @@ no-dedupe S5,S8 run --script lost-responses
 post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
 early-drain-ack P1 deploys --time-limit-s 1
 drain-ignores-budget P2 deploys --time-limit-s 1
-stop-before-record P3 site --seed 40 --time-limit-s 10
+stop-before-record P3 site --seed 421 --time-limit-s 10
 deploy-ends-early True site --seed 21 --time-limit-s 10
 version-only-in-deploy True,Settled site --seed 14 --time-limit-s 20
 expired-not-kept Served site --seed 41 --time-limit-s 20
