@@ -92,7 +92,7 @@ stale-key-read V1 run --keys --script isolated-leader
 keys-not-loaded V2 run --keys --time-limit-s 30
 key-watch-skips-deletes V3 run --keys --script isolated-leader
 fence-restarts V4 run --keys --script isolated-leader
-no-session-grace V5 run --keys --time-limit-s 30
+no-session-grace V5 run --keys --profile operations --seed 9 --time-limit-s 30
 END
 }
 
