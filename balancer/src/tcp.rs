@@ -153,7 +153,10 @@ async fn connect(
             Selection::Endpoint(endpoint) => {
                 let connected = context.worker.upstreams.connect_tcp(&endpoint).await;
                 match connected.map_err(|error| failure::connect_failed(context, error)) {
-                    Ok(upstream) => {
+                    Ok(mut upstream) => {
+                        if pause::is_in_burst(&context.worker) {
+                            upstream.confirm_first_segment();
+                        }
                         context.connected();
                         context.metrics.connection_accepted();
                         return Some((upstream, endpoint));

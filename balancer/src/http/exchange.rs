@@ -34,7 +34,7 @@ use super::repetition::{self, Cause};
 use super::select::{Selection, UpstreamSelector};
 use super::stream_drain::{Phase, StreamDrain, StreamKind};
 use super::worker::{ExchangeBuffers, Worker};
-use super::{debug_headers, https, internal, mirror, pages};
+use super::{debug_headers, https, internal, mirror, pages, pause};
 use crate::pool::Endpoint;
 use crate::report::Failure;
 use crate::telemetry::access::reason::Reason;
@@ -334,7 +334,10 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             None => pool.connect(endpoint).await,
             Some(deadline) => pool.connect_until(endpoint, deadline).await,
         };
-        let upstream = connected.map_err(|error| failure::connect_failed(&self.context, error))?;
+        let mut upstream = connected.map_err(|error| failure::connect_failed(&self.context, error))?;
+        if pause::is_in_burst(&self.context.worker) {
+            upstream.confirm_first_segment();
+        }
         self.context.connected();
         Ok(upstream)
     }

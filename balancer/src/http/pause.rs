@@ -25,6 +25,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// once.
 const RELEASE_GAP: Duration = Duration::from_millis(1);
 
+/// How long after the last release an endpoint's accept queue may still be full. The kernel retransmits after seconds.
+const BURST_DURATION: Duration = Duration::from_secs(10);
+
 /// The text for a stopped service without a message.
 const MAINTENANCE: &str = "This service is down for maintenance.";
 
@@ -93,14 +96,20 @@ pub async fn wait(
         worker.local_metrics.reporter.refusals.count(service);
     }
     if matches!(verdict, Verdict::Resumed(_)) {
-        let release_at = worker.last_release.get().max(Instant::now()) + RELEASE_GAP;
-        worker.last_release.set(release_at);
+        let now = Instant::now();
+        let release_at = worker.last_release.get().map_or(now, |last| last.max(now)) + RELEASE_GAP;
+        worker.last_release.set(Some(release_at));
         tokio::time::sleep_until(release_at.into()).await;
     }
     if place.is_some() {
         context.was_held(since.elapsed());
     }
     verdict
+}
+
+/// Whether the requests that the worker has released may be overflowing the accept queue of an endpoint.
+pub fn is_in_burst(worker: &Worker) -> bool {
+    worker.last_release.get().is_some_and(|last| clock::now() < last + BURST_DURATION)
 }
 
 fn stopped(message: &str) -> Verdict {

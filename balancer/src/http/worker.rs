@@ -147,7 +147,7 @@ pub struct Worker {
     /// The table of the last [`Worker::check_endpoints`].
     pub table_changes: watch::Sender<Weak<Table>>,
     /// When the last held request was, or will be, released.
-    pub last_release: Cell<Instant>,
+    pub last_release: Cell<Option<Instant>>,
     /// Read buffers.
     pub buffers: Rc<BufferPool>,
     /// Pipes for splicing large responses.
@@ -207,7 +207,7 @@ impl Worker {
             endpoints: EndpointMonitor::default(),
             stream_paths: StreamPaths::default(),
             table_changes: watch::Sender::new(Weak::new()),
-            last_release: Cell::new(Instant::now()),
+            last_release: Cell::new(None),
             buffers,
             write_batch,
             pipes: Rc::default(),

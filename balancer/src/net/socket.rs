@@ -25,8 +25,10 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tracing::warn;
 
+use self::first_segment::FirstSegment;
 use self::ring::{Message, SENDS_MAX};
 
+mod first_segment;
 mod ring;
 
 pub use ring::Ring;
@@ -50,6 +52,8 @@ pub struct Socket {
     batch: Rc<WriteBatch>,
     batches_next: bool,
     is_last: bool,
+    /// Present from [`Socket::confirm_first_segment`] until the acknowledgement.
+    first_segment: Option<Box<FirstSegment>>,
 }
 
 struct State {
@@ -71,7 +75,12 @@ impl Socket {
     /// Wraps `tcp`. Writes are not batched by default.
     pub fn new(tcp: TcpStream, batch: Rc<WriteBatch>) -> Socket {
         let state = Rc::new(RefCell::new(State { tcp, written: Written::Taken }));
-        Socket { state, batch, batches_next: false, is_last: false }
+        Socket { state, batch, batches_next: false, is_last: false, first_segment: None }
+    }
+
+    /// Makes a new connection send only one segment until its peer, whose accept queue may be full, has acknowledged it.
+    pub fn confirm_first_segment(&mut self) {
+        self.first_segment = Some(Box::new(FirstSegment::Unsent));
     }
 
     /// Batches the next write if it is short. The success of a batched write does not mean that any byte was sent.
@@ -85,9 +94,9 @@ impl Socket {
         self.is_last = true;
     }
 
-    /// Whether the kernel has accepted all written bytes.
+    /// Whether the kernel has accepted all written bytes, and further ones may follow at once.
     pub fn is_flushed(&self) -> bool {
-        matches!(self.state.borrow().written, Written::Taken)
+        matches!(self.state.borrow().written, Written::Taken) && self.first_segment.is_none()
     }
 
     /// Whether the last write is queued in the batch and about to be sent.
@@ -120,6 +129,28 @@ impl Socket {
         matches!(SockRef::from(&*self.tcp()).peek(&mut [MaybeUninit::uninit()]), Ok(1..))
     }
 
+    /// Writes the first segment and returns its length. The next call waits for the acknowledgement, and returns `None`.
+    #[cold]
+    fn poll_first_segment(
+        &mut self,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<Option<usize>>> {
+        let tcp = &mut self.state.borrow_mut().tcp;
+        match self.first_segment.as_deref_mut() {
+            Some(first @ FirstSegment::Unsent) => {
+                let segment = FirstSegment::cut(tcp, slices);
+                let len = ready!(Pin::new(tcp).poll_write(cx, &segment))?;
+                *first = FirstSegment::sent();
+                return Poll::Ready(Ok(Some(len)));
+            }
+            Some(first) => ready!(first.poll_acknowledged(cx, tcp)),
+            None => {}
+        }
+        self.first_segment = None;
+        Poll::Ready(Ok(None))
+    }
+
     fn poll_write_at_once(
         &self,
         cx: &mut Context<'_>,
@@ -145,14 +176,24 @@ impl Socket {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let mut state = self.state.borrow_mut();
         if let Written::Returned(_) = state.written {
             // Flush here, so that a task can wait for a response without flushing its request. If the write fails, the
             // read returns any remaining data and then reports the close.
             let _ = state.poll_flush(cx);
         }
-        Pin::new(&mut state.tcp).poll_read(cx, buf)
+        let result = ready!(Pin::new(&mut state.tcp).poll_read(cx, buf));
+        drop(state);
+        // A peer that responds has the connection, so a write that waits for the acknowledgement can continue.
+        if self.first_segment.take().is_some() {
+            cx.waker().wake_by_ref();
+        }
+        Poll::Ready(result)
     }
 }
 
@@ -167,6 +208,11 @@ impl AsyncWrite for Socket {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         ready!(self.state.borrow_mut().poll_flush(cx))?;
+        if self.first_segment.is_some()
+            && let Some(len) = ready!(self.poll_first_segment(cx, slices))?
+        {
+            return Poll::Ready(Ok(len));
+        }
         let len = slices.iter().map(|slice| slice.len()).sum();
         if !std::mem::take(&mut self.batches_next) || len > SHORT_BYTES_MAX || !self.batch.is_running.get() {
             return self.poll_write_at_once(cx, slices, len);

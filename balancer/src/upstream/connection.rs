@@ -189,6 +189,13 @@ impl UpstreamConnection {
         }
     }
 
+    /// See [`Socket::confirm_first_segment`]. With TLS or HTTP/2, the handshake has shown that the endpoint has the connection.
+    pub fn confirm_first_segment(&mut self) {
+        if let Either::Left(Either::Left(socket)) = &mut self.stream {
+            socket.confirm_first_segment();
+        }
+    }
+
     /// Whether the whole body with this framing is already buffered.
     pub fn has_buffered_body(&self, framing: Framing) -> bool {
         match framing {

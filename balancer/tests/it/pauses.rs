@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use http::Method;
 use serde_json::{Value, json};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
+use socket2::{SockFilter, SockRef};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
 
 use crate::backend::Backend;
 use crate::balancer::{Balancer, eventually};
@@ -94,27 +95,46 @@ async fn pause_waits_for_requests_and_holds_new_ones_across_a_replacement() {
     assert!(site::logged(&lb, "path", "/post").await["held_ms"].as_f64() > Some(0.0));
 }
 
-/// Only a request of one segment survives a full accept queue, which the end of a pause can cause.
+/// A listener whose queues are full responds with SYN cookies, and drops all other segments. Here a filter drops them.
 #[tokio::test(flavor = "multi_thread")]
-#[cfg(feature = "system-tests")]
-async fn body_that_arrives_during_a_pause_shares_a_segment_with_the_head() {
-    let (registry, backend, lb) = system("routes: [{ service: web }]").await;
-    set(&registry, "web", paused(60_000)).await;
-    let mut visitor = TcpStream::connect(lb.http).await.unwrap();
-    visitor.write_all(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 5\r\n\r\n").await.unwrap();
-    wait_for_held(&lb, 1).await;
-    visitor.write_all(b"order").await.unwrap();
-    set(&registry, "web", None).await;
-    tokio::time::timeout(client::TIMEOUT, visitor.readable()).await.unwrap().unwrap();
+async fn held_uploads_survive_an_endpoint_whose_accept_queue_overflows() {
+    let listener = TcpSocket::new_v4().unwrap();
+    listener.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = listener.listen(1).unwrap();
+    let (address, filtered) = (listener.local_addr().unwrap(), SockRef::from(&listener).try_clone().unwrap());
+    let echo = axum::Router::new().fallback(async |body: String| body);
+    tokio::spawn(axum::serve(listener, echo).into_future());
+    let registry = registry().await;
+    registry.register("b0", &format!("http://{address}"));
+    let lb = site::balancer_in(tempfile::tempdir().unwrap(), &registry, "routes: [{ service: web }]").await;
+    lb.wait_for_rotation(&["b0"]).await;
 
-    let address = backend.url().replace("http://", "");
-    let sockets = std::process::Command::new("ss").args(["-tin", "src", &address]).output();
-    if !crate::syscalls::has("ss", sockets.is_ok()) {
-        return;
+    set(&registry, "web", paused(60_000)).await;
+    let mut visitors = Vec::new();
+    for _ in 0..6 {
+        let mut visitor = TcpStream::connect(lb.http).await.unwrap();
+        let head = b"POST / HTTP/1.1\r\nhost: a\r\nconnection: close\r\ncontent-length: 5\r\n\r\n";
+        visitor.write_all(head).await.unwrap();
+        visitors.push(visitor);
     }
-    let sockets = String::from_utf8(sockets.unwrap().stdout).unwrap();
-    let counts = sockets.split_whitespace().filter_map(|word| word.strip_prefix("data_segs_in:"));
-    assert_eq!(counts.max(), Some("1"), "{sockets}");
+    wait_for_held(&lb, 6).await;
+    // Loads the TCP flags, and accepts the packet only if SYN is among them.
+    let only_syn = [(0x30, 0, 13), (0x45, 1, 0x02), (0x06, 0, u32::MAX), (0x06, 0, 0)];
+    filtered
+        .attach_filter(&only_syn.map(|(code, skip, value)| SockFilter::new(code, 0, skip, value)))
+        .unwrap();
+    set(&registry, "web", None).await;
+    wait_for_held(&lb, 0).await;
+    filtered.detach_filter().unwrap();
+
+    for visitor in &mut visitors {
+        visitor.write_all(b"order").await.unwrap();
+    }
+    for mut visitor in visitors {
+        let mut response = String::new();
+        tokio::time::timeout(client::TIMEOUT, visitor.read_to_string(&mut response)).await.unwrap().unwrap();
+        assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("order"), "{response}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

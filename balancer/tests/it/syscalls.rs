@@ -91,7 +91,7 @@ async fn balancer_works_when_io_uring_is_forbidden() {
 }
 
 /// Returns `is_there`. Panics in CI if the prerequisite `what` is missing.
-pub fn has(what: &str, is_there: bool) -> bool {
+fn has(what: &str, is_there: bool) -> bool {
     if !is_there {
         assert!(std::env::var_os("CI").is_none(), "{what} is missing");
         eprintln!("skipped: {what} is missing");

@@ -66,15 +66,6 @@ pub fn poll_upload(
             ready!(poll_more_input(cx, client)).map_err(UploadError::Client)?;
             upload.last_progress = clock::now();
             continue;
-        } else if let Poll::Ready(input) = client.poll_input(cx) {
-            // A body that has arrived while the request waited shares a TCP segment with the head. An endpoint with a full
-            // accept queue drops the first segment, and a second one would fail its SYN cookie and get a reset.
-            match input {
-                Input::Data => continue,
-                Input::Failed => return Poll::Ready(Err(UploadError::Client(ClientError::Closed))),
-                // The next read reports it again, after the endpoint has got the head.
-                Input::End => {}
-            }
         }
         upload.check_length(ranges.len())?;
         let (mut slices, mut count) = ([&[][..]; PIECES_MAX], 0);
