@@ -150,23 +150,23 @@ impl<'a> Fleet<'a> {
         assigned.follower.as_ref().is_none_or(|id| self.is_gone(id))
     }
 
-    /// Returns whether supervisors are about to stop their copies, and some requests would then have no instance.
+    /// Returns whether the requests must be held. A pause begins if supervisors are about to stop their copies, and some
+    /// requests would then have no instance. It lasts until a copy serves, or until no host is about to supply one.
     pub fn needs_pause(self) -> bool {
         let stopping = self.present().filter(|it| it.report.state.wants_pause && !it.has(|it| it.worker));
         let stopping: Vec<&Follower> = stopping.collect();
-        let is_paused = || self.catalog.versions(self.service).orders.paused;
+        let is_paused = self.catalog.versions(self.service).orders.paused;
         if stopping.is_empty() {
-            // A host that has lost the registry between two copies cannot register the new one. Releasing the requests
-            // would only fail them, unless another copy serves.
+            // A host that has lost the registry between two copies cannot register the new one. A new leader may have
+            // returned to earlier records, which the hosts have yet to correct.
+            let expects_copy =
+                self.now < VANISHED_AFTER || self.followers.values().any(|it| it.is_between_copies(self.now));
             let lacks_copy = || {
                 let shortages = self.tracker.shortages_without(self.catalog, self.service, |_| false);
                 shortages.iter().any(|it| it.need == Need::Service)
             };
-            return self.followers.values().any(|it| it.is_between_copies(self.now))
-                && is_paused()
-                && lacks_copy();
+            return is_paused && expects_copy && lacks_copy();
         }
-        let is_paused = is_paused();
         let leaves = |record: &Record| {
             stopping.iter().any(|it| it.owns(record) || it.report.host == record.spec.address())
         };

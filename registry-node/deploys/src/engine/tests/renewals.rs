@@ -168,6 +168,33 @@ fn a_pause_outlasts_a_host_that_falls_silent_between_two_copies() {
 }
 
 #[test]
+fn a_new_leader_keeps_a_pause_while_the_hosts_may_still_correct_their_instances() {
+    for is_corrected in [true, false] {
+        let mut world = World::supervised(&["a"], &Profile { stop_first: true, ..profile() });
+        world.host("a").hangs = vec!["start v1"];
+        world.request(restart()).unwrap();
+        world.pass(2 * SECOND);
+        world.request(ROLL_BACK).unwrap();
+        world.pass(2 * SECOND);
+        let snapshot = world.catalog.clone();
+        world.host("a").hangs.clear();
+        world.pass(5 * SECOND);
+        assert!(world.events.join(", ").ends_with("a start v1, resume"), "{:?}", world.events);
+
+        world.events.clear();
+        world.catalog = snapshot;
+        world.change_leader();
+        world.pass(2 * SECOND);
+        assert_eq!(world.events, ["pause"]);
+        if is_corrected {
+            world.register("a", "v1");
+        }
+        world.pass(if is_corrected { SECOND } else { 7 * SECOND });
+        assert_eq!(world.events, ["pause", "resume"]);
+    }
+}
+
+#[test]
 fn a_restart_stops_first_although_no_host_has_reported_to_the_new_leader() {
     let mut world = World::supervised(&["a", "b", "c"], &Profile { stop_first: true, ..profile() });
     world.change_leader();
