@@ -11,7 +11,7 @@ mod supply;
 
 use std::collections::BTreeSet;
 
-use flux_records::{PauseOwner, Placement, host_of_url};
+use flux_records::{Placement, host_of_url};
 use registry_catalog::{Catalog, Record, ServiceName, tables::Table};
 use serde::{Deserialize, Serialize};
 
@@ -135,24 +135,25 @@ pub fn placement_shortages(
 ) -> Vec<Shortage> {
     let is_in_service = |placement: &Placement| !catalog.is_drained_address(&placement.host);
     let is_ready_worker = |placement: &Placement| placement.worker && placement.ready > 0;
-    let is_held = |placement: &Placement| {
-        let pause = catalog.table(Table::Pauses).get(&placement.service);
-        pause.is_some_and(|row| PauseOwner::of(&row.value) == PauseOwner::Deploy)
-    };
     let (leaving, staying): (Vec<_>, Vec<_>) = placements.iter().partition(|it| hosts.contains(&it.host));
     let staying = staying.into_iter().filter(|it| is_ready_worker(it) && is_in_service(it));
     let worked_elsewhere = BTreeSet::from_iter(staying.map(|it| &it.service));
     let shortage = |placement: &Placement| {
-        let (need, problem) = if is_ready_worker(placement) && !worked_elsewhere.contains(&placement.service)
-        {
+        let service = ServiceName::new(&placement.service).ok()?;
+        let versions = catalog.versions(&service);
+        let is_deploying = versions.running.is_some() || versions.orders.is_renewing;
+        // A deploy may have stopped the worker first.
+        let may_work =
+            is_ready_worker(placement) || placement.worker && is_deploying && is_in_service(placement);
+        let (need, problem) = if may_work && !worked_elsewhere.contains(&placement.service) {
             (Need::Service, "it would have no ready worker")
-        } else if is_held(placement) && is_in_service(placement) {
+        } else if versions.orders.paused && is_in_service(placement) {
             (Need::HeldRequests, "its requests are held until its copies have been replaced")
         } else {
             return None;
         };
         Some(Shortage {
-            service: ServiceName::new(&placement.service).ok()?,
+            service,
             need,
             routes: 0,
             is_loss: true,

@@ -4,6 +4,7 @@ use flux_records::{Pause, follow::Profile};
 use registry_catalog::{SettingsChange, tables::RowWrite};
 
 use super::{supervisor::profile, *};
+use crate::barriers::{Need, placement_shortages};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const ROLL_BACK: Request = Request::RollBack { id: 0, to: None };
@@ -297,6 +298,24 @@ fn a_deploy_and_an_operator_do_not_lift_each_others_pause() {
     world.host("a").hangs.clear();
     world.reach(Phase::Done, 100);
     assert_eq!(row(&world), stop);
+}
+
+#[test]
+fn a_host_cannot_be_spared_while_a_deploy_has_stopped_its_copy() {
+    for (worker, expected) in [(false, Need::HeldRequests), (true, Need::Service)] {
+        let mut world = World::supervised(&["a"], &Profile { worker, stop_first: true, ..profile() });
+        // An operator's stop takes the place of the deploy's row in the table.
+        let stop = Pause::Stopped { message: String::new(), allow: Vec::new() }.encode();
+        world.apply(Command::WriteRows { table: Table::Pauses, writes: vec![RowWrite::put("web", stop)] });
+        world.host("a").hangs = vec!["start v2"];
+        world.deploy("v2", plan()).unwrap();
+        world.pass(5 * SECOND);
+        assert!(world.events.join(", ").ends_with("a stop v1"), "{:?}", world.events);
+
+        let placements = Vec::from_iter(world.engine.placements((&world.catalog, &world.tracker), None, ""));
+        let shortages = placement_shortages(&world.catalog, &placements, &["a".to_owned()].into());
+        assert_eq!(Vec::from_iter(shortages.iter().map(|it| it.need)), [expected]);
+    }
 }
 
 #[test]
