@@ -103,6 +103,20 @@ fn host_is_not_drained_while_a_deploy_has_stopped_its_copy() {
 }
 
 #[test]
+fn rollback_fails_if_the_old_version_starts_on_no_host() {
+    run(async {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let broken = directory.path().join("broken");
+        let flags = ["--stop-first", "--env", &format!("BROKEN={}", broken.display())];
+        let (first, [second, _third]) = site("rollback_without_copy", [&flags, &flags]).await;
+        fs::write(&broken, "").expect("the directory is writable");
+        first.ctl("deploy web v2 --stop-first --start-timeout 10s --detach").await.ok();
+        eventually("the copy stops", TIMEOUT, async || statuses(&first, &second).await.is_empty()).await;
+        first.ctl("rollback web").await.fails(7, "no host has a ready copy");
+    });
+}
+
+#[test]
 fn maintenance_outlasts_a_drain_and_a_deploy() {
     run(async {
         let (first, [second, _third]) = site("own_status", [&[], &[]]).await;

@@ -178,9 +178,27 @@ pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
     let deploy = follow(session, deploy).await?;
     match conclude(session, &deploy) {
         // That is the aim, unless it was the return itself that failed.
-        Err(CliError::Exit(ROLLED_BACK)) if deploy.undoes == 0 || to == Some(&deploy.from_version) => Ok(()),
+        Err(CliError::Exit(ROLLED_BACK)) if deploy.undoes == 0 || to == Some(&deploy.from_version) => {
+            Box::pin(require_ready_copy(session, &deploy)).await
+        }
         result => result,
     }
+}
+
+/// Fails if `deploy` has ended without a ready copy on any host. That can happen if it had stopped the old copies first.
+async fn require_ready_copy(session: &Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
+    let Deploy { service, from_version, .. } = deploy;
+    // An older registry has no placements.
+    let placements = session.client.placements(Some(service)).await.map(|it| it.value).unwrap_or_default();
+    let lacks_copy = placements.iter().all(|it| it.ready == 0 && !it.problem.is_empty());
+    let Some(first) = placements.first().filter(|_| lacks_copy && !from_version.is_empty()) else {
+        return Ok(());
+    };
+    session.log(&format!(
+        "{service}: no host has a ready copy of {from_version} ({}: {}); `registryctl services` shows when one returns",
+        first.host, first.problem
+    ));
+    Err(CliError::Exit(ROLLED_BACK))
 }
 
 pub(crate) async fn list(session: &mut Session<'_>, what: &List) -> Result<(), CliError> {
