@@ -21,6 +21,7 @@ mod access;
 mod affinity;
 mod asset;
 pub(crate) mod body_store;
+pub(crate) mod burst;
 mod cache_control;
 mod comparison;
 mod compression;

@@ -24,7 +24,7 @@ use crate::http::failure::{self, AttemptError};
 use crate::http::select::{Selection, UpstreamSelector};
 use crate::http::stream_drain::{Phase, StreamDrain, StreamKind};
 use crate::http::worker::Worker;
-use crate::http::{local_reply, pause};
+use crate::http::{burst, local_reply, pause};
 use crate::net::acceptor::TcpClient;
 use crate::net::socket::Socket;
 use crate::pool::Endpoint;
@@ -151,10 +151,16 @@ async fn connect(
     loop {
         selection = match selection {
             Selection::Endpoint(endpoint) => {
-                let connected = context.worker.upstreams.connect_tcp(&endpoint).await;
+                let connect = async || context.worker.upstreams.connect_tcp(&endpoint).await;
+                let is_in_burst = burst::affects(&context.worker, &endpoint);
+                let connected = if is_in_burst {
+                    Box::pin(burst::connect(context, &endpoint, connect)).await
+                } else {
+                    connect().await
+                };
                 match connected.map_err(|error| failure::connect_failed(context, error)) {
                     Ok(mut upstream) => {
-                        if pause::is_in_burst(&context.worker) {
+                        if is_in_burst {
                             upstream.confirm_first_segment();
                         }
                         context.connected();

@@ -34,7 +34,7 @@ use super::repetition::{self, Cause};
 use super::select::{Selection, UpstreamSelector};
 use super::stream_drain::{Phase, StreamDrain, StreamKind};
 use super::worker::{ExchangeBuffers, Worker};
-use super::{debug_headers, https, internal, mirror, pages, pause};
+use super::{burst, debug_headers, https, internal, mirror, pages};
 use crate::pool::Endpoint;
 use crate::report::Failure;
 use crate::telemetry::access::reason::Reason;
@@ -330,14 +330,17 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     /// Phase 4: opens a new connection to `endpoint`.
     async fn connect(&mut self, endpoint: &Endpoint) -> Result<UpstreamConnection, AttemptError> {
         let pool = self.pool();
-        let connected = match self.context.deadline {
+        let connect = async || match self.context.deadline {
             None => pool.connect(endpoint).await,
             Some(deadline) => pool.connect_until(endpoint, deadline).await,
         };
-        let mut upstream = connected.map_err(|error| failure::connect_failed(&self.context, error))?;
-        if pause::is_in_burst(&self.context.worker) {
-            upstream.confirm_first_segment();
-        }
+        let connected = if burst::affects(&self.context.worker, endpoint) {
+            let connected = Box::pin(burst::connect(&self.context, endpoint, connect)).await;
+            connected.map(UpstreamConnection::confirm_first_segment)
+        } else {
+            connect().await
+        };
+        let upstream = connected.map_err(|error| failure::connect_failed(&self.context, error))?;
         self.context.connected();
         Ok(upstream)
     }

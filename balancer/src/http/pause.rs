@@ -25,9 +25,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// once.
 const RELEASE_GAP: Duration = Duration::from_millis(1);
 
-/// How long after the last release an endpoint's accept queue may still be full. The kernel retransmits after seconds.
-const BURST_DURATION: Duration = Duration::from_secs(10);
-
 /// The text for a stopped service without a message.
 const MAINTENANCE: &str = "This service is down for maintenance.";
 
@@ -105,11 +102,6 @@ pub async fn wait(
         context.was_held(since.elapsed());
     }
     verdict
-}
-
-/// Whether the requests that the worker has released may be overflowing the accept queue of an endpoint.
-pub fn is_in_burst(worker: &Worker) -> bool {
-    worker.last_release.get().is_some_and(|last| clock::now() < last + BURST_DURATION)
 }
 
 fn stopped(message: &str) -> Verdict {

@@ -189,11 +189,12 @@ impl UpstreamConnection {
         }
     }
 
-    /// See [`Socket::confirm_first_segment`]. With TLS or HTTP/2, the handshake has shown that the endpoint has the connection.
-    pub fn confirm_first_segment(&mut self) {
+    /// See [`Socket::confirm_first_segment`]. It applies only to HTTP/1 without TLS.
+    pub fn confirm_first_segment(mut self) -> UpstreamConnection {
         if let Either::Left(Either::Left(socket)) = &mut self.stream {
             socket.confirm_first_segment();
         }
+        self
     }
 
     /// Whether the whole body with this framing is already buffered.

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use http::Method;
+use hyper::server::conn::http1;
+use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use serde_json::{Value, json};
-use socket2::{SockFilter, SockRef};
+use socket2::{SockFilter, SockRef, Socket};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -95,20 +97,45 @@ async fn pause_waits_for_requests_and_holds_new_ones_across_a_replacement() {
     assert!(site::logged(&lb, "path", "/post").await["held_ms"].as_f64() > Some(0.0));
 }
 
-/// A listener whose queues are full responds with SYN cookies, and drops all other segments. Here a filter drops them.
-#[tokio::test(flavor = "multi_thread")]
-async fn held_uploads_survive_an_endpoint_whose_accept_queue_overflows() {
+/// Starts a server with a backlog of one, which is busy for `delay` after each accept. Returns its listening socket too.
+async fn system_with_short_backlog(delay: Duration) -> (Registry, Socket, Balancer) {
     let listener = TcpSocket::new_v4().unwrap();
     listener.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let listener = listener.listen(1).unwrap();
-    let (address, filtered) = (listener.local_addr().unwrap(), SockRef::from(&listener).try_clone().unwrap());
-    let echo = axum::Router::new().fallback(async |body: String| body);
-    tokio::spawn(axum::serve(listener, echo).into_future());
+    let (address, socket) = (listener.local_addr().unwrap(), SockRef::from(&listener).try_clone().unwrap());
+    let echo = axum::Router::new().fallback(async |body: String| ([("connection", "close")], body));
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let service = TowerToHyperService::new(echo.clone());
+            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+            tokio::time::sleep(delay).await;
+        }
+    });
     let registry = registry().await;
     registry.register("b0", &format!("http://{address}"));
     let lb = site::balancer_in(tempfile::tempdir().unwrap(), &registry, "routes: [{ service: web }]").await;
     lb.wait_for_rotation(&["b0"]).await;
+    (registry, socket, lb)
+}
 
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+async fn held_requests_wait_for_an_endpoint_that_accepts_them_slowly() {
+    let (registry, _, lb) = system_with_short_backlog(Duration::from_millis(25)).await;
+    set(&registry, "web", paused(60_000)).await;
+    let address = lb.http;
+    let posts = Vec::from_iter((0..60).map(|_| tokio::spawn(client::post(address, "/", "order"))));
+    wait_for_held(&lb, 60).await;
+    set(&registry, "web", None).await;
+    for post in posts {
+        assert_eq!(post.await.unwrap().unwrap().status, 200);
+    }
+}
+
+/// A listener whose queues are full responds with SYN cookies, and drops all other segments. Here a filter drops them.
+#[tokio::test(flavor = "multi_thread")]
+async fn held_uploads_survive_an_endpoint_whose_accept_queue_overflows() {
+    let (registry, filtered, lb) = system_with_short_backlog(Duration::ZERO).await;
     set(&registry, "web", paused(60_000)).await;
     let mut visitors = Vec::new();
     for _ in 0..6 {
