@@ -106,7 +106,7 @@ impl Command {
 /// | 4 | The registry is unavailable, or the command timed out |
 /// | 5 | A token is missing, invalid or lacks a grant, or a certificate was rejected |
 /// | 6 | A conflict, or a refused operation such as restoring a corrupt backup |
-/// | 7 | A deploy was rolled back, or a restart failed |
+/// | 7 | A deploy was rolled back, or a restart or a rollback failed |
 /// | 8 | A deploy waits for `promote` or `rollback` |
 /// | 130 | Interrupted |
 ///

@@ -112,7 +112,9 @@ fn rollback_fails_if_the_old_version_starts_on_no_host() {
         fs::write(&broken, "").expect("the directory is writable");
         first.ctl("deploy web v2 --stop-first --start-timeout 10s --detach").await.ok();
         eventually("the copy stops", TIMEOUT, async || statuses(&first, &second).await.is_empty()).await;
-        first.ctl("rollback web").await.fails(7, "no host has a ready copy");
+        for _ in 0..2 {
+            first.ctl("rollback web").await.fails(7, "no host has a ready copy");
+        }
     });
 }
 

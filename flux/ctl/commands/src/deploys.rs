@@ -168,7 +168,8 @@ pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
         }
         // A repeated return prints its result again.
         if !session.output.json && deploy.undoes == 0 {
-            return session.print(&format!("{}\n", printable(&text)));
+            session.print(&format!("{}\n", printable(&text)))?;
+            return Box::pin(require_ready_copy(session, &deploy)).await;
         }
         session.log(&text);
     }
