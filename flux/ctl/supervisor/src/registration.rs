@@ -50,12 +50,14 @@ pub(super) struct CopyRegistration<'a, 's> {
     known_since: u64,
     /// The status and the weight that were last taken from the slot.
     inherited: (Status, u32),
+    /// Whether balancers may reach it under the record of its predecessor, until it has registered.
+    is_successor: bool,
     state: State,
 }
 
 /// The result of a drain.
 pub(super) enum Drained {
-    /// The copy has never been registered.
+    /// The copy has never been registered, and no balancer knows its address.
     Unregistered,
     /// Every balancer that runs has confirmed it.
     Everywhere,
@@ -114,6 +116,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             release,
             known_since,
             inherited,
+            is_successor: false,
             state: State::Unregistered,
         }
     }
@@ -196,6 +199,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     /// Like [`CopyRegistration::register`], but the successor of a registered copy also outlasts access errors, as that copy
     /// would have. It has the same port, so it may already be serving under the old record.
     pub async fn register_as_successor(&mut self) -> Result<(), CliError> {
+        self.is_successor = self.known_since == 0 && self.slot.saved.borrow().was_registered;
         loop {
             match Box::pin(self.register()).await {
                 Err(CliError::Call { error, .. })
@@ -375,8 +379,20 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     }
 
     pub async fn drain(&mut self, Drain { force, holds_requests }: Drain) -> Drained {
+        let limit = if holds_requests { HELD_DRAIN_MAX } else { Duration::MAX };
+        let mut deadline = self.launch.flags.deadline().duration().min(limit);
+        // A successor may be serving already, and the drain needs a record of its own. A failure leaves it unregistered.
+        if self.is_successor {
+            let _ = timeout(deadline, Box::pin(self.register())).await;
+        }
         self.settle().await;
-        let State::Registered(registration) = &self.state else { return Drained::Unregistered };
+        let State::Registered(registration) = &self.state else {
+            return if self.is_successor {
+                Drained::Partly(Some(self.unconfirmed()))
+            } else {
+                Drained::Unregistered
+            };
+        };
         let Run { grace, drain, .. } = self.launch.flags;
         self.log("draining");
         if force {
@@ -384,8 +400,6 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             within(&self.session.client, CHANGE_TIMEOUT, registration.set_status(Status::Draining)).await;
         }
         let progress = |report: &BarrierReport| self.progress(&report.to_string());
-        let limit = if holds_requests { HELD_DRAIN_MAX } else { Duration::MAX };
-        let mut deadline = self.launch.flags.deadline().duration().min(limit);
         let mut result = registration.drain(deadline, progress).await;
         if result.as_ref().is_ok_and(|report| report.outcome == BarrierOutcome::TimedOut) {
             let longer = Box::pin(self.deadline_of_pending()).await.min(limit);
@@ -419,13 +433,18 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             }
             Err(error) => {
                 self.log(&format!("warning: stopping without a confirmed drain: {error}"));
-                cut = Some(Cut::Unknown(format!(
-                    "may have cut requests at {id}, because its drain was not confirmed"
-                )));
+                cut = Some(self.unconfirmed());
             }
         }
         sleep(drain.saturating_sub(flux_client::DRAIN_MIN)).await;
         if is_complete { Drained::Everywhere } else { Drained::Partly(cut) }
+    }
+
+    fn unconfirmed(&self) -> Cut {
+        Cut::Unknown(format!(
+            "may have cut requests at {}, because its drain was not confirmed",
+            self.instance.id
+        ))
     }
 
     /// Returns whether the registry has this registration as up. Without a response, it has not.

@@ -123,3 +123,22 @@ fn restarted_copy_keeps_running_while_the_registry_denies_its_token() {
         assert_eq!(site.programs(0).len(), 1, "{}", site.log(0));
     });
 }
+
+#[test]
+fn restarted_copy_that_serves_under_the_old_record_is_drained_before_it_stops() {
+    with_cluster(options("follow_unregistered"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1 --restart always").await;
+        cluster.pause("node-1").await.expect("it is running");
+        site.kill_last_program(0);
+        site.logged(0, "not registered yet").await;
+        responds(cluster, 200).await;
+
+        let traffic = Traffic::at_rate(cluster, 20);
+        site.signal(0, Signal::SIGTERM);
+        // The outage outlasts the short wait for a registration in progress.
+        tokio::time::sleep(std::time::Duration::from_secs(8)).await;
+        traffic.finish_without_failures(&["good1"]).await;
+        cluster.resume("node-1").await.expect("it is running");
+        site.logged(0, "drained: confirmed").await;
+    });
+}
