@@ -5,7 +5,9 @@
 
 use std::ops::Range;
 
-use super::model::{PROPAGATION, Possible, RECOVERY, SLACK, View, arrived, caught_up, overlap, restartable};
+use super::model::{
+    PROPAGATION, Possible, RECOVERY, SLACK, View, arrived, caught_up, concluded, overlap, restartable,
+};
 use crate::site_log::{
     Action, Command, Departure, Effect, Fault, Host, HostState, LEASE, NEW_HOST, Process, Role, SECOND,
     Service, Setting, SiteLog,
@@ -80,7 +82,8 @@ fn has_taken_last_copy(view: &View<'_>, drain: &Command, host: Host, hosts: &[Ho
         let life = copy.started..copy.ended.unwrap_or(u64::MAX);
         match copy.host == host {
             true => {
-                overlap(&life, &(began..view.during.end + SLACK))
+                // A copy that has crashed since its last response was no longer serving.
+                overlap(&life, &(began.saturating_sub(SLACK)..view.during.end + SLACK))
                     && has_crashed_by(log, copy, view.during.end + SLACK)
             }
             false => hosts.contains(&copy.host) && overlap(&life, &deciding),
@@ -170,7 +173,19 @@ fn parent(log: &SiteLog, earlier: &[Process], copy: &Process) -> Option<(usize, 
             None => was_stopped_first = true,
         }
     }
+    if was_on_trial(log, parent, copy.started) {
+        handover = 0;
+    }
     Some((index, Ancestor { port: parent.port, handover, was_stopped_first }))
+}
+
+/// Returns whether a replacement has started `copy`, and had promoted nothing by the time `until`. Such a copy passes on only
+/// the status that it has inherited.
+fn was_on_trial(log: &SiteLog, copy: &Process, until: u64) -> bool {
+    let mut replacements = log.commands.iter().filter(|it| it.replaces(copy.service));
+    let mut promotions = replacements.clone().filter_map(|it| it.deploy.as_ref()?.promoted);
+    replacements.any(|it| (it.during.start..concluded(log, copy.service, it)).contains(&copy.started))
+        && !promotions.any(|at| (copy.started..until).contains(&at))
 }
 
 /// Returns whether `copy` may be up, as far as the commands for its ancestors decide that.

@@ -358,6 +358,14 @@ impl Failure<'_> {
                 period.end =
                     period.end.max(caught_up(self.log, &[Role::Services(host)], command.during.end, 0));
             }
+            // A registry that returns to data from the time of the deploy carries out the rest of it again.
+            let running = command.during.start..concluded(self.log, self.service, command);
+            for fault in self.log.faults.iter().filter(|it| it.effect.rewinds_node()) {
+                if matches!(fault.effect, Effect::Rewind { copied, .. } if running.contains(&copied)) {
+                    let resumed = caught_up(self.log, &[self.request.via], fault.during.end, 0);
+                    period.end = period.end.max(resumed + self.log.layout.deadline_s * SECOND);
+                }
+            }
             overlap(&period, during)
         })
     }
@@ -442,6 +450,20 @@ impl Failure<'_> {
             && !(is_detected && self.has_in_rotation(|copy| !is_faulty(copy.host)))
     }
 
+    /// Returns the time that faults add at `time` to a round trip between the balancer or caller and the registry.
+    fn round_trip_delay(&self, time: u64) -> u64 {
+        let in_the_way = self
+            .log
+            .faults
+            .iter()
+            .filter(|it| it.effect.separates(self.request.via) && it.during.contains(&time));
+        let delay = |fault: &Fault| match fault.effect {
+            Effect::Links(Damage::Delay { ms }, _) => 2 * ms * SECOND / 1000,
+            _ => 0,
+        };
+        in_the_way.map(delay).sum()
+    }
+
     fn is_open_at_crash_of(&self, copy: &Process) -> bool {
         let is_open =
             |crashed: u64| overlap(&(crashed.saturating_sub(SLACK)..crashed + SLACK), &self.request.during);
@@ -456,6 +478,12 @@ impl Failure<'_> {
         }
         let Some(crashed) = copy.ended else { return false };
         let Some(restartable) = restartable(self.log, copy) else { return false };
+        // On the same port, the crashed copy's record can reach the replacement before its registration and its first check.
+        // That record expires if the host cannot register the replacement.
+        let registrable = caught_up(self.log, &[Role::Services(copy.host)], crashed, 0);
+        // Over a slow link, the removal of that record and the new registration arrive late, one after the other.
+        let lag = SLACK + self.round_trip_delay(crashed);
+        let is_known = |it: &Process, at: u64| it.port != copy.port || at > registrable.max(it.started + lag);
         if self.is_open_at_crash_of(copy) {
             if !self.request.kind.is_idempotent() {
                 // The copy may have crashed before it could report the request.
@@ -466,15 +494,12 @@ impl Failure<'_> {
                 && self.log.copy_of(self.request) == Some(copy);
             return was_repeated_here
                 || self.log.copies.iter().any(|it| it != copy && self.is_open_at_crash_of(it))
-                || !self.has_in_rotation(|it| it.version == copy.version && it != copy);
+                || !self.has_in_rotation(|it| {
+                    it.version == copy.version && it != copy && is_known(it, self.request.during.start)
+                });
         }
         let known =
             caught_up(self.log, &[self.request.via, Role::Services(copy.host)], restartable, REPLACEMENT);
-        // On the same port, the crashed copy's record can reach the replacement before its registration and its first check.
-        // That record expires if the host cannot register the replacement.
-        let registrable = caught_up(self.log, &[Role::Services(copy.host)], crashed, 0);
-        let is_known =
-            |it: &Process, at: u64| it.port != copy.port || at > registrable.max(it.started + SLACK);
         let is_replacement = |(response, it): (&Request, &Process)| {
             let Range { start, end } = response.during;
             it.host == copy.host

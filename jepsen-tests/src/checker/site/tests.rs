@@ -279,6 +279,14 @@ fn crash_of_a_copy_excuses_a_post_and_the_wait_for_its_replacement() {
     upload.clone().delivered(24, WEB_2).gives("Served");
     upload.delivered(30, WEB_2).gives("CopyCrashed");
     crashed.clone().copy(Web, 1, "v1", 22).served(23, 3).failed(25).gives("Served");
+    let mut replaced_at_once = crashed.clone().copy(Web, 1, "v1", 21).served(21, 3).served(23, 3).failed(22);
+    replaced_at_once.gives("Served");
+    replaced_at_once.0.copies[3].port = replaced_at_once.0.copies[WEB_1].port;
+    replaced_at_once.gives("CopyCrashed");
+    let later = replaced_at_once.served(24, 3).failed(25);
+    later.gives("Served CopyCrashed");
+    let slow_link = Effect::Links(Damage::Delay { ms: 1500 }, vec![(Role::Node(1), Role::Balancer(1))]);
+    later.fault(10..60, slow_link).gives("CopyCrashed");
     let mut unregistered =
         crashed.clone().fault(19..35, Effect::ExpiredToken(Role::Services(1))).copy(Web, 1, "v1", 22);
     unregistered.clone().served(25, 3).failed(31).gives("Served");
@@ -639,6 +647,17 @@ fn pick_fails_only_after_waiting_for_a_service_without_copies() {
         |at| Site::new().deployed("v2", "deploy --stop-first").failed_call(at, Some(4)).lasting(20);
     timed_out(31).gives("Ordered");
     timed_out(33).gives("Served");
+    let rewound = |copied, at| {
+        let rewind = Effect::Rewind { roles: vec![Role::Node(1)], copied: copied * SECOND };
+        Site::new()
+            .deployed("v2", "deploy --stop-first")
+            .fault(42..43, rewind)
+            .failed_call(at, None)
+            .lasting(5)
+    };
+    rewound(35, 70).gives("Ordered");
+    rewound(41, 70).gives("Served");
+    rewound(35, 80).gives("Served");
 }
 
 #[test]

@@ -86,6 +86,7 @@ fn crash_does_not_excuse_a_guarded_drain_of_the_survivor() {
     drained(10, "hosts drain --force").gives("CopyCrashed");
     drained(19, "hosts drain").gives("CopyCrashed");
     drained(22, "hosts drain").gives("CopyCrashed");
+    drained(10, "hosts drain").crash(WEB_2, 19).gives("CopyCrashed");
     drained(10, "hosts drain").cut(5..15, Role::Balancer(2), Role::Node(1)).gives("CopyCrashed");
 }
 
@@ -109,6 +110,16 @@ fn next_copy_inherits_the_status() {
     let restarted = killed.copy(Web, 2, "v1", 29).served(40, 3);
     restarted.gives("");
     restarted.set_status(22, WEB_2, "drain").gives("True");
+}
+
+#[test]
+fn copy_on_trial_passes_on_only_the_status_that_it_has_inherited() {
+    let rolled_back = |site: Site| {
+        let site = site.stop(WEB_2, 22).copy(Web, 2, "v2", 23).stop(3, 49).copy(Web, 2, "v1", 50);
+        site.command(20..51, Action::Deploy(Web), "deploy --stop-first").amend(|it| it.exit = Some(7))
+    };
+    rolled_back(Site::new()).set_status(30, 3, "maintenance").served(60, 4).gives("");
+    rolled_back(Site::new().set_status(10, WEB_2, "maintenance")).served(60, 4).gives("True");
 }
 
 #[test]
