@@ -26,6 +26,9 @@ const QUIET_TIME: Duration = Duration::from_secs(1);
 /// How long a stop waits for a registration call in flight. Abandoning it could leave a record without a process.
 const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
 
+/// How long a stop waits for the registration of a copy that may be serving. A drain outlasts an outage for as long.
+const SUCCESSOR_WAIT: Duration = Duration::from_secs(10);
+
 /// The additional pause after an access error, which only a change of the credentials can fix.
 const ACCESS_PAUSE: Duration = Duration::from_secs(1);
 
@@ -63,6 +66,8 @@ pub(super) enum Drained {
     Everywhere,
     /// A balancer may still have requests for the copy.
     Partly(Option<Cut>),
+    /// The registry has failed, and the drain must be repeated. See [`Drain::awaits_registry`].
+    NotYet,
 }
 
 /// The requests that a stop will cut, with a sentence about them.
@@ -80,6 +85,8 @@ pub(super) struct Drain {
     pub force: bool,
     /// Whether the balancers hold the service's new requests until the copy has been replaced.
     pub holds_requests: bool,
+    /// Whether the copy keeps serving for as long as the registry cannot confirm the drain.
+    pub awaits_registry: bool,
 }
 
 /// Returns the status with which a copy registers again after it has lost its lease. The registry keeps an id in maintenance
@@ -378,20 +385,17 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         self.slot.leave(&self.session.client, &self.instance.id).await;
     }
 
-    pub async fn drain(&mut self, Drain { force, holds_requests }: Drain) -> Drained {
-        let limit = if holds_requests { HELD_DRAIN_MAX } else { Duration::MAX };
-        let mut deadline = self.launch.flags.deadline().duration().min(limit);
+    pub async fn drain(&mut self, Drain { force, holds_requests, awaits_registry }: Drain) -> Drained {
         // A successor may be serving already, and the drain needs a record of its own. A failure leaves it unregistered.
         if self.is_successor {
-            let _ = timeout(deadline, Box::pin(self.register())).await;
+            let _ = timeout(SUCCESSOR_WAIT, Box::pin(self.register())).await;
         }
         self.settle().await;
         let State::Registered(registration) = &self.state else {
-            return if self.is_successor {
-                Drained::Partly(Some(self.unconfirmed()))
-            } else {
-                Drained::Unregistered
-            };
+            if !self.is_successor {
+                return Drained::Unregistered;
+            }
+            return self.unconfirmed("the copy cannot register", awaits_registry);
         };
         let Run { grace, drain, .. } = self.launch.flags;
         self.log("draining");
@@ -400,6 +404,8 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             within(&self.session.client, CHANGE_TIMEOUT, registration.set_status(Status::Draining)).await;
         }
         let progress = |report: &BarrierReport| self.progress(&report.to_string());
+        let limit = if holds_requests { HELD_DRAIN_MAX } else { Duration::MAX };
+        let mut deadline = self.launch.flags.deadline().duration().min(limit);
         let mut result = registration.drain(deadline, progress).await;
         if result.as_ref().is_ok_and(|report| report.outcome == BarrierOutcome::TimedOut) {
             let longer = Box::pin(self.deadline_of_pending()).await.min(limit);
@@ -410,7 +416,8 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         }
         result.iter().flat_map(caveats).for_each(|caveat| self.log(&caveat));
         let is_complete = result.as_ref().is_ok_and(|report| report.is_confirmed() && report.lost.is_empty());
-        let (id, mut cut) = (&self.instance.id, None);
+        let id = &self.instance.id;
+        let mut drained = if is_complete { Drained::Everywhere } else { Drained::Partly(None) };
         match result {
             Ok(report) if report.outcome == BarrierOutcome::TimedOut => {
                 let remedy = match deadline == limit {
@@ -421,8 +428,8 @@ impl<'a, 's> CopyRegistration<'a, 's> {
                 self.log(&format!("warning: stopping although it is not drained after {deadline}: {report}"));
                 let open: Vec<_> = report.unconfirmed.iter().map(ToString::to_string).collect();
                 let open = if open.is_empty() { report.to_string() } else { open.join(", ") };
-                cut =
-                    Some(Cut::Overdue(format!("cut the drain of {id} after {deadline} ({remedy}): {open}")));
+                let cut = Cut::Overdue(format!("cut the drain of {id} after {deadline} ({remedy}): {open}"));
+                drained = Drained::Partly(Some(cut));
             }
             Ok(report) => self.log(&format!("drained: {report}")),
             // Another process has the id, so the registry cannot tell when the requests of this one end.
@@ -431,20 +438,23 @@ impl<'a, 's> CopyRegistration<'a, 's> {
                 self.log(&format!("{error}; waiting {wait} (--grace) for requests in flight"));
                 sleep(grace).await;
             }
-            Err(error) => {
-                self.log(&format!("warning: stopping without a confirmed drain: {error}"));
-                cut = Some(self.unconfirmed());
-            }
+            Err(error) => drained = self.unconfirmed(&error.to_string(), awaits_registry),
         }
         sleep(drain.saturating_sub(flux_client::DRAIN_MIN)).await;
-        if is_complete { Drained::Everywhere } else { Drained::Partly(cut) }
+        drained
     }
 
-    fn unconfirmed(&self) -> Cut {
-        Cut::Unknown(format!(
-            "may have cut requests at {}, because its drain was not confirmed",
-            self.instance.id
-        ))
+    /// Logs why the registry has not confirmed the drain, and returns the result.
+    fn unconfirmed(&self, why: &str, awaits_registry: bool) -> Drained {
+        if awaits_registry {
+            self.progress(&format!("keeps running until it has a confirmed drain: {why}"));
+            return Drained::NotYet;
+        }
+        self.log(&format!("warning: stopping without a confirmed drain: {why}"));
+        let id = &self.instance.id;
+        Drained::Partly(Some(Cut::Unknown(format!(
+            "may have cut requests at {id}, because its drain was not confirmed"
+        ))))
     }
 
     /// Returns whether the registry has this registration as up. Without a response, it has not.

@@ -4,7 +4,7 @@ use cluster::{Cluster, Kind, Options};
 use hyper::Method;
 use nix::sys::signal::Signal;
 
-use super::{Site, Traffic, one_node};
+use super::{Site, Traffic, one_node, operators::hold_request, result};
 use crate::{
     deploys::shows,
     support::{TIMEOUT, balancers, eventually, get_json, metric, request, rest_urls, run, with_cluster},
@@ -136,9 +136,33 @@ fn restarted_copy_that_serves_under_the_old_record_is_drained_before_it_stops() 
         let traffic = Traffic::at_rate(cluster, 20);
         site.signal(0, Signal::SIGTERM);
         // The outage outlasts the short wait for a registration in progress.
-        tokio::time::sleep(std::time::Duration::from_secs(8)).await;
+        tokio::time::sleep(std::time::Duration::from_secs(6)).await;
         traffic.finish_without_failures(&["good1"]).await;
         cluster.resume("node-1").await.expect("it is running");
         site.logged(0, "drained: confirmed").await;
+    });
+}
+
+#[test]
+fn restart_that_stops_first_keeps_its_copy_until_the_registry_confirms_the_drain() {
+    with_cluster(options("follow_unconfirmed"), async |cluster| {
+        let flags = "--version good1 --stop-first --deadline 3s";
+        let mut site = Site { are_apart: true, ..Site::start(cluster, 0, flags).await };
+        site.start_hosts(2).await;
+        let mut downloads = Vec::new();
+        for _ in 0..8 {
+            downloads.push(hold_request(&site).await);
+        }
+        let restart = site.command("restart web --hold 1s");
+        site.logged(0, "draining").await;
+        cluster.pause("node-1").await.expect("it is running");
+        site.logged(0, "a confirmed drain").await;
+        // A copy that the supervisor gives up on stops within this time.
+        tokio::time::sleep(std::time::Duration::from_secs(4)).await;
+        assert_eq!(site.programs(0).len(), 1, "{}", site.log(0));
+
+        drop(downloads);
+        cluster.resume("node-1").await.expect("it is running");
+        result(restart, 0).await;
     });
 }

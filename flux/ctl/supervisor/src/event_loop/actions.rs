@@ -59,7 +59,14 @@ impl Handle {
 impl<'a, 's> Supervisor<'a, 's> {
     pub(super) fn stop_order(&self, force: bool) -> Order {
         let orders = self.assignment.as_ref().and_then(|it| it.orders.as_ref());
-        Order::Stop(Drain { force, holds_requests: orders.is_some_and(|it| it.is_paused) })
+        let holds_requests = orders.is_some_and(|it| it.is_paused);
+        // A deploy cannot continue without the registry, so making room meanwhile would only fail requests.
+        let is_in_deploy = self.assignment.as_ref().is_some_and(|it| it.deploy_id > 0);
+        Order::Stop(Drain {
+            force,
+            holds_requests,
+            awaits_registry: force && is_in_deploy && !holds_requests,
+        })
     }
 
     /// Carries out the plan's actions. Breaks if `run` must exit.

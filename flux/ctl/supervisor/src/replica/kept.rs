@@ -54,7 +54,13 @@ async fn drain_and_keep(
     let mut wait = Wait { context, is_confirmed: false, drained_at: None, kept: None };
     loop {
         wait.is_confirmed = false;
-        let cut = match entry.drain(Drain { force: drain.force || wait.kept.is_some(), ..drain }).await {
+        let force = drain.force || wait.kept.is_some();
+        let awaits_registry = drain.awaits_registry && !released.is_cancelled() && Instant::now() < end;
+        let cut = match entry.drain(Drain { force, awaits_registry, ..drain }).await {
+            Drained::NotYet => {
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
             Drained::Unregistered => return None,
             Drained::Everywhere if drain.force => return None,
             // Barriers do not know the balancers that have stopped.
