@@ -9,6 +9,7 @@ use std::{
 use axum::body::Body;
 use futures_util::{future::join_all, stream};
 use http_body_util::BodyExt as _;
+use hyper::client::conn::http2::SendRequest;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -73,7 +74,7 @@ impl Example {
     /// Sends a POST through the balancer, and checks the response. The body is sent when `release` completes.
     async fn call(
         &self,
-        host: &Machine,
+        mut balancer: SendRequest<Body>,
         release: impl Future<Output = ()> + Send + 'static,
     ) -> anyhow::Result<()> {
         let is_grpc = self.program == "tonic_service";
@@ -94,15 +95,15 @@ impl Example {
         }));
         let url = format!("http://{}.test/{path}", self.service);
         let request = testkit::http::request("POST", &url, headers, "").map(|_| body);
-        let stream = TcpStream::connect(format!("{}:{HTTP_PORT}", host.address)).await?;
-        let response = testkit::http::http2_over(stream).await?.send_request(request).await?;
+        let response = balancer.send_request(request).await?;
         let body = response.into_body().collect().await?.to_bytes();
         anyhow::ensure!(body == expected, "{} responded with {body:?}", self.service);
         Ok(())
     }
 
     async fn await_response(&self, host: &Machine) {
-        let call = async || self.call(host, async {}).await.map_err(|error| error.to_string());
+        let call = async || self.call(connect(host).await?, async {}).await;
+        let call = async || call().await.map_err(|error| error.to_string());
         eventually(&format!("{} responds", self.service), 2 * TIMEOUT, call).await;
     }
 
@@ -110,19 +111,27 @@ impl Example {
     async fn stop(&self, host: &Machine, mut child: Child, wait: impl Future<Output = ()>) {
         let release = CancellationToken::new();
         let pid = Pid::from_raw(child.id().expect("the program is running").cast_signed());
+        let balancer = connect(host).await.expect("the balancer listens");
+        let open = self.call(balancer.clone(), release.clone().cancelled_owned());
         let terminate = async {
-            // Once a later request has been answered, the balancer has forwarded the open one.
-            self.await_response(host).await;
+            // Once a later request has been answered, the balancer has forwarded the open one. On another connection, the
+            // later request could overtake it.
+            self.call(balancer, async {}).await.expect("the service responds");
             kill(pid, Signal::SIGTERM).expect("the program is our child");
             wait.await;
             release.cancel();
         };
-        let (response, ()) = tokio::join!(self.call(host, release.clone().cancelled_owned()), terminate);
+        let (response, ()) = tokio::join!(biased; open, terminate);
         response.unwrap_or_else(|error| panic!("the open request to {} failed: {error:#}", self.service));
         let exit =
             timeout(2 * TIMEOUT, child.wait()).await.expect("the program exits").expect("it is our child");
         assert!(exit.success(), "{}: {exit}", self.service);
     }
+}
+
+async fn connect(host: &Machine) -> anyhow::Result<SendRequest<Body>> {
+    let stream = TcpStream::connect(format!("{}:{HTTP_PORT}", host.address)).await?;
+    Ok(testkit::http::http2_over(stream).await?)
 }
 
 fn binary(name: &str) -> PathBuf {
