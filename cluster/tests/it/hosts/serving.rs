@@ -1,6 +1,6 @@
 //! What drains, deploys and `doctor` take to be serving.
 
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -84,16 +84,24 @@ fn primary_is_not_replaced_by_its_replica() {
     });
 }
 
+/// Returns a site whose copies a deploy with `options` has stopped. No copy starts while the file `broken` exists.
+async fn stopped_site(test: &str, broken: &Path, options: &str) -> (Machine, [Machine; 2]) {
+    let flags = ["--stop-first", "--env", &format!("BROKEN={}", broken.display())];
+    let (first, others) = site(test, [&flags, &flags]).await;
+    fs::write(broken, "").expect("the directory is writable");
+    first.ctl(&format!("deploy web v2 --stop-first --detach {options}")).await.ok();
+    for host in &others {
+        eventually("the copy stops", TIMEOUT, async || statuses(&first, host).await.is_empty()).await;
+    }
+    (first, others)
+}
+
 #[test]
 fn host_is_not_drained_while_a_deploy_has_stopped_its_copy() {
     run(async {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let broken = directory.path().join("broken");
-        let flags = ["--stop-first", "--env", &format!("BROKEN={}", broken.display())];
-        let (first, [second, _third]) = site("stopped_copy", [&flags, &flags]).await;
-        fs::write(&broken, "").expect("the directory is writable");
-        first.ctl("deploy web v2 --stop-first --hold 1s --detach").await.ok();
-        eventually("the copy stops", TIMEOUT, async || statuses(&first, &second).await.is_empty()).await;
+        let (first, _others) = stopped_site("stopped_copy", &broken, "--hold 1s").await;
         first.ctl("hosts drain second").await.fails(6, "web: its requests are held");
 
         fs::remove_file(&broken).expect("it exists");
@@ -107,14 +115,19 @@ fn rollback_fails_if_the_old_version_starts_on_no_host() {
     run(async {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let broken = directory.path().join("broken");
-        let flags = ["--stop-first", "--env", &format!("BROKEN={}", broken.display())];
-        let (first, [second, _third]) = site("rollback_without_copy", [&flags, &flags]).await;
-        fs::write(&broken, "").expect("the directory is writable");
-        first.ctl("deploy web v2 --stop-first --start-timeout 10s --detach").await.ok();
-        eventually("the copy stops", TIMEOUT, async || statuses(&first, &second).await.is_empty()).await;
+        let (mut first, [mut second, _third]) =
+            stopped_site("rollback_without_copy", &broken, "--start-timeout 10s").await;
         for _ in 0..2 {
             first.ctl("rollback web").await.fails(7, "no host has a ready copy");
         }
+
+        // A new leader does not know at first that this host is gone.
+        second.kill().await;
+        first.kill().await;
+        first.start_node();
+        first.start_balancer();
+        first.await_voters(1).await;
+        first.ctl("rollback web").await.fails(7, "no host has a ready copy");
     });
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct Availability {
 /// An older registry has no such services.
 pub(crate) async fn read(session: &Session<'_>) -> Result<Services, Error> {
     let both = async {
-        let placements = Box::pin(reported_placements(session)).await?;
+        let placements = Box::pin(reported_placements(session, None)).await?;
         Ok::<_, Error>((placements, Box::pin(session.call(ListUnservedRoutesRequest::default())).await?))
     };
     let mut services = Services::new();
@@ -48,10 +48,13 @@ pub(crate) async fn read(session: &Session<'_>) -> Result<Services, Error> {
 }
 
 /// Lists the placements once the leader knows their state. One that stays unknown has that as its problem.
-async fn reported_placements(session: &Session<'_>) -> Result<Vec<Placement>, Error> {
+pub(crate) async fn reported_placements(
+    session: &Session<'_>,
+    service: Option<&str>,
+) -> Result<Vec<Placement>, Error> {
     let deadline = Instant::now() + REPORTS_WAIT;
     loop {
-        let mut placements = session.client.placements(None).await?.value;
+        let mut placements = session.client.placements(service).await?.value;
         if Instant::now() >= deadline || !placements.iter().any(|it| it.unreported) {
             for placement in placements.iter_mut().filter(|it| it.unreported) {
                 placement.problem = "its supervisor has not reported to the new leader".to_owned();

@@ -17,6 +17,7 @@ use serde_json::json;
 pub(crate) use self::flags::{
     DEPLOY_HELP, List, Promote, RESTART_HELP, ROLLBACK_HELP, Restart, RollBack, Start,
 };
+use crate::availability::reported_placements;
 use crate::balancers::outwait_silence;
 
 /// The exit codes of a deploy that was rolled back, and of one that waits for a promotion.
@@ -189,12 +190,22 @@ pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
 /// Fails if `deploy` has ended without a ready copy on any host. That can happen if it had stopped the old copies first.
 async fn require_ready_copy(session: &Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
     let Deploy { service, from_version, .. } = deploy;
-    // An older registry has no placements.
-    let placements = session.client.placements(Some(service)).await.map(|it| it.value).unwrap_or_default();
-    let lacks_copy = placements.iter().all(|it| it.ready == 0 && !it.problem.is_empty());
-    let Some(first) = placements.first().filter(|_| lacks_copy && !from_version.is_empty()) else {
+    if from_version.is_empty() {
         return Ok(());
+    }
+    let placements = match Box::pin(reported_placements(session, Some(service))).await {
+        Ok(placements) => placements,
+        // An older registry has no placements.
+        Err(error) if error.code() == Code::Unimplemented => return Ok(()),
+        Err(error) => {
+            let what = format!("cannot check that {service} has a ready copy after its rollback");
+            return Err(CliError::call(what, error));
+        }
     };
+    let Some(first) = placements.first() else { return Ok(()) };
+    if placements.iter().any(|it| it.ready > 0 || it.problem.is_empty()) {
+        return Ok(());
+    }
     session.log(&format!(
         "{service}: no host has a ready copy of {from_version} ({}: {}); `registryctl services` shows when one returns",
         first.host, first.problem
