@@ -117,8 +117,8 @@ fn rollback_fails_if_the_old_version_starts_on_no_host() {
         let broken = directory.path().join("broken");
         let (mut first, [mut second, _third]) =
             stopped_site("rollback_without_copy", &broken, "--start-timeout 10s").await;
-        for _ in 0..2 {
-            first.ctl("rollback web").await.fails(7, "no host has a ready copy");
+        for line in ["rollback web", "rollback web", "rollback web --to v1"] {
+            first.ctl(line).await.fails(7, "no host has a ready copy");
         }
 
         // A new leader does not know at first that this host is gone.
@@ -128,6 +128,19 @@ fn rollback_fails_if_the_old_version_starts_on_no_host() {
         first.start_balancer();
         first.await_voters(1).await;
         first.ctl("rollback web").await.fails(7, "no host has a ready copy");
+    });
+}
+
+#[test]
+fn repeated_rollback_of_a_promoted_deploy_succeeds_only_while_a_host_serves() {
+    run(async {
+        let (first, [mut second, mut third]) = site("repeated_rollback", [&[], &[]]).await;
+        first.ctl("deploy web v2 --stop-first --hold 1s").await.ok();
+        first.ctl("rollback web").await.ok();
+        second.stop_last().await;
+        first.ctl("rollback web").await.ok();
+        third.stop_last().await;
+        first.ctl("rollback web").await.fails(7, "no host has a ready copy of v1");
     });
 }
 

@@ -2,6 +2,7 @@
 
 mod abort;
 mod flags;
+mod rollback;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -17,7 +18,7 @@ use serde_json::json;
 pub(crate) use self::flags::{
     DEPLOY_HELP, List, Promote, RESTART_HELP, ROLLBACK_HELP, Restart, RollBack, Start,
 };
-use crate::availability::reported_placements;
+pub(crate) use self::rollback::roll_back;
 use crate::balancers::outwait_silence;
 
 /// The exit codes of a deploy that was rolled back, and of one that waits for a promotion.
@@ -104,113 +105,6 @@ async fn complete(session: &mut Session<'_>, deploy: Deploy, detaches: bool) -> 
     }
     let deploy = follow(session, deploy).await?;
     conclude(session, &deploy)
-}
-
-pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Result<(), CliError> {
-    let (service, to) = (&what.service, what.to.as_deref());
-    let (client, failure) = (what.reason.apply(&session.client), format!("cannot roll back {service}"));
-    if what.abort_command
-        && let Some(host) = Box::pin(abort::command(session, what)).await?
-        && to.is_none()
-    {
-        // Any deploy that the command belonged to has been rolled back, and a further rollback would undo the one before.
-        if let Some(deploy) =
-            latest(session, service).await.ok().filter(|it| it.outcome.is_some() && !what.detach)
-        {
-            follow(session, deploy).await?;
-        }
-        return abort::report(session, service, Some(&host));
-    }
-    let mut latest = latest(session, service).await?;
-    if what.abort_command && to.is_none() && latest.outcome.is_some() {
-        return abort::report(session, service, None);
-    }
-    let undone = latest.id;
-    // A further return can start only when the running deploy has ended.
-    let goes_further =
-        to.is_some_and(|to| to != latest.from_version && (latest.undoes == 0 || to != latest.to_version));
-    if goes_further && latest.outcome.is_none() {
-        let result = client.rollback(service, undone, Some(&latest.from_version)).await;
-        latest = accepted(result, failure.clone())?.deploy.unwrap_or(latest);
-    }
-    let change = loop {
-        let result = client.rollback(service, undone, to).await;
-        let is_refused = result.as_ref().is_err_and(|error| error.code() == Code::Precondition);
-        if is_refused && latest.phase != DeployPhase::Done {
-            latest = self::latest(session, service).await?;
-            if latest.id == undone && latest.outcome.is_some() {
-                latest = follow(session, latest).await?;
-                continue;
-            }
-        }
-        break accepted(result, failure)?;
-    };
-    let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
-    if !change.changed && deploy.phase == DeployPhase::Done {
-        let history = read(session, Some(service)).await?.into_iter().flat_map(|it| it.deploys);
-        let earlier = history
-            .filter(|it| it.outcome == Some(DeployOutcome::Promoted) && it.undoes == 0)
-            .filter(|it| it.to_version == change.current_version)
-            .map(|it| it.from_version)
-            .find(|it| !it.is_empty() && *it != change.current_version);
-        let kind =
-            if deploy.restart && deploy.undoes == 0 && deploy.outcome == Some(DeployOutcome::RolledBack) {
-                "restart"
-            } else {
-                "deploy"
-            };
-        let mut text = format!("{service}: nothing changed: its last {kind} has been undone already");
-        if !change.current_version.is_empty() {
-            text += &format!(
-                ", and it stays on {}; `registryctl rollback {service} --to {}` goes further back",
-                change.current_version,
-                earlier.as_deref().unwrap_or("VERSION")
-            );
-        }
-        // A repeated return prints its result again.
-        if !session.output.json && deploy.undoes == 0 {
-            session.print(&format!("{}\n", printable(&text)))?;
-            return Box::pin(require_ready_copy(session, &deploy)).await;
-        }
-        session.log(&text);
-    }
-    if what.detach && deploy.phase != DeployPhase::Done {
-        return detach(session, &deploy);
-    }
-    let deploy = follow(session, deploy).await?;
-    match conclude(session, &deploy) {
-        // That is the aim, unless it was the return itself that failed.
-        Err(CliError::Exit(ROLLED_BACK)) if deploy.undoes == 0 || to == Some(&deploy.from_version) => {
-            Box::pin(require_ready_copy(session, &deploy)).await
-        }
-        result => result,
-    }
-}
-
-/// Fails if `deploy` has ended without a ready copy on any host. That can happen if it had stopped the old copies first.
-async fn require_ready_copy(session: &Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
-    let Deploy { service, from_version, .. } = deploy;
-    if from_version.is_empty() {
-        return Ok(());
-    }
-    let placements = match Box::pin(reported_placements(session, Some(service))).await {
-        Ok(placements) => placements,
-        // An older registry has no placements.
-        Err(error) if error.code() == Code::Unimplemented => return Ok(()),
-        Err(error) => {
-            let what = format!("cannot check that {service} has a ready copy after its rollback");
-            return Err(CliError::call(what, error));
-        }
-    };
-    let Some(first) = placements.first() else { return Ok(()) };
-    if placements.iter().any(|it| it.ready > 0 || it.problem.is_empty()) {
-        return Ok(());
-    }
-    session.log(&format!(
-        "{service}: no host has a ready copy of {from_version} ({}: {}); `registryctl services` shows when one returns",
-        first.host, first.problem
-    ));
-    Err(CliError::Exit(ROLLED_BACK))
 }
 
 pub(crate) async fn list(session: &mut Session<'_>, what: &List) -> Result<(), CliError> {

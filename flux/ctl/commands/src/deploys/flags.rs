@@ -30,7 +30,7 @@ pub(crate) const ROLLBACK_HELP: &str = "Examples:
   registryctl rollback web --to v1
   registryctl rollback web --abort-command
 
-The command exits with 0 once the rollback is complete, and with 7 if the earlier version starts on too few hosts. Repeating it, or running it after an automatic rollback, changes nothing.";
+The command exits with 0 once the rollback is complete, and with 7 if the earlier version starts on too few hosts or no host has a ready copy. Repeating it, or running it after an automatic rollback, changes nothing.";
 
 #[derive(Debug, Args)]
 pub struct Start {
