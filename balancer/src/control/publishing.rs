@@ -46,7 +46,7 @@ impl Control {
     /// Publishes the first catalog from the registry, once the stored routes are there too.
     pub(super) fn announce_catalog(&mut self, now: Instant) {
         let is_first = self.unacknowledged.is_some() && !self.discovery.received.initialized();
-        if is_first && !self.sources.is_awaited(&self.tables, now) {
+        if is_first && !self.awaits_routes(now) {
             self.publish();
             let _ = self.discovery.received.set(());
             self.update_probed();

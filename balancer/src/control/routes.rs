@@ -12,7 +12,6 @@ use tracing::{info, warn};
 use super::Control;
 use super::record::{Change, Event, Record};
 use super::store::Store;
-use super::tables::Tables;
 use super::withheld::Withheld;
 use crate::route::Routes;
 
@@ -29,8 +28,7 @@ use tagged::Tagged;
 #[cfg(test)]
 mod tests;
 
-/// How long the first catalog, or a file that turns on `registryRoutes`, waits for the stored routes. A registry that is
-/// too old never sends them.
+/// How long a balancer that can do without the stored routes waits for them.
 const STORED_ROUTES_WAIT: Duration = Duration::from_secs(3);
 
 /// With more selectors than this, the registry is told that all instances are selected. Their list is sent as a whole.
@@ -72,16 +70,6 @@ impl RouteSources {
             hold,
             withheld: Withheld::default(),
         }
-    }
-
-    /// Whether the balancer must not count as ready yet, because stored routes are missing from `tables`.
-    pub fn is_awaited(&mut self, tables: &Tables, now: Instant) -> bool {
-        let wait = || now + tables.lengthen(STORED_ROUTES_WAIT);
-        if self.is_waiting && *self.wait_until.get_or_insert_with(wait) <= now {
-            warn!("the registry has not sent its routes; continuing without them until it does");
-            self.is_waiting = false;
-        }
-        self.is_waiting
     }
 
     /// Notes the revision of `change`, and reads the tags of its records.
@@ -145,6 +133,27 @@ impl Control {
         }
         self.report_selectors();
         self.merge_routes(now);
+    }
+
+    /// Whether the first catalog, or a file that turns on `registryRoutes`, must still wait for the stored routes.
+    ///
+    /// A registry without a quorum sends its catalog, but no routes. A balancer that has saved nothing would then attract
+    /// visitors and respond with 404, so it gives up only if the registry refuses the routes.
+    pub(super) fn awaits_routes(&mut self, now: Instant) -> bool {
+        let sources = &mut self.sources;
+        if !sources.is_waiting {
+            return false;
+        }
+        let until = *sources.wait_until.get_or_insert_with(|| {
+            info!("waiting for the stored routes, which the registry sends only with a quorum");
+            now + self.tables.lengthen(STORED_ROUTES_WAIT)
+        });
+        let can_do_without = self.discovery.is_known() || self.tables.refusal(Table::Routes).is_cancelled();
+        if can_do_without && until <= now {
+            warn!("the registry has not sent its routes; continuing without them until it does");
+            sources.is_waiting = false;
+        }
+        sources.is_waiting
     }
 
     /// Loads the stored routes that an earlier process saved.
@@ -245,7 +254,7 @@ impl Control {
             self.merge_routes(now);
         }
         if let Some(file) = self.sources.next_file.clone()
-            && !self.sources.is_awaited(&self.tables, now)
+            && !self.awaits_routes(now)
         {
             self.set_routes(file, now);
         }

@@ -173,6 +173,32 @@ async fn stored_route_cannot_take_traffic_from_the_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+async fn new_balancer_is_not_ready_without_the_stored_routes() {
+    let s = System::start("registryRoutes: true\nreadinessUrl: true").await;
+    s.store("web", json!({"match": {"host": "shop.test"}, "respond": {"status": 410}})).await;
+    s.registry.tables().set_unavailable(true);
+    let lb = Balancer::spawn(&[], &s.config).await;
+    // This connection is accepted once the balancer has stopped waiting for the registry.
+    assert_eq!(answer(&lb, "shop.test/.well-known/flux/ready", &[]).await, "503");
+    assert!(!lb.ready().await);
+
+    s.registry.tables().set_unavailable(false);
+    eventually("the balancer is ready", async || lb.ready().await).await;
+    assert_eq!(answer(&lb, "shop.test/", &[]).await, "410");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+async fn balancer_becomes_ready_with_a_registry_that_has_no_tables() {
+    let registry = Registry::start().await;
+    let config =
+        format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\nregistryRoutes: true", registry.url());
+    let lb = Balancer::spawn(&[], &config).await;
+    eventually("the balancer is ready", async || lb.ready().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn stored_route_gets_the_metrics_path_only_for_itself() {
     let mut s = System::start("registryRoutes: true").await;
     s.add("web-1", json!({})).await;

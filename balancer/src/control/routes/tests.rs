@@ -107,7 +107,7 @@ async fn changing_a_route_leaves_other_pools_and_series_alone() {
 }
 
 #[tokio::test]
-async fn first_catalog_waits_for_the_stored_routes_but_not_for_ever() {
+async fn first_catalog_waits_for_the_stored_routes_unless_a_saved_one_serves() {
     let mut control = start(&[], None);
     instances(&mut control, []);
     assert!(!control.discovery.is_known());
@@ -118,7 +118,10 @@ async fn first_catalog_waits_for_the_stored_routes_but_not_for_ever() {
     let mut control = start(&[], None);
     instances(&mut control, []);
     control.announce_catalog(Instant::now() + STORED_ROUTES_WAIT);
-    assert!(control.discovery.is_known());
+    assert!(!control.discovery.is_known());
+    control.discovery.restored.set((Instant::now(), Duration::ZERO)).unwrap();
+    control.announce_catalog(Instant::now() + STORED_ROUTES_WAIT);
+    assert!(control.discovery.received.initialized());
 }
 
 #[tokio::test]

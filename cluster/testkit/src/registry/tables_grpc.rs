@@ -17,6 +17,9 @@ fn tables(node: &Node) -> Result<&Tables, Status> {
 impl wire::tables_server::Tables for Node {
     async fn read_rows(&self, request: Request<wire::ReadRowsRequest>) -> Answer<wire::ReadRowsResponse> {
         let (tables, request) = (tables(self)?, request.into_inner());
+        if tables.0.borrow().is_unavailable {
+            return Err(Status::unavailable("the cluster has no leader"));
+        }
         let cluster = format!("{}.", self.catalog.lock().cluster_id);
         let after: Option<usize> = request.cursor.strip_prefix(&cluster).and_then(|text| text.parse().ok());
         if let Some(after) = after {
