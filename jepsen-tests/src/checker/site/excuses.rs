@@ -139,9 +139,15 @@ impl Failure<'_> {
                     && overlap(&it.during, &(start..self.request.during.end))
             };
             let registered = caught_up(self.log, &[via, services], fault.during.end, 0);
+            // A copy that was down during its last TTL, or fails a check afterwards, is not kept.
+            let was_down = |it: &Fault| {
+                matches!(it.effect, Effect::Links(Damage::Cut, _))
+                    && self.damages_link(it, host)
+                    && overlap(&it.during, &(start..self.request.during.end))
+            };
             overlap(&(expired..registered), &self.request.during)
                 && (self.log.layout.is_primary(self.service, host)
-                    || self.log.faults.iter().any(is_fresh_start))
+                    || self.log.faults.iter().any(|it| is_fresh_start(it) || was_down(it)))
         })
     }
 
@@ -433,8 +439,11 @@ impl Failure<'_> {
     /// Returns whether the request met a balancer that `fault` had stopped, and that had not served the service since.
     fn is_before_return(&self, fault: &Fault) -> bool {
         let Range { start, end } = fault.during;
+        // A balancer without state can serve the routes of its file before it has the stored ones.
+        let lacks_route = matches!(fault.effect, Effect::Wipe { .. }) && self.request.status == Some(404);
+        let mut responses = self.responses().filter(|(it, _)| !lacks_route || it.page == self.request.page);
         overlap(&(start..caught_up(self.log, &[self.request.via], end, 0)), &self.request.during)
-            && !self.responses().any(|(it, _)| {
+            && !responses.any(|(it, _)| {
                 it.during.start > start && it.during.end < self.request.during.start && it.during.end > end
             })
     }

@@ -35,8 +35,8 @@ pub enum Excuse {
     PastDeadline,
     /// The copy that had the session in its memory was being replaced, or was drained, dead or unreachable.
     SessionMoved,
-    /// A copy cannot renew its lease, and the balancer cannot keep it: a tag selects it, or the balancer has started
-    /// without state since.
+    /// A copy cannot renew its lease, and the balancer cannot keep it: a tag selects it, the balancer has started
+    /// without state since, or their link was cut meanwhile.
     LeaseExpired,
     /// Another program has the port of a dead copy, whose supervisor is dead too, and the balancer cannot know that.
     PortReused,

@@ -223,6 +223,31 @@ fn balancer_without_state_cannot_know_expired_instances() {
 }
 
 #[test]
+fn expired_instance_that_was_down_is_not_kept() {
+    let cut_off = |link| {
+        let site = Site::new().cut(link, Role::Balancer(1), Role::Services(1));
+        site.cut(30..90, Role::Services(1), Role::Node(1))
+    };
+    cut_off(24..38).failed(70).gives("LeaseExpired");
+    cut_off(10..20).failed(70).gives("Served");
+    cut_off(24..38).failed(115).gives("Served");
+}
+
+#[test]
+fn balancer_without_state_needs_the_registry_for_stored_routes() {
+    let started = |effect| {
+        let site = Site::new().fault(10..60, Effect::Crash(vec![Role::Node(1)])).fault(20..25, effect);
+        site.request(30, (Client::Outsider, Page::Any), 200, Some(WEB_1))
+    };
+    let wiped = || started(Effect::Wipe { host: 1, is_removed: false });
+    let not_found = |site: Site, at| site.request(at, (Client::Allowed, Page::Front), 404, None);
+    not_found(wiped(), 40).gives("BalancerCrashed");
+    not_found(wiped(), 85).gives("Served");
+    not_found(wiped().served(35, WEB_1), 40).gives("Served");
+    not_found(started(Effect::Crash(vec![Role::Balancer(1)])), 40).gives("Served");
+}
+
+#[test]
 fn drained_host_leaves_without_a_failed_request() {
     let left = |how| Site::new().leave(20..25, how).stop(WEB_2, 20).failed(20).of_kind(Kind::Post);
     left(Departure::Drained).gives("Served");
