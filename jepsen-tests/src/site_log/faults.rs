@@ -171,6 +171,11 @@ impl Effect {
         matches!(self, Self::Rewind { roles, .. } if roles.iter().any(|role| role.is_node()))
     }
 
+    /// Returns whether the fault shuts `balancer` down, whether or not it starts again at once.
+    pub fn stops_gracefully(&self, balancer: Role) -> bool {
+        matches!(self, Self::Restart(host) | Self::Stop { host, .. } if Role::Balancer(*host) == balancer)
+    }
+
     /// Returns whether the fault may keep `role` from working with the registry.
     pub fn separates(&self, role: Role) -> bool {
         let matters = |it: Role| it == role || it.is_node();

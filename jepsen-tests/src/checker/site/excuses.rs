@@ -310,7 +310,7 @@ impl Failure<'_> {
     }
 
     fn is_restart(&self, fault: &Fault) -> bool {
-        matches!(fault.effect, Effect::Restart(host) | Effect::Stop { host, .. } if Role::Balancer(host) == self.request.via)
+        fault.effect.stops_gracefully(self.request.via)
     }
 
     fn view(&self) -> View<'_> {

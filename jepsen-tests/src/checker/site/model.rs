@@ -43,9 +43,7 @@ fn caught_up_after<'a>(
 
 /// The periods in which `balancer` is stopped, or may not have reached the registry since. Nothing waits for it then.
 pub(super) fn absences(log: &SiteLog, balancer: Role) -> impl Iterator<Item = Range<u64>> {
-    let is_stop =
-        move |it: &&Fault| matches!(it.effect, Effect::Stop { host, .. } if Role::Balancer(host) == balancer);
-    log.faults.iter().filter(is_stop).map(move |stop| {
+    log.faults.iter().filter(move |it| it.effect.stops_gracefully(balancer)).map(move |stop| {
         let others = log.faults.iter().filter(|fault| *fault != stop);
         stop.during.start..caught_up_after(others, &[balancer], stop.during.end, PROPAGATION)
     })

@@ -204,6 +204,16 @@ fn stopped_balancer_delays_nothing_and_fails_doctor() {
 }
 
 #[test]
+fn restarted_balancer_counts_as_stopped_until_it_reaches_the_registry() {
+    let restarted = || Site::new().fault(10..15, Effect::Restart(1));
+    let stop = |site: Site| site.set(30, Web, Setting::State(State::Stopped));
+    stop(restarted()).served(40, WEB_1).gives("True");
+    let missed = stop(restarted().cut(12..70, Role::Balancer(1), Role::Node(1)));
+    missed.clone().served(40, WEB_1).gives("");
+    missed.served(95, WEB_1).gives("True");
+}
+
+#[test]
 fn balancer_without_state_replaces_its_predecessor() {
     let named = |at| {
         let wiped = Site::new().fault(10..15, Effect::Wipe { host: 1, is_removed: false });
