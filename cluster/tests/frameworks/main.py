@@ -1,4 +1,4 @@
-"""Installs the recipes of docs/reference/run.md on Debian 13. `run.sh` starts it.
+"""Installs the recipes of docs/guides/frameworks.md on Debian 13. `run.sh` starts it.
 
 Usage: main.py SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY [STEP...]
 """
@@ -11,7 +11,7 @@ from pathlib import Path
 from guide import Host, create_ssh_key, under_load
 from machines import Site, eventually, run, stop
 
-MANUAL = Path(__file__).parents[3] / "docs/reference/run.md"
+MANUAL = Path(__file__).parents[3] / "docs/guides/frameworks.md"
 # Each recipe's service, and the path at which it fails.
 RECIPES = {"Rails": ("rails", "/fail"), "Spring Boot": ("spring", "/fail"), "Next.js": ("next", "/api/fail")}
 # Podman needs these in a machine.
