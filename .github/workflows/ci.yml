@@ -11,7 +11,8 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    # Each run builds from nothing, and the runners of a private repository have two virtual CPUs.
+    timeout-minutes: 300
     container:
       image: rust:1.95-bookworm
       # The tests create namespaces and loop devices, boot systemd, and need an init process that reaps orphans.
@@ -22,7 +23,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
