@@ -55,6 +55,16 @@ def expressions(node):
             yield from expressions(value)
 
 
+def check_data_sources(dashboard):
+    """A fixed uid would not exist in the Grafana that imports the dashboard."""
+    source, *variables = dashboard["templating"]["list"]
+    assert (source["name"], source["type"], source["query"]) == ("datasource", "datasource", "prometheus"), source
+    selected = {"type": "prometheus", "uid": "${datasource}"}
+    for part in [*variables, *(panel for panel in dashboard["panels"] if panel["type"] != "row")]:
+        assert part["datasource"] == selected, part
+        assert all(target.get("datasource", selected) == selected for target in part.get("targets", [])), part
+
+
 def ask(expression, service="hello"):
     """The values that a query has now."""
     query = urllib.parse.urlencode({"query": expression.replace("$__rate_interval", WINDOW).replace("$service", service)})
@@ -112,7 +122,9 @@ def watch(system, deploy, work):
         eventually("requests failed", lambda: bool(ask('loadbalancer_total_requests{status=~"5.."}')) or "none yet")
         run("start", *backends)
         run("deploy")
-        wanted = sorted(set(expressions(json.loads((deploy / "grafana" / "dashboards" / "flux.json").read_text()))))
+        dashboard = json.loads((deploy / "grafana" / "dashboards" / "flux.json").read_text())
+        check_data_sources(dashboard)
+        wanted = sorted(set(expressions(dashboard)))
         assert len(wanted) > 40, f"the dashboard has hardly any queries: {wanted}"
         missing = set(wanted)
 
