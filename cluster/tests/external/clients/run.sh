@@ -2,7 +2,7 @@
 # Tests the Prometheus, DNS, Consul and Eureka adapters with real clients.
 #
 #   cluster/tests/external/clients/run.sh PATH/TO/cluster                       the clients that start quickly
-#   cluster/tests/external/clients/run.sh PATH/TO/cluster --all                 also Java, the clients of keys, and the comparison with Consul
+#   cluster/tests/external/clients/run.sh PATH/TO/cluster --all                 also Java, deploys, the clients of keys, and the comparison with Consul
 #   cluster/tests/external/clients/run.sh PATH/TO/cluster FILE [ARGUMENT...]    one test file, with arguments for pytest
 #
 # Installs missing Debian packages, which needs root, and caches the other clients outside the checkout. Set
@@ -33,6 +33,12 @@ if selected test_discovery.py; then
     CGO_ENABLED=0 go build -C go -buildvcs=false -o "$GO_CLIENT"
   fi
   export PROMETHEUS_WITH_CONSUL GO_CLIENT
+fi
+if selected test_dns_deploys.py; then
+  need haproxy:haproxy
+  # Debian 12's nginx cannot read SRV records.
+  NGINX_WITH_SRV=$(need --conda nginx=1.31.1)/nginx
+  export NGINX_WITH_SRV
 fi
 if selected test_dnsmasq.py; then
   need dnsmasq:dnsmasq-base

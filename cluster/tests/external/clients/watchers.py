@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -41,13 +42,31 @@ def through(proxy):
     return reach
 
 
-def documented_config(language, replacements):
+def documented_config(language, replacements, containing=""):
     """Returns the manual's configuration for a proxy, with the test's addresses in place of the examples."""
-    config = DNS_MANUAL.read_text().split(f"```{language}\n")[1].split("```")[0]
+    [config] = [block for block in re.findall(rf"```{language}\n(.*?)```", DNS_MANUAL.read_text(), re.DOTALL) if containing in block]
     for old, new in replacements.items():
         assert old in config, f"the {language} block of docs/reference/dns.md no longer contains {old}"
         config = config.replace(old, new)
     return config
+
+
+def nginx_config(http):
+    """Returns the configuration of an nginx that stays in the foreground and writes only to its own directory."""
+    temporary = " ".join(f"{kind}_temp_path {kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    return f"""
+        daemon off;
+        master_process off;
+        user nobody nogroup;
+        pid nginx.pid;
+        error_log stderr;
+        events {{}}
+        http {{
+            access_log off;
+            {temporary}
+            {http}
+        }}
+    """
 
 
 def library_clients(node):
@@ -160,22 +179,8 @@ class Watchers:
     def nginx(self):
         proxy = f"{LOOPBACK}:{free_port()}"
         replacements = {":9000;": f":{self.port};", "127.0.0.1:8600": self.node.dns, "127.0.0.1:8000": proxy}
-        server = documented_config("nginx", replacements | {"web.service.consul": self.dns_name})
-        temporary = " ".join(f"{kind}_temp_path {kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-        config = f"""
-            daemon off;
-            master_process off;
-            pid nginx.pid;
-            error_log stderr;
-            events {{}}
-            http {{
-                access_log off;
-                {temporary}
-                proxy_next_upstream http_404;
-                add_header Tried $upstream_addr always;
-                {server}
-            }}
-        """
+        server = documented_config("nginx", replacements | {"web.service.consul": self.dns_name}, containing="set $web")
+        config = nginx_config(f"proxy_next_upstream http_404; add_header Tried $upstream_addr always; {server}")
         self.start("nginx", ["nginx", "-p", ".", "-e", "stderr", "-c", self._write("nginx.conf", config)])
 
         def view():
