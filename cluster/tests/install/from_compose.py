@@ -72,7 +72,7 @@ def create_project(host: Host) -> None:
     # The machine reaches no image registry.
     (project / "compose.override.yaml").write_text("services: { db: { pull_policy: never } }\n")
     import_redis(host)
-    host.run(f"docker tag localhost/redis:7.2 redis:7.2; cd /{PROJECT}")
+    host.run(f"docker tag localhost/redis:8.2 redis:8.2; cd /{PROJECT}")
     shutil.copy(shutil.which("busybox"), project)
     (project / "Dockerfile").write_text(DOCKERFILE)
     (project / "web.env").write_text("DATABASE=db\n")
@@ -155,7 +155,7 @@ def flux_runs_the_application(host: Host) -> None:
 
 
 def database_is_protected(host: Host) -> None:
-    install = "registryctl install cache --image redis:7.2 --pull never --container-port 6379 --health-check tcp -- --volume shop_data:/data"
+    install = "registryctl install cache --image redis:8.2 --pull never --container-port 6379 --health-check tcp -- --volume shop_data:/data"
     output = failure(host, install)
     assert "the container shop-db-1 is using the volume shop_data" in output, output
     host.run(f"docker compose stop db; {install}")

@@ -40,19 +40,25 @@ while not os.path.exists("/root/stop") and time.monotonic() < end:
 """
 
 
-def import_redis(host: Host) -> None:
-    """Makes images of this system's Redis which, like the official one, have `VOLUME /data` and save at a stop."""
-    program = shutil.which("redis-server")
-    libraries = re.findall(r"(/\S+) \(0x", run("ldd", program, capture_output=True, text=True).stdout)
-    run("tar", "-chPf", host.root / "root/redis.tar", "--transform=s,^/,,", program, *libraries)
-    command = json.dumps([program, "--save", "3600 1", "--protected-mode", "no", "--dir", "/data"])
-    for tag in ("7.2", "7.4"):
-        host.run(f"docker import -c 'VOLUME /data' -c 'ENV TAG={tag}' -c 'CMD {command}' redis.tar localhost/redis:{tag}")
+def pack(archive: Path, programs: list[str], *files: str) -> None:
+    """Writes the file system of an image, with this system's `programs`, their libraries and further `files`."""
+    libraries = set(re.findall(r"(/\S+) \(0x", run("ldd", *programs, capture_output=True, text=True).stdout))
+    run("tar", "-chPf", archive, "--transform=s,^/,,", *programs, *libraries, *files)
+
+
+def import_redis(host: Host, *, declares_volume: bool = False) -> None:
+    """Makes images of this system's Redis. Like the official ones, they save to /data, which is a volume only before Redis 8."""
+    pack(host.root / "root/redis.tar", ["/usr/bin/redis-server"])
+    changes = """-c 'WORKDIR /data' -c 'CMD ["redis-server", "--protected-mode", "no"]'"""
+    if declares_volume:
+        changes += " -c 'VOLUME /data'"
+    for tag in ("8.2", "8.4"):
+        host.run(f"docker import {changes} -c 'ENV TAG={tag}' redis.tar localhost/redis:{tag}")
 
 
 def block(language: str, text: str) -> str:
     found = next(it for it in re.findall(rf"```{language}\n(.*?)```", STATE_GUIDE, re.DOTALL) if text in it)
-    return textwrap.dedent(found).replace("'redis:", "'localhost/redis:").strip()
+    return textwrap.dedent(found).replace("docker.io/library/", "localhost/").strip()
 
 
 def install_command(service: str, port: int) -> str:
@@ -105,7 +111,7 @@ def volumes(host: Host) -> None:
     output = host.run(f"{install} 2>&1")
     assert "keeps its data in the volumes flux.cache.1.data; that implies --stop-first" in output, output
     # Another service that reads the volume must not block its owner.
-    reader = "--port none --ready-after 1s --image localhost/redis:7.2 -- --volume flux.cache.1.data:/backup:ro --tmpfs /data"
+    reader = "--port none --ready-after 1s --image localhost/redis:8.2 -- --volume flux.cache.1.data:/backup:ro --tmpfs /data"
     host.run(f"registryctl install reader {reader}")
 
     def kill_supervisor() -> None:
@@ -113,14 +119,14 @@ def volumes(host: Host) -> None:
         host.run("systemctl kill --signal KILL --kill-whom main flux-run@cache")
         eventually("a new container", lambda: host.output("docker ps --quiet --filter name=flux-cache") not in ("", old))
 
-    last = keeps_writes(host, 6379, *replacements("cache"), f"{install} --env CHANGED=1", kill_supervisor)[-1]
+    last = keeps_writes(host, 6379, *replacements("cache"), install.replace(" -- ", " --env CHANGED=1 -- "), kill_supervisor)[-1]
     host.run("registryctl uninstall reader")
 
     assert "the volumes flux.cache.1.data stay" in host.run("registryctl uninstall cache 2>&1")
     host.run(install)
     assert keeps_writes(host, 6379)[0] > last
 
-    named = f"{install_command('named', 6380)} -- --volume mine:/data"
+    named = install_command("named", 6380).replace("--volume /data", "--volume mine:/data")
     assert "give --overlap" in failure(host, named.replace(" -- ", " --copies 2 -- "))
     assert "added --stop-first" in host.run(f"{named} 2>&1")
     keeps_writes(host, 6380, *replacements("named"))
@@ -139,7 +145,7 @@ def address(host: Host, verb: str, value: str) -> None:
 def late_address(host: Host) -> None:
     """The units start as at a boot, while the host has only a public address and the default route."""
     host.run("registryctl install plain --health-path / -- python3 -m http.server '$PORT'")
-    assert "give --nat" in failure(host, "registryctl install other --image localhost/redis:7.2 --host 10.0.0.77")
+    assert "give --nat" in failure(host, "registryctl install other --image localhost/redis:8.2 --host 10.0.0.77")
     address(host, "add", PUBLIC)
     run("ip", "-n", host.namespace, "route", "add", "default", "via", "203.0.113.254")
     host.run(f"systemctl stop {UNITS}")
@@ -163,7 +169,7 @@ def late_address(host: Host) -> None:
 
 
 def upgrade(host: Host, packages: str) -> None:
-    install = install_command("cache", 6379).replace("--tcp-port 6379", "--health-check tcp")
+    install = install_command("cache", 6379).replace("--tcp-port 6379", "--health-check tcp").removesuffix(" -- --volume /data")
     host.run(f"{install} -- --rm")
     host.run(f"{install.replace('cache', 'named')} -- --volume mine:/data")
     address(host, "add", "10.0.0.77")
@@ -202,7 +208,7 @@ def main(base: str, work: str, packages: str, released: str = "") -> None:
         shutil.copy("/usr/bin/docker", host.root / "usr/bin")
         with Engine(site, host) as engine:
             engine.start()
-            import_redis(host)
+            import_redis(host, declares_volume=bool(released))
             host.run(f"apt-get install -y ./flux_*.deb; registryctl init --address {PRIVATE}")
             if released:
                 upgrade(host, packages)
