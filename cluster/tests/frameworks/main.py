@@ -8,23 +8,19 @@ import subprocess
 import sys
 from pathlib import Path
 
-from guide import Host, create_ssh_key, under_load
+from guide import PODMAN_PRIVILEGES, Host, create_ssh_key, recipe, under_load
 from machines import Site, eventually, run, stop
 
-MANUAL = Path(__file__).parents[3] / "docs/guides/frameworks.md"
 # Each recipe's service, and the path at which it fails.
 RECIPES = {"Rails": ("rails", "/fail"), "Spring Boot": ("spring", "/fail"), "Next.js": ("next", "/api/fail")}
-# Podman needs these in a machine.
-PRIVILEGES = ("--capability=all", "--system-call-filter=add_key keyctl bpf")
 # It exits on SIGTERM, so only a drain saves its requests.
 SERVER = "trap exit TERM; busybox httpd -f -p $PORT -h /www & echo started-$PORT; wait"
 
 
 def install_command(framework: str) -> str:
     service = RECIPES[framework][0]
-    [(command, flags)] = re.findall(rf"(?m)^\| {re.escape(framework)} \| `(.+?)` \| `(.+?)`", MANUAL.read_text())
     own = f"--route {service}.test --version v1 --directory '/srv/{service}/{{version}}' --env-file secrets.env"
-    return f"registryctl install {service} {own} {flags.replace('/srv/web/', f'/srv/{service}/')} -- {command}"
+    return f"registryctl install {service} {own} {recipe(framework).replace('/srv/web/', f'/srv/{service}/')}"
 
 
 def page(host: Host, service: str, path: str = "/") -> str:
@@ -36,12 +32,14 @@ def write_secret(host: Host, secret: str) -> None:
 
 
 def recipes(host: Host) -> None:
-    # The site has no HTTPS.
+    host.serve_https(*(f"{service}.test" for service, _ in RECIPES.values()))
+    # The site also serves plain HTTP.
     host.run("sed -i /force_ssl/d /srv/rails/v1/config/environments/production.rb")
     for framework, (service, failing) in RECIPES.items():
         write_secret(host, "first-value")
         host.run(install_command(framework))
         assert "first-value" in page(host, service)
+        assert host.run(f"curl -fsS -m 20 https://{service}.test/api/scheme") == "https"
         write_secret(host, "second-value")
         assert "secrets.env has changed" in host.output("registryctl doctor")
 
@@ -127,7 +125,7 @@ def main(system: str, work: str, packages: str, *wanted: str) -> None:
         run("mkfs.ext4", "-q", "-d", site.base / "var/lib", disk, "4G")
         run("mount", "-o", "loop", disk, state)
         site.callback(run, "umount", "--lazy", state)
-        host = Host(site, 1, packages, f"--bind={state}:/var/lib", *PRIVILEGES)
+        host = Host(site, 1, packages, f"--bind={state}:/var/lib", *PODMAN_PRIVILEGES)
         host.run("""
             echo 127.0.0.1 localhost host-1 {rails,spring,next,front,box}.test >/etc/hosts
             apt-get install -y ./flux_*.deb

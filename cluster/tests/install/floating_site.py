@@ -1,10 +1,8 @@
 """Hosts that have keepalived and one uploaded service, for the tests of the floating address and of `doctor`."""
 
 import json
-import subprocess
-from pathlib import Path
 
-from guide import Host
+from guide import Host, download
 from hosts import SERVER, SITE, invitation_in
 from machines import Site, eventually, run
 
@@ -13,7 +11,7 @@ INSTALL = f"registryctl install web --on all --upload v1 --version v1 --director
 
 def new_host(site: Site, number: int, packages: str) -> Host:
     """Boots a machine, and installs the packages."""
-    keepalived = subprocess.check_output([Path(__file__).with_name("download.sh"), site.base, "keepalived"], text=True).strip()
+    keepalived = download(site, "keepalived")
     # keepalived adds an address to the machine's own network namespace.
     host = Host(site, number, packages, "--capability=CAP_NET_ADMIN", f"--bind-ro={keepalived}:/mnt")
     host.run("DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io -i flux_*.deb /mnt/*.deb")

@@ -3,6 +3,7 @@
 Usage: guide.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
 
+import json
 import os
 import re
 import shutil
@@ -14,6 +15,8 @@ from machines import PATH, Site, enter, eventually, first_child, run, stop
 
 GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "install.md"
 MANUAL = GUIDE.parents[1] / "reference" / "manual-operation.md"
+# Podman needs these in a machine.
+PODMAN_PRIVILEGES = ("--capability=all", "--system-call-filter=add_key keyctl bpf")
 
 
 def steps(*places, page=MANUAL):
@@ -22,6 +25,18 @@ def steps(*places, page=MANUAL):
     found = [(place, script) for place, script in blocks if place in places]
     assert {place for place, _ in found} == set(places), f"the guide has no commands for one of {places}"
     return found
+
+
+def recipe(framework: str) -> str:
+    """Returns the flags and the command that docs/guides/frameworks.md has for `install`."""
+    page = GUIDE.with_name("frameworks.md").read_text()
+    [(command, flags)] = re.findall(rf"(?m)^\| {re.escape(framework)} \| `(.+?)` \| `(.+?)`", page)
+    return f"{flags} -- {command}"
+
+
+def download(site: Site, package: str) -> str:
+    """Returns a directory with a Debian package and the dependencies that the machines lack."""
+    return subprocess.check_output([Path(__file__).with_name("download.sh"), site.base, package], text=True).strip()
 
 
 class Host:
@@ -80,6 +95,17 @@ class Host:
 
     def unit(self, name, key):
         return self.output(f"systemctl show --value -p {key} {name}")
+
+    def serve_https(self, *names: str) -> None:
+        """Gives the balancer a listener on port 443, with a certificate for `names` that curl trusts."""
+        cert, key = "etc/flux/balancer/site.pem", "etc/flux/balancer/site.key"
+        subject = ["-subj", "/CN=site", "-addext", "subjectAltName=" + ",".join(f"DNS:{name}" for name in names)]
+        files = ["-keyout", self.root / key, "-out", self.root / cert]
+        run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", *files, *subject)
+        config = self.root / "etc/flux/balancer.yaml"
+        listener = {"address": "0.0.0.0:443", "tls": {"certificates": [{"cert": f"/{cert}", "key": f"/{key}"}]}}
+        config.write_text(config.read_text().replace("\nlisteners:\n", f"\nlisteners:\n  - {json.dumps(listener)}\n"))
+        self.run(f"chown flux-balancer /{key}; echo cacert=/{cert} >/root/.curlrc; systemctl restart flux-balancer")
 
     def print_journal_on_failure(self, failure, *_):
         if failure:

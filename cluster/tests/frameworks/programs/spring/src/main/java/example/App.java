@@ -1,5 +1,6 @@
 package example;
 
+import jakarta.servlet.http.HttpServletRequest;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.web.bind.annotation.GetMapping;
@@ -11,6 +12,11 @@ public class App {
     @GetMapping("/")
     String secret() {
         return System.getenv("SECRET");
+    }
+
+    @GetMapping("/api/scheme")
+    String scheme(HttpServletRequest request) {
+        return request.getScheme();
     }
 
     @GetMapping("/fail")
