@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the package on scratch Debian machines and follows docs/guides/install.md and
 # docs/reference/manual-operation.md, checks that services are isolated, and runs the services of compose.yaml.
+# It also runs the guides' recipes for Python's servers, static files, databases and ufw.
 #
 #   cluster/tests/install/run.sh PACKAGE_DIRECTORY
 #
@@ -10,7 +11,7 @@ set -euo pipefail
 packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY}")
 [[ -z ${DEBUG_CLUSTER:-} ]] || DEBUG_CLUSTER=$(realpath "$DEBUG_CLUSTER")
 cd "$(dirname "$0")"
-../../../.ci/need readelf:binutils prometheus:prometheus
+../../../.ci/need readelf:binutils prometheus:prometheus python3:python3-venv
 base=$(./base.sh)
 
 work=$(mktemp -d)
@@ -25,4 +26,8 @@ timeout --signal INT 600 python3 services.py "$base" "$work/services" "$packages
 timeout --signal INT 1500 python3 upkeep.py "$base" "$work/upkeep" "$packages"
 timeout --signal INT 600 python3 guide.py "$base" "$work/guide" "$packages"
 timeout --signal INT 600 python3 nginx.py "$base" "$work/nginx" "$packages"
+timeout --signal INT 600 python3 servers.py "$base" "$work/servers" "$packages"
+timeout --signal INT 600 python3 databases.py "$base" "$work/databases" "$packages"
+debian_13=$(./base.sh 13)
+timeout --signal INT 900 python3 firewall.py "$debian_13" "$work/firewall" "$packages"
 timeout --signal INT 300 python3 compose.py "$base" "$work/compose" "$packages" "$work/compose.json"
