@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use balancer_http1::{Request, Response};
-use http::Method;
+use http::{Method, StatusCode};
 
 /// A request that cannot be retried uses only a connection that has been idle for less than this. Many servers close
 /// idle connections without announcing when; the shortest common timeout is gunicorn's 2 s.
@@ -22,7 +22,7 @@ pub enum Reuse {
     Now,
     /// Reuse it after a pause, in which a body that the endpoint wrongly sends would arrive.
     AfterPause,
-    /// Close it, because the endpoint may not have read the request body.
+    /// Close it, because the endpoint may not have read the request body, or may be about to close it.
     Never,
 }
 
@@ -48,7 +48,9 @@ impl SentRequest {
         // connections would make it worse.
         let is_rejected =
             || matches!(response.status.as_u16(), 401 | 403..=405 | 407 | 411 | 413..=415 | 417 | 431 | 501);
-        if self.has_body && (self.ignores_body || is_rejected()) {
+        // After an unhandled exception, uvicorn sends this status and closes the connection without announcing it.
+        let has_crashed = response.status == StatusCode::INTERNAL_SERVER_ERROR;
+        if has_crashed || self.has_body && (self.ignores_body || is_rejected()) {
             Reuse::Never
         } else if response.omits_body {
             Reuse::AfterPause

@@ -155,6 +155,8 @@ async fn connection_in_doubt_is_not_given_to_the_next_client() {
         (Method::GET, "204", "a: b", "", false),
         (Method::GET, "304", "a: b", "", false),
         (Method::GET, "200", "a: b", "body", false),
+        // uvicorn closes the connection just after this status.
+        (Method::GET, "500", "a: b", "", false),
         (Method::POST, "413", "a: b", "body", false),
         (Method::GET, "401", "WWW-Authenticate: Basic, ntlm", "", false),
         (Method::GET, "407", "proxy-authenticate: Negotiate", "", false),
