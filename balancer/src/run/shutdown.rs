@@ -145,6 +145,12 @@ impl Running {
         tokio::select! {
             () = finished => Trigger::Upgrade,
             () = expired => Trigger::Upgrade,
+            () = self.upgrader.successor_crashed() => {
+                error!("the new process has failed; closing the remaining connections, so that systemd restarts the balancer");
+                // Nothing accepts connections until then, so there is no grace period.
+                self.stop.requests.cancel();
+                Trigger::Upgrade
+            }
             signal = self.signals.next() => {
                 info!(signal, grace = ?self.admin.drain_grace, "closing the remaining connections");
                 Trigger::Signal

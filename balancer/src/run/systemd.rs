@@ -46,6 +46,6 @@ pub async fn report_reloads(admin: Arc<Admin>) {
             let keys = outcome.needs_restart.into_iter();
             keys.filter(|key| !(is_same_cluster && *key == "serviceRegistryURL")).map(str::to_owned).collect()
         });
-        question.answer(result.map_err(|error| error.to_string())).await;
+        question.answer(result.map_err(|error| error.to_string()), crate::reload::RESTART_REMEDY).await;
     }
 }

@@ -60,11 +60,13 @@ pub struct Upgrader {
     program: PathBuf,
     /// The new process of an upgrade in progress.
     successor: Option<Successor>,
+    /// The new process, once it has taken over.
+    serving: Option<Successor>,
 }
 
 impl Upgrader {
     pub fn new(parts: Parts) -> Upgrader {
-        Upgrader { parts, program: inherited::program(), successor: None }
+        Upgrader { parts, program: inherited::program(), successor: None, serving: None }
     }
 
     /// Returns once a new process has taken over. Fails if this process was started to take over and cannot. If the
@@ -97,6 +99,15 @@ impl Upgrader {
     /// Whether this process was started for an upgrade, and has not taken over.
     pub fn awaits_takeover(&self) -> bool {
         self.parts.predecessor.is_some()
+    }
+
+    /// Returns if the process that has taken over crashes under systemd. Only the exit of its parent, which is this process,
+    /// lets systemd see that and restart the service.
+    pub async fn successor_crashed(&mut self) {
+        match self.serving.take().filter(|_| std::env::var_os("NOTIFY_SOCKET").is_some()) {
+            Some(successor) => successor.crashed().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Stops the new process of an upgrade in progress, if there is one.
@@ -149,7 +160,7 @@ impl Upgrader {
         }
         listeners.release(&ready.adopted);
         admin_socket.fds.clear();
-        self.successor = None;
+        self.serving = self.successor.take();
         info!(pid, "the new process has taken over; draining");
         Ok(())
     }

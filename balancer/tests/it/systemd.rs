@@ -116,9 +116,17 @@ impl Unit {
 
     /// Upgrades the balancer, and waits until the first process has exited.
     async fn upgrade(&mut self) {
+        self.hand_over().await;
+        self.await_first_exit().await;
+    }
+
+    async fn hand_over(&mut self) {
         kill(self.pid(), Signal::SIGUSR2).unwrap();
         let pid = self.state_change().await.strip_prefix("MAINPID=").expect("the new pid").parse().unwrap();
         self.processes.as_mut().unwrap().1 = Pid::from_raw(pid);
+    }
+
+    async fn await_first_exit(&mut self) {
         eventually("the first process exits", async || {
             // The queue of the socket is short.
             while let Some(message) = self.notification(Duration::ZERO).await {
@@ -253,6 +261,20 @@ async fn watchdog_stops_while_any_thread_hangs_and_survives_an_upgrade() {
         assert_eq!(unit.notification(TIMEOUT).await.unwrap(), "WATCHDOG=1");
     }
     unit.stop().await;
+}
+
+/// systemd does not see the exit of a main process whose parent is alive.
+#[tokio::test(flavor = "multi_thread")]
+async fn old_process_exits_when_its_successor_crashes() {
+    let mut unit = Unit::new().await;
+    unit.start(false).await;
+    let mut idle = client::Client::connect(unit.http).await.unwrap();
+    idle.send(client::request(http::Method::GET, "/", &[], "")).await.unwrap();
+    unit.hand_over().await;
+    eventually("the successor serves", async || unit.log().contains("took over")).await;
+    kill(unit.pid(), Signal::SIGKILL).unwrap();
+    unit.await_first_exit().await;
+    assert!(unit.log().contains("the new process has failed"));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The old process's handle to the new one.
 
 use std::io::{self, Write};
+use std::mem::ManuallyDrop;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
@@ -8,12 +9,13 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, dup};
 use socket2::SockRef;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::protocol::{GO, OFFER_VARIABLE, Offer, Ready};
 use crate::net::listeners::ListenerSockets;
@@ -24,6 +26,9 @@ const STOP_GRACE: Duration = Duration::from_secs(3);
 
 /// Maximum length of the ready message, which holds one number per listener.
 const MESSAGE_BYTES_MAX: u64 = 64 * 1024;
+
+/// How often the old process looks whether the new one still runs.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A new process. Dropping the handle leaves it running.
 pub struct Successor {
@@ -99,6 +104,24 @@ impl Successor {
     /// Tells the process to start accepting. Fails if it has exited.
     pub fn go(&self) -> io::Result<()> {
         SockRef::from(&self.channel).send(&[GO]).map(drop)
+    }
+
+    /// Returns if the process crashes. It is not reaped, so that its next parent gets the exit status.
+    pub async fn crashed(self) {
+        let pid = Pid::from_raw(self.pid.cast_signed());
+        drop(self.channel);
+        // Tokio would reap a dropped child.
+        let mut child = ManuallyDrop::new(self.child);
+        loop {
+            match waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT) {
+                Ok(WaitStatus::StillAlive) => sleep(EXIT_POLL_INTERVAL).await,
+                // It was stopped, or has handed over to a third process.
+                Ok(WaitStatus::Exited(_, 0)) | Err(_) => break,
+                Ok(_) => return,
+            }
+        }
+        let _ = child.wait().await;
+        std::future::pending().await
     }
 
     /// Stops the process, which must not have been told to start accepting.
