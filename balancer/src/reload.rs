@@ -24,6 +24,10 @@ mod truncation;
 
 use truncation::Version;
 
+/// How to apply a key that a reload cannot. A plain restart makes new requests wait for the open ones, and then cuts those.
+pub const RESTART_REMEDY: &str = "to restart without delaying a request, send SIGUSR2, as with `systemctl kill --kill-whom=main \
+                                  --signal=USR2 flux-balancer`";
+
 /// How often the file is checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -175,7 +179,7 @@ impl Reloader {
         self.metrics.config_generation.set(generation as i64);
         info!(generation, routes = config.route_lines.len(), "configuration reloaded");
         if !needs_restart.is_empty() {
-            warn!(keys = needs_restart.join(", "), "these changes need a restart");
+            warn!(keys = needs_restart.join(", "), "these changes need a restart; {RESTART_REMEDY}");
         }
         let mut warnings = warnings(&config);
         warnings.extend(doubt.map(str::to_owned));

@@ -484,6 +484,11 @@ impl Routes {
         })
     }
 
+    /// Returns the longest time for which a request to `service` may await its response.
+    pub fn response_timeout(&self, service: &Arc<str>) -> Duration {
+        self.reaching(service).map(|index| self.get(index).limits.response_timeout).max().unwrap_or_default()
+    }
+
     /// Iterates over all routes with their indexes.
     pub fn iter(&self) -> impl Iterator<Item = (usize, &Route)> {
         self.routes.iter().enumerate().chain(self.registered.iter())

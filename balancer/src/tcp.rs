@@ -22,7 +22,7 @@ use crate::attempts::Observed;
 use crate::http::context::RequestContext;
 use crate::http::failure::{self, AttemptError};
 use crate::http::select::{Selection, UpstreamSelector};
-use crate::http::stream_drain::{Phase, StreamDrain, StreamKind};
+use crate::http::stream_drain::{Phase, StreamDrain, StreamKind, TcpActivity};
 use crate::http::worker::Worker;
 use crate::http::{burst, local_reply, pause};
 use crate::net::acceptor::TcpClient;
@@ -66,7 +66,7 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
     let mut relay = Relay::new(&worker, header, already_read, target.idle_timeout);
     prepare(&socket, CLIENT_PROBES);
     prepare(&upstream, ENDPOINT_PROBES);
-    let mut drain = StreamDrain::new(&context, StreamKind::Tcp { idle_since: None });
+    let mut drain = StreamDrain::new(&context, StreamKind::Tcp(TcpActivity::new(crate::clock::now())));
     let reason = {
         let connected = crate::clock::now();
         let mut removal = pin!(removal(&worker, &target, &endpoint));
@@ -88,7 +88,9 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
             if ended.is_pending()
                 && let Some(drain) = &mut drain
             {
-                drain.kind = StreamKind::Tcp { idle_since: relay.idle_since() };
+                if let StreamKind::Tcp(activity) = &mut drain.kind {
+                    activity.observe(relay.bytes(), relay.is_answered(), crate::clock::now());
+                }
                 // A byte stream has no boundary to wait for.
                 if drain.phase(cx, &context) != Phase::Open {
                     return Poll::Ready(Some(Reason::Drained));

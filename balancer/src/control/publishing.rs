@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_records::Topic;
+use flux_records::deadline::DrainDeadline;
+use flux_records::{Notice, Topic};
 
 use super::Control;
 use super::obstacles::Obstacle;
@@ -88,8 +89,14 @@ impl Control {
         self.unsaved |= has_expiries;
         let notes =
             (has_findings || has_expiries).then(|| self.notes.notices(self.state.expired().map(|it| it.0)));
-        let settings_revision = self.table.load().settings_revision;
+        let table = self.table.load();
+        let long_timeouts = self.state.draining_services().into_iter().filter_map(|service| {
+            let timeout = table.routes.response_timeout(service);
+            (timeout > DrainDeadline::default().duration())
+                .then_some(Notice::ResponseTimeout { service, timeout })
+        });
         self.participant.report(|report| {
+            report.set_notices(Topic::ResponseTimeouts, long_timeouts);
             for (id, obstacle) in obstacles {
                 match obstacle {
                     Some(Obstacle::NotReady(reason)) => report.not_ready(id, reason),
@@ -100,7 +107,7 @@ impl Control {
             if let Some(revision) = revision {
                 report.set_revision(revision);
             }
-            report.set_settings_revision(settings_revision);
+            report.set_settings_revision(table.settings_revision);
             if let Some(notes) = notes {
                 report.set_notices(Topic::Traffic, notes);
             }

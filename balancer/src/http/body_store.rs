@@ -40,6 +40,9 @@ const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The least time between two warnings. A full disk affects every upload.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
+const DIRECTORY_REMEDY: &str = "check the directory and its free space, or set requestBuffering.dir, which under systemd must be \
+                                in the unit's ReadWritePaths=";
+
 /// Why a body cannot be stored or read back.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
@@ -47,12 +50,10 @@ pub enum StoreError {
     #[error("the buffered bodies have reached their limit; raise requestBuffering.maxTotalBytes")]
     Full,
     /// A file operation failed.
-    #[error("{0}; check the directory and its free space, or set requestBuffering.dir")]
+    #[error("{0}; {DIRECTORY_REMEDY}")]
     File(#[from] io::Error),
     /// The bodies whose files cannot be written have reached their limit in memory.
-    #[error(
-        "the body does not fit in memory either; check the directory and its free space, or set requestBuffering.dir"
-    )]
+    #[error("the body does not fit in memory either; {DIRECTORY_REMEDY}")]
     FallbackFull,
 }
 

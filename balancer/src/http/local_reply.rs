@@ -169,6 +169,7 @@ pub fn filter_internal(context: &mut RequestContext, request: &Request) -> Optio
         return Some(no_connect(context));
     }
     match context.route_error? {
+        MatchError::None if lacks_catalog(context) => Some(not_ready(context)),
         MatchError::None => {
             context.reject(Reason::NoRoute);
             let host = String::from_utf8_lossy(request.host().unwrap_or_default());
@@ -220,9 +221,21 @@ fn last_hop_reply(request: &Request, client: &ClientInfo<'_>) -> LocalReply {
     LocalReply { headers, ..LocalReply::plain(StatusCode::OK, "") }
 }
 
+fn lacks_catalog(context: &RequestContext) -> bool {
+    (context.worker.catalog_age)().is_none()
+}
+
+/// The request's route may be among those that have not arrived. Caches and crawlers would remember a 404.
+#[cold]
+fn not_ready(context: &mut RequestContext) -> LocalReply {
+    context.reject(Reason::NoRoute);
+    LocalReply::plain(StatusCode::SERVICE_UNAVAILABLE, "The balancer is not ready")
+}
+
 #[cold]
 fn no_route(context: &mut RequestContext, error: MatchError) -> LocalReply {
     match error {
+        MatchError::None if lacks_catalog(context) => not_ready(context),
         MatchError::None => {
             context.reject(Reason::NoRoute);
             LocalReply::plain(StatusCode::NOT_FOUND, "No route for this request")

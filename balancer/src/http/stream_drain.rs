@@ -16,11 +16,12 @@ use crate::route::StreamTimeouts;
 use crate::telemetry::access::reason::Reason;
 use crate::{clock, grpc};
 
+mod tcp;
+
+pub use tcp::TcpActivity;
+
 /// How long a stream may take to finish its current message and close. After that it is aborted.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A shorter silence of a TCP connection may be a gap in a response, or between the statements of a transaction.
-const QUIET_TIME: Duration = Duration::from_secs(2);
 
 /// The timer's setting while the endpoint is in service. The timer must be set for the worker to wake the task.
 const IN_SERVICE_RECHECK: Duration = Duration::from_secs(3600);
@@ -48,10 +49,7 @@ pub enum StreamKind {
     /// The response of a gRPC, gRPC-Web or Connect call, or a tunnel that is not a WebSocket.
     Call,
     /// A TCP connection.
-    Tcp {
-        /// When data last moved. It is `None` while the client waits for the server.
-        idle_since: Option<Instant>,
-    },
+    Tcp(TcpActivity),
 }
 
 impl StreamKind {
@@ -59,9 +57,7 @@ impl StreamKind {
     fn reconnects(self) -> bool {
         match self {
             StreamKind::Reconnecting => true,
-            StreamKind::Tcp { idle_since } => {
-                idle_since.is_some_and(|since| since + QUIET_TIME <= clock::now())
-            }
+            StreamKind::Tcp(activity) => activity.quiet_at().is_some_and(|at| at <= clock::now()),
             StreamKind::Answer | StreamKind::PendingCall | StreamKind::Call => false,
         }
     }
@@ -103,7 +99,8 @@ impl StreamDrain {
     /// Returns the current phase, and arranges for the task to be woken for the next one.
     pub fn phase(&mut self, cx: &mut Context<'_>, context: &RequestContext) -> Phase {
         if self.closing_since.is_none() {
-            let close_at = self.close_at(context).unwrap_or_else(|| clock::now() + IN_SERVICE_RECHECK);
+            let Ends { early, at_limit } = self.ends(context);
+            let close_at = earliest([early, at_limit]).unwrap_or_else(|| clock::now() + IN_SERVICE_RECHECK);
             if self.timer.poll(cx, close_at).is_pending() {
                 return Phase::Open;
             }
@@ -117,20 +114,22 @@ impl StreamDrain {
     /// Records that the balancer has ended the stream. Returns whether that has cut a request.
     pub fn record_end(&self, context: &mut RequestContext) -> bool {
         context.set_reason(Reason::Drained);
-        let is_cut = !self.kind.reconnects();
+        let is_between_queries = matches!(self.kind, StreamKind::Tcp(activity) if activity.is_answered())
+            && self.ends(context).early.is_some_and(|at| at <= clock::now());
+        let is_cut = !self.kind.reconnects() && !is_between_queries;
         if is_cut {
             context.metrics.count_cut();
         }
         is_cut
     }
 
-    fn close_at(&self, context: &RequestContext) -> Option<Instant> {
-        let endpoint = context.metrics.shared_endpoint()?;
+    fn ends(&self, context: &RequestContext) -> Ends {
+        let Some(endpoint) = context.metrics.shared_endpoint() else { return Ends::default() };
         // A sticky session can open a stream at an endpoint that is already draining. It gets the full time.
         let draining = context.worker.endpoints.draining_since(endpoint).map(|since| since.max(self.opened));
         let stopping = context.worker.stopping_since();
         if draining.is_none() && stopping.is_none() {
-            return None;
+            return Ends::default();
         }
         let latest = context.worker.table.latest();
         let timeouts = latest.table.routes.stream_timeouts();
@@ -139,22 +138,38 @@ impl StreamDrain {
             _ => endpoint.deadline().duration(),
         };
         let at_limit = draining.zip(self.kind.limit(timeouts, deadline)).map(|(since, limit)| since + limit);
-        let Some(reconnect_after) = timeouts.reconnect_after else { return at_limit };
-        let reconnect_at =
-            |start: Option<Instant>| start.map(|at| at + reconnect_after).into_iter().chain(stopping).min();
+        let Some(reconnect_after) = timeouts.reconnect_after else { return Ends { early: None, at_limit } };
+        let reconnect_at = earliest([draining.map(|since| since + reconnect_after), stopping]);
         let early = match self.kind {
-            StreamKind::Reconnecting => reconnect_at(draining),
-            StreamKind::Tcp { idle_since: Some(idle_since) } => {
-                // If the instance stops first, new connections wait for this one, so its earlier idle time counts too.
-                let pause = latest.table.pauses.get(&endpoint.service);
-                let stops_first = pause.is_some_and(|pause| pause.owner != PauseOwner::Operator);
-                let start = draining.map(|since| if stops_first { since.min(idle_since) } else { since });
-                reconnect_at(start).map(|at| at.max(idle_since + QUIET_TIME))
+            StreamKind::Reconnecting => reconnect_at,
+            StreamKind::Tcp(activity) => {
+                let when_quiet = reconnect_at.zip(activity.quiet_at()).map(|(due, quiet)| due.max(quiet));
+                let when_held =
+                    draining.zip(latest.table.pauses.get(&endpoint.service)).and_then(|(since, pause)| {
+                        // An operator may resume the service before the connection has to end.
+                        let stops_first = pause.owner != PauseOwner::Operator;
+                        let when_idle = activity.idle_for(reconnect_after).filter(|_| stops_first);
+                        earliest([when_idle, activity.held_end(since, reconnect_after)])
+                    });
+                earliest([when_quiet, when_held])
             }
             _ => None,
         };
-        early.into_iter().chain(at_limit).min()
+        Ends { early, at_limit }
     }
+}
+
+/// When a stream ends if nothing changes.
+#[derive(Default)]
+struct Ends {
+    /// Because its client can reconnect.
+    early: Option<Instant>,
+    /// Because its time is up.
+    at_limit: Option<Instant>,
+}
+
+fn earliest(times: [Option<Instant>; 2]) -> Option<Instant> {
+    times.into_iter().flatten().min()
 }
 
 /// Ends a response body between two messages.

@@ -18,12 +18,16 @@ impl Routes {
         Routes { schemes, ..self }
     }
 
-    /// Returns the distinct forms of the traffic to `service`. For each scheme, those with a host come first.
-    pub fn forms(&self, service: &Arc<str>) -> Vec<Form> {
-        let own = Some(service.clone());
+    /// Iterates over the indexes of the routes that reach `service`.
+    pub(super) fn reaching(&self, service: &Arc<str>) -> impl Iterator<Item = usize> {
         let of = |key: Option<Arc<str>>| self.by_service.range((key.clone(), 0)..=(key, usize::MAX));
         let for_all = of(None).filter(|_| !self.is_only_named(service));
-        let indexes: Vec<usize> = of(own).chain(for_all).map(|(_, index)| *index).take(ROUTES_MAX).collect();
+        of(Some(service.clone())).chain(for_all).map(|(_, index)| *index)
+    }
+
+    /// Returns the distinct forms of the traffic to `service`. For each scheme, those with a host come first.
+    pub fn forms(&self, service: &Arc<str>) -> Vec<Form> {
+        let indexes: Vec<usize> = self.reaching(service).take(ROUTES_MAX).collect();
         let mut forms = Vec::new();
         for scheme in self.schemes {
             let start = forms.len();

@@ -85,13 +85,10 @@ impl Relay {
         self.endpoint_ended_first
     }
 
-    /// Returns when data last moved, or `None` while the client awaits some.
-    pub fn idle_since(&self) -> Option<Instant> {
+    /// Whether the client is not waiting for the server, and everything has been delivered.
+    pub fn is_answered(&self) -> bool {
         let awaits_response = self.client_sent_last && self.down.source == Source::Open;
-        if awaits_response || self.up.unsent() + self.down.unsent() > 0 {
-            return None;
-        }
-        Some(self.last_activity)
+        !awaits_response && self.up.unsent() + self.down.unsent() == 0
     }
 
     /// Whether a side has reset its connection or has vanished, so that the other side must get a reset.

@@ -182,9 +182,11 @@ async fn new_balancer_is_not_ready_without_the_stored_routes() {
     // This connection is accepted once the balancer has stopped waiting for the registry.
     assert_eq!(answer(&lb, "shop.test/.well-known/flux/ready", &[]).await, "503");
     assert!(!lb.ready().await);
+    assert_eq!(answer(&lb, "shop.test/", &[]).await, "503");
 
     s.registry.tables().set_unavailable(false);
     eventually("the balancer is ready", async || lb.ready().await).await;
+    assert_eq!(answer(&lb, "other.test/", &[]).await, "404");
     assert_eq!(answer(&lb, "shop.test/", &[]).await, "410");
 }
 

@@ -6,6 +6,8 @@ mod released;
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 pub use self::released::EncodedNotice;
@@ -40,6 +42,8 @@ pub enum Notice<'a> {
     ClosedPort { service: &'a str, reason: &'a str },
     /// The balancer forwards TCP connections to a service that is being deployed.
     TcpDeploy { service: &'a str },
+    /// A draining instance of a service still has requests, and a route lets them await their response for this long.
+    ResponseTimeout { service: &'a str, timeout: Duration },
     /// The ids of the balancer's sealing keys, in the order of its file.
     SealKeys { ids: Vec<&'a str> },
     /// No route of the balancer needs the stored certificate `id`, which is `NAME/AUTHORITY`.
@@ -73,6 +77,8 @@ pub enum Topic<'a> {
     ClosedPorts,
     /// [`Notice::TcpDeploy`].
     TcpDeploys,
+    /// [`Notice::ResponseTimeout`].
+    ResponseTimeouts,
     /// All notices about certificates, and the problems of their rows.
     Certificates,
     /// [`Notice::SealKeys`].

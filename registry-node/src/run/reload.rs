@@ -73,7 +73,7 @@ impl Reloader {
                         // `registryctl hosts refresh` changes this key, which only a node without data uses.
                         pending.into_iter().filter(|key| key != "join").collect()
                     });
-                    question.answer(result.map_err(|error| error.to_string())).await;
+                    question.answer(result.map_err(|error| error.to_string()), "restart one node at a time").await;
                 }
                 Some(()) = signals.reopen.recv() => match block_in_place(|| self.access.reopen_audit_log(&access)) {
                     Ok(()) => info!("reopened the log files"),

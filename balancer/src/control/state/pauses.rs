@@ -1,6 +1,7 @@
 //! Applies the pauses of services to a [`State`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use flux_records::PauseOwner;
 
@@ -32,6 +33,11 @@ impl State {
         self.endpoints
             .matching(&Selector::of(service))
             .any(|it| it.is_up() && Some(&it.record.version) != standby)
+    }
+
+    /// Returns the services that still have requests at instances that get no new ones.
+    pub fn draining_services(&self) -> BTreeSet<&Arc<str>> {
+        self.obstacles.busy().map(|endpoint| &endpoint.service).collect()
     }
 
     /// Marks the endpoints of a paused `service`, and counts its requests, also at instances that have left the catalog.

@@ -7,7 +7,7 @@ pub enum Reason {
     Malformed,
     /// The method is CONNECT. Status: 405.
     Method,
-    /// No route matches. Status: 404.
+    /// No route matches. Status: 404, or 503 before the first catalog.
     NoRoute,
     /// The listener [passes this host through](tcp.md#server-names), but the connection is for another. Status: 421.
     Misdirected,

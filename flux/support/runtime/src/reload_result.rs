@@ -48,11 +48,13 @@ impl Listener {
 }
 
 impl Question {
-    /// Answers with the changed keys that need a restart, or with the error of the reload.
-    pub async fn answer(mut self, result: Result<Vec<String>, String>) {
+    /// Answers with the changed keys that need a restart, or with the error of the reload. `remedy` says how to restart.
+    pub async fn answer(mut self, result: Result<Vec<String>, String>, remedy: &str) {
         let text = match result {
             Ok(keys) if keys.is_empty() => return,
-            Ok(keys) => format!("the other changes apply, but these need a restart: {}", keys.join(", ")),
+            Ok(keys) => {
+                format!("the other changes apply, but these need a restart: {}; {remedy}", keys.join(", "))
+            }
             Err(why) => format!("the previous configuration stays: {why}"),
         };
         let _ = self.0.write_all(&text.as_bytes()[..text.len().min(ANSWER_BYTES_MAX)]).await; // the caller may have left

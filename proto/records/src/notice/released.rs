@@ -1,7 +1,9 @@
 //! Converts notices to and from the table, key and text under which they travel.
 //!
 //! These encodings are released and must not change. They use the problems of existing tables, so that a node passes on a
-//! notice that it does not know. A new kind of notice gets a typed field in the report instead.
+//! notice that it does not know. A fact that the node itself must read gets a typed field in the report instead.
+
+use std::time::Duration;
 
 use super::{ExpiredInstance, FloatingAddress, Notice, Topic};
 use crate::certificates::STATUS_PREFIX;
@@ -12,6 +14,9 @@ use crate::{KEY_SEPARATOR, Table};
 const EXPIRED: &str = "expired";
 const OVERLOADED: &str = "overloaded";
 const REFUSED: &str = "refused";
+
+// In `Table::Placements`, this follows the service. The service's own token can therefore read it.
+const RESPONSE_TIMEOUT: &str = "\tresponse-timeout";
 
 // The prefix of the keys in `Table::Hosts`.
 const POLICY: &str = "policy/";
@@ -44,7 +49,7 @@ pub struct EncodedNotice {
 impl<'a> Notice<'a> {
     /// Returns the released encoding.
     pub fn encode(&self) -> EncodedNotice {
-        use Table::{Certificates, Claims, Deploys, Hosts, Routes};
+        use Table::{Certificates, Claims, Deploys, Hosts, Placements, Routes};
         let encoded = |table, key, text: &str| EncodedNotice { table, key, text: text.to_owned() };
         match self {
             Notice::LessTraffic { service, id, reason } => {
@@ -86,6 +91,9 @@ impl<'a> Notice<'a> {
             Notice::TcpDeploy { service } => {
                 encoded(Claims, format!("{TCP_DEPLOY}{service}"), "only connections are judged")
             }
+            Notice::ResponseTimeout { service, timeout } => {
+                encoded(Placements, format!("{service}{RESPONSE_TIMEOUT}"), &timeout.as_millis().to_string())
+            }
             Notice::SealKeys { ids } => encoded(Certificates, SEAL_KEYS.to_owned(), &ids.join(" ")),
             Notice::UnusedCertificate { id } => {
                 encoded(Certificates, format!("{STATUS_PREFIX}{id}"), "unused")
@@ -110,7 +118,11 @@ impl<'a> Notice<'a> {
             Table::Hosts => Some(Notice::Policy { name: key.strip_prefix(POLICY)?, digest: text }),
             Table::Claims => decode_balancer(key, text),
             Table::Certificates => decode_certificate(key, text),
-            Table::Pauses | Table::Placements => None,
+            Table::Placements => Some(Notice::ResponseTimeout {
+                service: key.strip_suffix(RESPONSE_TIMEOUT)?,
+                timeout: Duration::from_millis(text.parse().ok()?),
+            }),
+            Table::Pauses => None,
         }
     }
 }
@@ -191,6 +203,7 @@ impl Topic<'_> {
             Topic::Traffic | Topic::TrafficOf(_) => Table::Deploys,
             Topic::RoutesOf(_) => Table::Routes,
             Topic::Policies => Table::Hosts,
+            Topic::ResponseTimeouts => Table::Placements,
             Topic::Balancer
             | Topic::FloatingAddresses
             | Topic::OtherClusters
@@ -203,7 +216,7 @@ impl Topic<'_> {
     /// Returns the prefix of their keys.
     pub fn prefix(self) -> String {
         match self {
-            Topic::Traffic | Topic::Balancer | Topic::Certificates => String::new(),
+            Topic::Traffic | Topic::Balancer | Topic::Certificates | Topic::ResponseTimeouts => String::new(),
             Topic::TrafficOf(service) => format!("{service}\t"),
             Topic::RoutesOf(service) => format!("{service}\t\t"),
             Topic::Policies => POLICY.to_owned(),
