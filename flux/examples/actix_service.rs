@@ -5,6 +5,7 @@ use flux::{Client, Instance, ShutdownOptions};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().init();
     let client = Client::from_env()?;
     let instance = Instance::from_env()?;
     let app = || {
@@ -12,6 +13,10 @@ async fn main() -> anyhow::Result<()> {
             .route("/", web::to(async |name: String| format!("hello {name}\n")))
             .route("/health", web::to(async || "ok\n"))
     };
+    if let Some(address) = instance.supervised_address() {
+        // `registryctl run` or `install` registers and drains this program.
+        return Ok(HttpServer::new(app).bind(address)?.run().await?);
+    }
     // The server must keep accepting during the drain, so it must not handle SIGTERM itself.
     let server = HttpServer::new(app).disable_signals().bind((instance.host.as_str(), instance.port))?.run();
     let handle = server.handle();

@@ -5,6 +5,7 @@ use flux::{Client, Instance};
 
 #[tokio::main]
 async fn main() -> Result<(), flux::Error> {
+    tracing_subscriber::fmt().init();
     let app = Router::new().route("/", any(async |name: String| format!("hello {name}\n")));
-    Client::from_env()?.serve(Instance::from_env()?, app).await
+    Client::from_env()?.serve(Instance::from_env()?, app).with_metrics().await
 }

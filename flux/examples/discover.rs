@@ -7,6 +7,7 @@ use flux::{Client, Discovery, Instance};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().init();
     let client = Client::from_env()?;
     let pay = client.discover("pay");
     // Some servers close an idle connection after 2 s, which would fail a request that is just being sent.

@@ -11,6 +11,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 #[tokio::main]
 async fn main() -> Result<(), flux::Error> {
+    tracing_subscriber::fmt().init();
     let client = Client::from_env()?;
     let stock = client.discover("stock");
     let channel = stock.channel(|endpoint| Ok(endpoint.timeout(Duration::from_secs(5))));

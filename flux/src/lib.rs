@@ -14,8 +14,9 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), flux::Error> {
+//!     tracing_subscriber::fmt().init();
 //!     let app = Router::new().route("/", any(async |name: String| format!("hello {name}\n")));
-//!     Client::from_env()?.serve(Instance::from_env()?, app).await
+//!     Client::from_env()?.serve(Instance::from_env()?, app).with_metrics().await
 //! }
 //! ```
 //!
@@ -23,10 +24,13 @@
 //! REGISTRY_ENDPOINTS=http://127.0.0.1:8081,http://127.0.0.1:8181 SERVICE_NAME=pay PORT=9000 cargo run
 //! ```
 //!
-//! With another server, use [`Client::register`] and [`Registration::shutdown`]. A program that `registryctl run` or
-//! `install` starts is registered by its supervisor, and must not register itself.
+//! With another server, use [`Client::register`] and [`Registration::shutdown`]. Under `registryctl run` or `install`, the same
+//! program leaves the registration to its supervisor. See [`Instance::supervised_address`].
 //!
 //! # Call another service
+//!
+//! Prefer the balancer's internal listener: with `--uses pay`, a supervised program gets its URL in `PAY_URL`. Direct calls
+//! are not judged by deploys, and do not avoid an instance that responds with errors.
 //!
 //! [`Client::discover`] follows the instances that may be called now. Create it once, and pick an instance for each request:
 //!
@@ -102,7 +106,8 @@
 //!
 //! # Metrics
 //!
-//! [`Builder::metrics`] adds these metrics to a Prometheus registry. The first three match the original Go SDK.
+//! [`Serve::with_metrics`] serves these metrics, and [`Builder::metrics`] adds them to your own Prometheus registry.
+//! The first three match the original Go SDK.
 //!
 //! | Name | Type | Labels | Meaning |
 //! |---|---|---|---|

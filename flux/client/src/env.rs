@@ -1,5 +1,6 @@
 //! Configuration from environment variables, including those of the original Go SDK. No other SDK module reads them.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 pub use self::address::{ADDRESS_VARIABLE, source_address};
@@ -10,12 +11,24 @@ mod address;
 #[cfg(test)]
 mod tests;
 
+/// The variable with the address on which a supervised program must listen. Its supervisor registers that port.
+pub const LISTEN_VARIABLE: &str = "FLUX_LISTEN";
+
+/// The variable with the service of a supervised program. Other libraries give `SERVICE_NAME` a meaning of their own.
+pub const SERVICE_VARIABLE: &str = "FLUX_SERVICE";
+
+/// The variable with the endpoints that the program's supervisor uses.
+pub const ENDPOINTS_VARIABLE: &str = "FLUX_ENDPOINTS";
+
+/// The metadata key that Prometheus discovery reads.
+pub(crate) const METRICS_PORT_KEY: &str = "metrics_port";
+
 impl Client {
     /// Creates a client from environment variables. An empty variable counts as unset.
     ///
     /// | Variable | Meaning | Default |
     /// |---|---|---|
-    /// | `REGISTRY_ENDPOINTS` | One or more endpoints, separated by commas | required |
+    /// | `REGISTRY_ENDPOINTS` | One or more endpoints, separated by commas | those of the supervisor, or else required |
     /// | `REGISTRY_URL` | The older name of `REGISTRY_ENDPOINTS`, which takes precedence | none |
     /// | `REGISTRY_TYPE` | `grpc` for [`Transport::Auto`], or `http` for [`Transport::Rest`] | `grpc` |
     /// | `SERVICE_NAME` | The client's name | `flux` |
@@ -36,10 +49,10 @@ impl Instance {
     ///
     /// | Variable | Meaning | Default |
     /// |---|---|---|
-    /// | `SERVICE_NAME` | The service name | required |
+    /// | `SERVICE_NAME` | The service name | that of the supervisor, or else required |
     /// | `PORT` | The port | required |
     /// | `HOSTNAME`, or else `FLUX_HOST_ADDRESS` | The host at which other machines reach the instance | the machine's name |
-    /// | `METRICS_PORT` | Stored in the metadata as `metrics_port` | none |
+    /// | `METRICS_PORT` | Stored in the metadata as `metrics_port`. See [`Serve::with_metrics`](crate::Serve::with_metrics). | none |
     ///
     /// If the machine's name does not resolve, or resolves to a loopback address although the registry is reached over a
     /// network, the default host is the local address that reaches the registry. These lookups block the thread.
@@ -51,6 +64,14 @@ impl Instance {
     /// [`Code::InvalidArgument`](crate::Code::InvalidArgument) if a variable is missing or invalid.
     pub fn from_env() -> Result<Instance, Error> {
         instance(&Env(process))
+    }
+
+    /// Returns the address to listen on if `registryctl run` or `install` has started this program for the instance's
+    /// port. The supervisor then registers and drains that port, so the program must not call [`Client::register`] for it.
+    /// [`Client::serve`] makes this check by itself.
+    pub fn supervised_address(&self) -> Option<SocketAddr> {
+        let address: SocketAddr = Env(process).get(LISTEN_VARIABLE)?.parse().ok()?;
+        (address.port() == self.port).then_some(address)
     }
 }
 
@@ -83,8 +104,14 @@ impl<F: Fn(&str) -> Option<String>> Env<F> {
         self.get(name).ok_or_else(|| missing(name, example))
     }
 
+    fn service(&self) -> Option<String> {
+        self.get("SERVICE_NAME").or_else(|| self.get(SERVICE_VARIABLE))
+    }
+
     fn endpoints(&self) -> Option<String> {
-        self.get("REGISTRY_URL").or_else(|| self.get("REGISTRY_ENDPOINTS"))
+        self.get("REGISTRY_URL")
+            .or_else(|| self.get("REGISTRY_ENDPOINTS"))
+            .or_else(|| self.get(ENDPOINTS_VARIABLE))
     }
 }
 
@@ -101,9 +128,11 @@ fn client<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Client, Error> 
             return Err(Error::invalid(format!("invalid REGISTRY_TYPE {other:?}: expected http or grpc")));
         }
     };
-    let name = env.get("SERVICE_NAME").unwrap_or_else(|| "flux".to_owned());
+    let name = env.service().unwrap_or_else(|| "flux".to_owned());
     let mut builder = Client::builder([urls]).transport(transport).name(name);
     credentials(env, &mut builder.credentials)?;
+    // A supervised program need not call the registry, and its container may have no CA bundle.
+    builder.may_lack_ca = env.get(LISTEN_VARIABLE).is_some();
     builder.build()
 }
 
@@ -131,7 +160,7 @@ fn credentials<F: Fn(&str) -> Option<String>>(env: &Env<F>, sources: &mut Source
 }
 
 fn instance<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Instance, Error> {
-    let service = env.required("SERVICE_NAME", "hello")?;
+    let service = env.service().ok_or_else(|| missing("SERVICE_NAME", "hello"))?;
     let port = env.required("PORT", "8082")?;
     let port: u16 =
         port.parse().map_err(|_| Error::invalid(format!("invalid PORT {port:?}: expected 1 to 65535")))?;
@@ -139,6 +168,7 @@ fn instance<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Instance, Err
         .get("HOSTNAME")
         .or_else(|| env.get(ADDRESS_VARIABLE))
         .or_else(|| address::default_host(machine(), &env.endpoints().unwrap_or_default()))
+        .or_else(|| Some(env.get(LISTEN_VARIABLE)?.parse::<SocketAddr>().ok()?.ip().to_string()))
         .ok_or_else(|| missing("HOSTNAME", "10.0.0.1"))?;
     let mut instance = Instance::new(&service, host, port);
     // The id stays the same when the address changes. With port 0, `serve` makes a new id at every start.
@@ -148,7 +178,7 @@ fn instance<F: Fn(&str) -> Option<String>>(env: &Env<F>) -> Result<Instance, Err
         instance.id = Instance::new(service, name, port).id;
     }
     Ok(match env.get("METRICS_PORT") {
-        Some(metrics_port) => instance.meta("metrics_port", metrics_port),
+        Some(metrics_port) => instance.meta(METRICS_PORT_KEY, metrics_port),
         None => instance,
     })
 }

@@ -7,7 +7,7 @@ use std::fmt;
 /// [`Error::is_retryable`] reports whether a retry may succeed, and [`Error::had_no_effect`] whether the failed call
 /// certainly changed nothing. The message is for people and may change, so match on [`Error::code`] and
 /// [`Error::kind`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     code: Code,
@@ -16,6 +16,22 @@ pub struct Error {
     retryable: bool,
     had_no_effect: bool,
     is_for_lost_balancers: bool,
+}
+
+/// Prints the message, because a `main` that returns the error uses this form. `{:#?}` also prints the other fields.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !f.alternate() {
+            return f.write_str(&self.message);
+        }
+        f.debug_struct("Error")
+            .field("code", &self.code)
+            .field("kind", &self.kind)
+            .field("message", &self.message)
+            .field("retryable", &self.retryable)
+            .field("had_no_effect", &self.had_no_effect)
+            .finish_non_exhaustive()
+    }
 }
 
 /// Identifies the errors that need other credentials. Returned by [`Error::kind`].

@@ -9,7 +9,9 @@ pub use crate::backoff::retry_pause;
 pub use crate::client::SLOW_CALL_TIMEOUT;
 use crate::credentials::Bearer;
 pub use crate::credentials::{Secret, Sources, TokenFile, TokenSource};
-pub use crate::env::{ADDRESS_VARIABLE, is_unset, source_address};
+pub use crate::env::{
+    ADDRESS_VARIABLE, ENDPOINTS_VARIABLE, LISTEN_VARIABLE, SERVICE_VARIABLE, is_unset, source_address,
+};
 pub use crate::failover::final_error;
 use crate::leader_hint::Node;
 pub use crate::leader_hint::is_loopback;
@@ -44,6 +46,11 @@ pub fn is_drained_with_host(instance: &Instance) -> bool {
 /// Returns the status that `instance` would have if its host were not drained.
 pub fn own_status(instance: &Instance) -> Status {
     if is_drained_with_host(instance) { Status::Up } else { instance.status }
+}
+
+/// Returns the longest response timeout of the requests at a draining instance of `service`, or zero if it is unknown.
+pub async fn response_timeout(client: &Client, service: &str) -> Duration {
+    Box::pin(crate::registration::deadline::response_timeout(&client.dispatcher, service)).await
 }
 
 /// Sends any call with failover, within the client's timeout.

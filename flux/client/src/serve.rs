@@ -1,8 +1,10 @@
 //! Serves an axum router through the whole life of an instance.
 
 pub(crate) mod accept;
+mod exporter;
 
 use std::fmt;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +23,9 @@ use tokio::time::Instant;
 use crate::log::{info, warn};
 use crate::registration::deadline;
 use crate::rotation::HEALTH_PATH;
-use crate::{BarrierOutcome, BarrierReport, Client, Error, Instance, Registration, asked_to_end};
+use crate::{
+    BarrierOutcome, BarrierReport, Client, Error, Instance, Registration, WEIGHT_DEFAULT, asked_to_end,
+};
 
 /// The default of [`Serve::grace`].
 const GRACE_DEFAULT: Duration = Duration::from_secs(10);
@@ -61,6 +65,7 @@ pub struct Serve {
     on_stop: Box<dyn FnOnce() + Send>,
     deadline: DrainDeadline,
     grace: Duration,
+    has_metrics: bool,
 }
 
 impl Client {
@@ -69,6 +74,9 @@ impl Client {
     /// The server listens on the instance's host and port, and then registers. Port 0 picks a free port. If the router
     /// has no route for the health check path, the server responds to it with 200. On the signal, it
     /// [drains](Registration::drain), finishes its requests and deregisters.
+    ///
+    /// If a [supervisor](Instance::supervised_address) has started the program for this port, the server only serves and
+    /// answers health checks. The supervisor registers and drains it, with the settings of its own flags.
     ///
     /// ```no_run
     /// # use flux_client as flux;
@@ -91,6 +99,7 @@ impl Client {
             signal: Box::pin(asked_to_end()),
             on_stop: Box::new(|| {}),
             grace: GRACE_DEFAULT,
+            has_metrics: false,
         }
     }
 }
@@ -129,19 +138,42 @@ impl Serve {
         self
     }
 
+    /// Also serves the client's metrics for Prometheus, at `/metrics` on the port in `METRICS_PORT`. More exactly, that is
+    /// the instance's metadata `metrics_port`, and nothing is served without it. A port that is in use is retried every second.
+    pub fn with_metrics(mut self) -> Serve {
+        self.has_metrics = true;
+        self
+    }
+
     async fn run(self) -> Result<(), Error> {
-        let Serve { client, instance, router, listener, mut signal, on_stop, deadline, grace } = self;
-        let (listener, mut instance) = listen(listener, instance).await?;
+        let Serve { client, instance, router, listener, mut signal, on_stop, deadline, grace, has_metrics } =
+            self;
+        let (listener, ip, mut instance) = listen(listener, instance).await?;
+        let _exporter = if has_metrics { exporter::start(&client, &instance, ip)? } else { None };
         if deadline.duration() > deadline::of(&instance).duration() {
             instance.metadata.extend(deadline.label().map(|label| (DEADLINE_KEY.to_owned(), label)));
         }
         let drain_start = DrainStart::new(None);
         let is_checked = Arc::<AtomicBool>::default();
-        let router =
+        let is_supervised = instance.supervised_address().is_some();
+        let mut router =
             with_health_check(router, &instance.health_path, drain_start.clone(), is_checked.clone());
+        if is_supervised && !instance.health_path.is_empty() {
+            // The supervisor does not know the instance's path.
+            router = with_health_check(router, HEALTH_PATH, drain_start.clone(), is_checked.clone());
+        }
         let (stop, stopped) = oneshot::channel();
         let stopped = async move { stopped.await.unwrap_or(grace) };
         let serving = tokio::spawn(accept::serve_until(listener, router, stopped));
+        if is_supervised {
+            warn_of_dropped_settings(&instance);
+            // The supervisor sends the signal after its drain.
+            signal.await;
+            let _ = stop.send(grace);
+            on_stop();
+            let _ = serving.await;
+            return Ok(());
+        }
         let registration = tokio::select! {
             biased;
             () = &mut signal => None,
@@ -199,6 +231,26 @@ impl fmt::Debug for Serve {
     }
 }
 
+/// Names the supervisor's flags for what the program has set on an instance that it does not register.
+fn warn_of_dropped_settings(instance: &Instance) {
+    let Instance { health_path, weight, zone, version, tags, metadata, .. } = instance;
+    let mut flags = Vec::from_iter(metadata.iter().map(|(key, value)| match key.as_str() {
+        DEADLINE_KEY => format!("--deadline {}", value.replace(' ', "")),
+        _ => format!("--meta {key}={value}"),
+    }));
+    flags.extend(tags.iter().map(|tag| format!("--tag {tag}")));
+    flags.extend((*weight != WEIGHT_DEFAULT).then(|| format!("--weight {weight}")));
+    for (flag, value) in [("--health-path", health_path), ("--zone", zone), ("--version", version)] {
+        flags.extend((!value.is_empty()).then(|| format!("{flag} {value}")));
+    }
+    if !flags.is_empty() {
+        warn!(
+            "the supervisor registers this program, so these settings apply only as flags of `registryctl run` or `install`: {}",
+            flags.join(" ")
+        );
+    }
+}
+
 /// Drains the instance. Returns `None` if the registry has not given a result.
 async fn drain(
     client: &Client,
@@ -222,19 +274,23 @@ async fn drain(
     result.ok()
 }
 
-/// Binds the instance's address unless there is a listener, and fills in the port if the instance has none.
+/// Binds the instance's address unless there is a listener, and fills in the port if the instance has none. It also
+/// returns the address that the listener has.
 async fn listen(
     listener: Option<TcpListener>,
     mut instance: Instance,
-) -> Result<(TcpListener, Instance), Error> {
+) -> Result<(TcpListener, IpAddr, Instance), Error> {
     let Instance { service, host, port, .. } = instance.clone();
-    let failed = |error| Error::invalid(format!("cannot listen on host {host:?}, port {port}: {error}"));
+    let local =
+        instance.supervised_address().map_or_else(|| host.clone(), |address| address.ip().to_string());
+    let failed = |error| Error::invalid(format!("cannot listen on host {local:?}, port {port}: {error}"));
     let listener = match listener {
         Some(listener) => listener,
-        None => TcpListener::bind((host.as_str(), port)).await.map_err(failed)?,
+        None => TcpListener::bind((local.as_str(), port)).await.map_err(failed)?,
     };
+    let bound = listener.local_addr().map_err(failed)?;
     if port == 0 {
-        instance.port = listener.local_addr().map_err(failed)?.port();
+        instance.port = bound.port();
         let (before, after) =
             (Instance::new(&service, &host, 0), Instance::new(&service, &host, instance.port));
         if instance.id == before.id {
@@ -244,7 +300,7 @@ async fn listen(
             instance.url = after.url;
         }
     }
-    Ok((listener, instance))
+    Ok((listener, bound.ip(), instance))
 }
 
 /// Responds with 200 to health checks for which the router has no route, and with 503 to flux's own after [`HEALTHY_DRAIN_TIME`].

@@ -38,6 +38,8 @@ pub struct Builder {
     pub(crate) credentials: Sources,
     /// Whether the environment supplies the credentials that are not set.
     reads_env: bool,
+    /// Whether a missing CA bundle fails only the calls, instead of [`Builder::build`].
+    pub(crate) may_lack_ca: bool,
     /// For a caller that makes one write at a time. See [`Dispatcher::write`].
     pub(crate) numbers_writes: bool,
 }
@@ -53,6 +55,7 @@ impl Builder {
             metrics: None,
             credentials: Sources::default(),
             reads_env: false,
+            may_lack_ca: false,
             numbers_writes: false,
         }
     }
@@ -153,7 +156,8 @@ impl Builder {
         if self.name.is_empty() || self.name.len() > NAME_BYTES_MAX {
             return Err(Error::invalid(format!("the client name must be 1 to {NAME_BYTES_MAX} bytes long")));
         }
-        let credentials = Arc::new(self.credentials.load(nodes.iter().any(Node::is_tls))?);
+        let lacks_ca = self.may_lack_ca && flux_tls::system_bundle().is_err();
+        let credentials = Arc::new(self.credentials.load(nodes.iter().any(Node::is_tls) && !lacks_ca)?);
         let metrics = Metrics::new();
         if let Some(registry) = &self.metrics {
             metrics.expose(registry)?;

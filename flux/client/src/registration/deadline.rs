@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
+use flux_records::{Notice, Topic};
 use proto::registry::v1 as wire;
 
 use crate::failover::Dispatcher;
+use crate::tables::notices;
 use crate::{BarrierOutcome, BarrierReport, Error, Instance};
 
 /// Returns the deadline that the balancers apply to `instance`.
@@ -25,12 +27,34 @@ pub(crate) async fn drain_within<F: Future<Output = Result<BarrierReport, Error>
     if report.outcome != BarrierOutcome::TimedOut {
         return Ok(report);
     }
-    let timeout = Box::pin(response_timeout(dispatcher, service)).await.unwrap_or_default();
+    let timeout = Box::pin(response_timeout(dispatcher, service)).await;
     let rest = deadline.of_pending(timeout).saturating_sub(deadline.duration());
     if rest.is_zero() { Ok(report) } else { Box::pin(drain(rest)).await }
 }
 
-async fn response_timeout(dispatcher: &Dispatcher, service: &str) -> Option<Duration> {
+/// Returns the longest response timeout of the requests at a draining instance of `service`, or zero if it is unknown.
+pub(crate) async fn response_timeout(dispatcher: &Dispatcher, service: &str) -> Duration {
+    // Only the setting covers callers without a balancer, and the balancers of release 0.1.5.
+    let (of_routes, of_setting) = tokio::join!(
+        Box::pin(timeout_of_routes(dispatcher, service)),
+        Box::pin(timeout_of_setting(dispatcher, service))
+    );
+    of_routes.max(of_setting).unwrap_or_default()
+}
+
+/// Asks the balancers, because the registry does not know the routes in their files.
+async fn timeout_of_routes(dispatcher: &Dispatcher, service: &str) -> Option<Duration> {
+    let mut request = wire::ListReportsRequest::default();
+    request.table = Topic::ResponseTimeouts.table().as_str().to_owned();
+    let reports = dispatcher.call(request).await.ok()?.value.reports;
+    let timeouts = reports.iter().flat_map(notices).filter_map(|notice| match notice {
+        Notice::ResponseTimeout { service: name, timeout } if name == service => Some(timeout),
+        _ => None,
+    });
+    timeouts.max()
+}
+
+async fn timeout_of_setting(dispatcher: &Dispatcher, service: &str) -> Option<Duration> {
     let request = wire::GetServiceSettingsRequest { service: service.to_owned() };
     let reply = dispatcher.call(wire::GetSettingsRequest::from(request)).await.ok()?.value;
     Some(Duration::from_millis(reply.settings?.response_timeout_ms.into()))

@@ -145,7 +145,10 @@ impl Connector {
     }
 
     async fn secure(&self, tcp: TcpStream, uri: &Uri) -> Result<Socket, BoxError> {
-        let (tls, began) = (self.tls.as_ref().ok_or("this client has no TLS settings")?, Instant::now());
+        let (tls, began) = (
+            self.tls.as_ref().ok_or("this client has no CA certificates; set REGISTRY_CA_FILE")?,
+            Instant::now(),
+        );
         let mut config = ClientConfig::clone(&*tls.0.fresh_config().await);
         config.alpn_protocols = match self.alpn {
             Alpn::Http1 => vec![flux_tls::HTTP1.to_vec()],
