@@ -119,7 +119,7 @@ suites_on_own_networks() {
     fi
     if selected docker; then
         step "deploys of containers with Docker" cluster/tests/external/containers/run.sh "$bin/cluster" \
-            deploys leftovers foreign_volumes network_aliases internal_networks
+            deploys leftovers foreign_volumes moved_volumes network_aliases internal_networks
     fi
     if selected install; then
         step "installation on scratch machines" cluster/tests/install/run.sh "$packages"

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from engine import Engine
-from guide import GUIDE, Host
+from guide import GUIDE, Host, under_load
 from hosts import failure
 from machines import Site, eventually, run
 
@@ -109,7 +109,7 @@ def replacements(service: str) -> list[str]:
 def volumes(host: Host) -> None:
     install = install_command("cache", 6379)
     output = host.run(f"{install} 2>&1")
-    assert "keeps its data in the volumes flux.cache.1.data; that implies --stop-first" in output, output
+    assert "keeps its data in the volumes flux.cache.1.data" in output and "added --stop-first" in output, output
     # Another service that reads the volume must not block its owner.
     reader = "--port none --ready-after 1s --image localhost/redis:8.2 -- --volume flux.cache.1.data:/backup:ro --tmpfs /data"
     host.run(f"registryctl install reader {reader}")
@@ -121,6 +121,10 @@ def volumes(host: Host) -> None:
 
     last = keeps_writes(host, 6379, *replacements("cache"), install.replace(" -- ", " --env CHANGED=1 -- "), kill_supervisor)[-1]
     host.run("registryctl uninstall reader")
+
+    running = host.run("docker ps --quiet")
+    assert "--abandon-volume /data" in failure(host, install.removesuffix(" -- --volume /data"))
+    assert host.run("docker ps --quiet") == running
 
     assert "the volumes flux.cache.1.data stay" in host.run("registryctl uninstall cache 2>&1")
     host.run(install)
@@ -134,6 +138,19 @@ def volumes(host: Host) -> None:
     assert host.run("docker volume ls --quiet").split() == ["flux.cache.1.data", "mine"]
 
 
+def restart_by_install(host: Host) -> None:
+    """Another sandbox needs a restart of the unit, during which the balancer holds the requests of the only copy."""
+    install = "registryctl install plain --route /plain --strip-prefix --health-path / {} -- python3 -m http.server '$PORT'"
+    host.run(install.format(""))
+    before = host.unit("flux-run@plain", "InvocationID")
+
+    def change_sandbox() -> None:
+        host.run(install.format("--writable /srv"))
+
+    under_load(host, "http://127.0.0.1/plain/", change_sandbox)
+    assert host.unit("flux-run@plain", "InvocationID") != before
+
+
 def published(host: Host) -> set[str]:
     return set(re.findall(r"(\S+):\d+->", host.output("docker ps --format '{{.Ports}}'")))
 
@@ -144,7 +161,6 @@ def address(host: Host, verb: str, value: str) -> None:
 
 def late_address(host: Host) -> None:
     """The units start as at a boot, while the host has only a public address and the default route."""
-    host.run("registryctl install plain --health-path / -- python3 -m http.server '$PORT'")
     assert "give --nat" in failure(host, "registryctl install other --image localhost/redis:8.2 --host 10.0.0.77")
     address(host, "add", PUBLIC)
     run("ip", "-n", host.namespace, "route", "add", "default", "via", "203.0.113.254")
@@ -214,6 +230,7 @@ def main(base: str, work: str, packages: str, released: str = "") -> None:
                 upgrade(host, packages)
             else:
                 volumes(host)
+                restart_by_install(host)
                 late_address(host)
     print("state: passed")
 

@@ -265,6 +265,65 @@ async fn restart_does_not_undo_a_removal() {
 }
 
 #[tokio::test]
+async fn add_keeps_the_options_that_it_does_not_name() {
+    let cluster = Cluster::start(1, &[]).await;
+    let (node, dir) = (&cluster.nodes[0].rest, tempfile::tempdir().unwrap());
+    let set = async |flags: &str| run(node, &format!("service set web {flags}")).await;
+    let file = |keys: &str| {
+        format!("--routes-file {}", write(&dir, &format!("- {{match: {{host: a.com, path: /api}}, {keys}}}")))
+    };
+    let strip = "rewrite: {stripPrefix: true}";
+    let split = "split: [{version: v1, weight: 1}, {version: v2, weight: 3}]";
+    for (before, flags, after) in [
+        (strip, "--buffer-requests", format!("{strip}, bufferRequests: true").as_str()),
+        (split, "--strip-prefix", &format!("{split}, {strip}")),
+        ("timeouts: {total: 9m}", "--route-timeout 2m", "timeouts: {total: 9m, response: 2m}"),
+        ("rewrite: {replacePrefix: /v2}", "--strip-prefix", strip),
+        ("respond: {status: 404}", "", "respond: {status: 404}"),
+        ("policy: office, maxBodyBytes: 1KiB", "--allow-public", "maxBodyBytes: 1KiB"),
+    ] {
+        set(&file(before)).await.expect(0, "");
+        set(&format!("--add --route a.com/api {flags}")).await.expect(0, "");
+        assert_eq!(
+            set(&format!("{} --dry-run", file(after))).await.out,
+            "nothing would change\n",
+            "{before}"
+        );
+    }
+    for (before, given, after) in [
+        ("bufferRequests: true, maxBodyBytes: 1KiB", "bufferRequests: false", "maxBodyBytes: 1KiB"),
+        (split, "version: v2", "version: v2"),
+        ("version: v2", split, split),
+        (strip, "respond: {status: 410}", "respond: {status: 410}"),
+    ] {
+        set(&file(before)).await.expect(0, "");
+        set(&format!("--add {}", file(given))).await.expect(0, "");
+        assert_eq!(
+            set(&format!("{} --dry-run", file(after))).await.out,
+            "nothing would change\n",
+            "{before}"
+        );
+    }
+
+    set(&file("maxBodyBytes: 1KiB, requestHeaders: {set: {x-key: secret}}")).await.expect(0, "");
+    let options = "maxBodyBytes: 1KiB, requestHeaders.set.x-key\n";
+    set("--add --route a.com/api").await.expect(0, &format!("a.com/api keeps {options}"));
+    set("--route a.com/api --dry-run").await.expect(0, &format!("a.com/api would lose {options}"));
+    set("--route a.com/api").await.expect(0, &format!("a.com/api has lost {options}"));
+}
+
+#[tokio::test]
+async fn service_with_only_a_tcp_port_can_be_stopped() {
+    let cluster = Cluster::start(1, &[]).await;
+    let node = &cluster.nodes[0].rest;
+    run(node, "service set db --internal --tcp-port 5432").await.expect(0, "");
+    run(node, "service stop db --allow 10.0.0.0/8").await.expect(0, "");
+    run(node, "service stop db --message soon").await.expect(0, r#"which had --allow ["10.0.0.0/8"]"#);
+    run(node, "service pause db").await.expect(0, "the pause replaces the stop of db");
+    run(node, "service stop other").await.expect(3, "has no instances");
+}
+
+#[tokio::test]
 async fn add_keeps_the_other_routes_and_their_policies() {
     let cluster = Cluster::start(1, &[]).await;
     let node = &cluster.nodes[0].rest;
@@ -273,9 +332,10 @@ async fn add_keeps_the_other_routes_and_their_policies() {
     set("--route a.com/admin --policy office").await.expect(0, "with --add, the others stay");
     set("--add --route a.com").await.expect(0, "added a.com/");
     set("--route a.com --route b.com").await.expect(6, "--add");
-    for flags in ["--route a.com/x --route b.com", "--route a.com/admin", "--route a.com/x --strip-prefix"] {
+    for flags in ["--route a.com/x --route b.com", "--route a.com/x --strip-prefix"] {
         set(&format!("--add {flags}")).await.expect(6, "--allow-public");
     }
+    set("--add --route a.com/admin").await.expect(0, "a.com/admin keeps policy: office");
     set("--add --route none").await.expect(2, "without --add");
     set("--add --route a.com/admin --policy sso").await.expect(0, "changed a.com/admin");
     assert_eq!(listed(node).await, ["web a.com/", "web a.com/admin"]);

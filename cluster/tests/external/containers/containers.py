@@ -238,6 +238,7 @@ def foreign_volumes() -> None:
         run("docker", "stop", "stopped")
         allowed = [
             start("overlap", "written:/x", "--overlap"),
+            start("shares", "written:/x", "--share-volumes", "--stop-first"),
             start("reads-only", "written:/x:ro"),
             start("beside-reader", "read:/x"),
             start("after-stop", "left:/x"),
@@ -247,7 +248,33 @@ def foreign_volumes() -> None:
         for host in allowed:
             host.stop()
         start("second-writer", "written:/x").refused("the container writer is using the volume written")
+        assert "--overlap" not in (WORK / "second-writer.log").read_text()
         run("docker", "rm", "--force", "writer", "reader", "stopped")
+
+
+def moved_volumes() -> None:
+    """The next major version of a database declares its volume at another path."""
+    for version, volume in [("17", "/db/data /db/empty"), ("18", "/db")]:
+        (WORK / "release/Dockerfile").write_text(f"FROM localhost/web:good1\nVOLUME {volume}\n")
+        run("docker", "build", "--network=none", "-t", f"localhost/web:{version}", str(WORK / "release"))
+    with cluster("moved_volumes"):
+        flags = ["--follow", "--version", "17", "--state-dir", str(WORK / "database"), *RELEASE]
+        host = Host("database", *flags).logged("ready: confirmed")
+        first = container()
+        run("docker", "exec", first, "sh", "-c", "echo kept >/db/data/row")
+        deploy = [REGISTRYCTL, "deploy", "web", "18", "--hold", "0s"]
+        assert "--abandon-volume /db/data" in run(*deploy, code=7)
+        reload = [REGISTRYCTL, "reload", str(host.process.pid), "--", "web", "--host", "127.0.0.1"]
+        assert "--abandon-volume /db/data" in run(*reload, *flags, "--volume", "other:/db/data", code=1)
+        assert container() == first, "the database was stopped"
+
+        host.stop()
+        host = Host("abandons", "--abandon-volume", "/db/data/", *flags).logged("ready: confirmed")
+        run(*deploy)
+        run("docker", "exec", container(), "sh", "-c", "echo new >/db/row")
+        assert "flux.web.1.db" in run(REGISTRYCTL, "rollback", "web")
+        assert run("docker", "exec", container(), "sh", "-c", "read row </db/data/row; echo $row") == "kept\n"
+        host.stop()
 
 
 def network_aliases() -> None:
@@ -452,7 +479,7 @@ def own_image() -> None:
 
 def main() -> None:
     of_run = (replacement, host_network, leftovers, deploys, variables, commands, engine_restarts, pulls, moved_tags)
-    beside_others = (foreign_volumes, network_aliases, internal_networks)
+    beside_others = (foreign_volumes, moved_volumes, network_aliases, internal_networks)
     tests = {test.__name__: test for test in (*of_run, *beside_others, build_context, own_image)}
     Path(REGISTRYCTL).symlink_to(PROGRAM)
     DOCKER.start()

@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::PermissionsExt};
 
 use hyper::Method;
 
-use super::machine::{Machine, Outcome};
+use super::machine::{HTTP_PORT, Machine, Outcome, SITE};
 use crate::support::{TIMEOUT, eventually, request, run};
 
 #[test]
@@ -109,5 +109,27 @@ fn tcp_port_needs_its_grant_and_gives_callers_a_host_and_a_port() {
         assert!(!limited.ctl("exec shop -- printenv").await.ok().out.contains("CACHE_URL"));
         limited.kill().await;
         assert_eq!(limited.ctl(print).await.ok().out, expected, "the port is remembered");
+    });
+}
+
+/// The supervisor learns the route's timeout from the balancers, with only the token of its service.
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+fn restart_gives_a_public_request_the_timeout_of_its_route() {
+    run(async {
+        let (mut host, _) = Machine::first("route_timeout", "").await;
+        host.start_balancer();
+        host.install_with(&["--route-timeout", "2m"]).await;
+        host.start_service();
+        let post = async |milliseconds: u32| {
+            let url = format!("http://{}:{HTTP_PORT}/{milliseconds}", host.address);
+            let request = testkit::http::request("POST", &url, &[("host", SITE)], "");
+            let reply = testkit::http::Client::new(false).try_send(request, 3 * TIMEOUT).await;
+            reply.is_ok_and(|reply| reply.status == 200)
+        };
+        eventually("the site serves", TIMEOUT, async || post(0).await).await;
+        let _restart = host.command("restart web --hold 1s").spawn().unwrap();
+        assert!(post(45_000).await, "{}", host.log("web"));
+        assert!(host.log("web").contains("draining"), "{}", host.log("web"));
     });
 }

@@ -178,3 +178,55 @@ fn services_finish_their_requests_with_and_without_the_registry() {
 fn program_starts_a_cluster_of_its_own() {
     run(async { Outcome::of(Command::new(binary("library")).kill_on_drop(true)).await.ok() });
 }
+
+#[test]
+#[cfg_attr(not(feature = "examples"), ignore = "needs the feature examples")]
+fn same_programs_can_be_installed_and_deployed() {
+    run(async {
+        let (mut host, _) = Machine::first("examples_installed", "").await;
+        host.start_balancer();
+        for (program, version) in [("axum_service", "v2"), ("actix_service", "v3")] {
+            let line = format!("install web --route web.test --version v1 --host {} --", host.address);
+            Outcome::of(host.command(&line).arg(binary(program))).await.ok();
+            host.start_service();
+            let example = Example { program, service: "web", port: 0 };
+            example.await_response(&host).await;
+            host.ctl(&format!("deploy web {version} --steps 100 --hold 0s")).await.ok();
+            example.call(connect(&host).await.unwrap(), async {}).await.unwrap();
+            super::await_instances(&host, 1).await;
+            host.stop_last().await;
+            assert!(!host.log("web").to_lowercase().contains("kill"), "{}", host.log("web"));
+        }
+    });
+}
+
+#[test]
+#[cfg_attr(not(feature = "examples"), ignore = "needs the feature examples")]
+fn readme_program_serves_its_metrics_once_their_port_is_free() {
+    run(async {
+        let host = Machine::new("examples_metrics", "a");
+        let program = || {
+            let mut command = host.program(binary("axum_service").to_str().unwrap());
+            // No registry listens there, and the failed calls are counted too.
+            command.env("REGISTRY_URL", format!("http://{}:1", host.address));
+            command.env("HOSTNAME", host.address.to_string()).env("PORT", CALLED[0].port.to_string());
+            command
+        };
+        Outcome::of(&mut program()).await.fails(1, "Error: SERVICE_NAME is not set");
+        let mut named = program();
+        named.env("SERVICE_NAME", "pay");
+        Outcome::of(named.env("METRICS_PORT", "many")).await.fails(1, "invalid METRICS_PORT");
+
+        let taken = std::net::TcpListener::bind((host.address, 19_100)).unwrap();
+        let _child = named.env("METRICS_PORT", "19100").spawn().unwrap();
+        eventually("it serves", TIMEOUT, async || CALLED[0].listens(&host).await).await;
+        drop(taken);
+        let url = format!("http://{}:19100/metrics", host.address);
+        eventually("it has metrics", TIMEOUT, async || {
+            let request = testkit::http::request("GET", &url, &[], "");
+            let reply = testkit::http::Client::new(false).try_send(request, TIMEOUT).await;
+            reply.is_ok_and(|reply| reply.text().contains("flux_registry_calls_total"))
+        })
+        .await;
+    });
+}

@@ -122,7 +122,10 @@ fn writable_volume_implies_stop_first() {
             ("-- -v data:/data", true),
             ("-- --mount type=bind,src=/srv/absent,dst=/data", true),
             ("-- --volumes-from db", true),
+            ("--internal --tcp-port 6379", true),
+            ("--internal --tcp-port 6379 --overlap", false),
             ("--overlap -- -v data:/data", false),
+            ("--share-volumes -- -v data:/data", true),
             ("-- -v data:/data:ro -v /etc/passwd:/etc/passwd", false),
             ("-- --volume=/srv/absent:/srv/absent", true),
             // This is how `--writable` is stored.
@@ -146,7 +149,7 @@ fn writable_volume_implies_stop_first() {
         machine.ctl("install twin --image shop -- -v data:/data").await.ok();
         let report = machine.ctl("doctor").await.out;
         assert!(report.contains("twin and web both write to data"), "{report}");
-        let err = install("").await.ok().err;
-        assert!(err.contains("will no longer have the data in data"), "{err}");
+        install("--share-volumes -- -v data:/data").await.ok();
+        assert!(!machine.ctl("doctor").await.out.contains("both write to"));
     });
 }

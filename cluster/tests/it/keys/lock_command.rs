@@ -60,6 +60,9 @@ fn commands_take_turns_and_keep_their_exit_codes() {
         run(cluster, "lock job --no-wait --min-hold 1h -- ./absent").await.ends(127, "cannot start");
         run(cluster, "lock job --no-wait --min-hold 1h -- true").await.ok();
         run(cluster, "lock job --no-wait -- true").await.ends(6, "--min-hold");
+        // cron mails all output.
+        let skipped = run(cluster, "lock job --no-wait --min-hold 1h -- true").await;
+        assert_eq!((skipped.0.status.code(), skipped.0.stderr.len()), (Some(6), 0));
         run(cluster, "kv end-wait job").await.ok();
         run(cluster, "lock job --no-wait -- true").await.ok();
         let deleting = start(cluster, "gone --ttl 1h", r#""$EXE" registryctl kv delete gone"#);

@@ -126,7 +126,9 @@ async fn change(
     let failed = |error| CliError::call(format!("cannot {verb} {service:?}"), error);
     require_known(session, service).await?;
     (request.service, request.state) = (service.clone(), state.to_owned());
+    let loss = read(session, service).await.map_err(failed)?.and_then(|old| describe_loss(&old, &request));
     let mut revision = reason.apply(&session.client).set_pause(request).await.map_err(failed)?;
+    loss.iter().for_each(|loss| session.log(&format!("warning: {loss}")));
     let (mut value, name) = (json!({"service": service, "state": state}), printable(service));
     if state == "running" {
         let patience = if *wait { *deadline } else { Duration::ZERO };
@@ -172,6 +174,25 @@ async fn change(
     Err(CliError::Refused { what: format!("{failure}: {outcome}"), hint: hint.to_owned() })
 }
 
+/// Describes what `new` takes away from an `old` stop that it replaces.
+fn describe_loss(old: &Value, new: &wire::SetPauseRequest) -> Option<String> {
+    let service = &new.service;
+    if old["state"] != "stopped" || new.state == "running" {
+        return None;
+    }
+    if new.state == "paused" {
+        return Some(format!(
+            "the pause replaces the stop of {service}, so `service resume` will open it to everyone"
+        ));
+    }
+    let omitted = [("allow", new.allow.is_empty()), ("message", new.message.is_empty())];
+    let was_set = |key: &str| ![Value::Null, json!(""), json!([])].contains(&old[key]);
+    let lost = omitted.into_iter().filter(|(key, is_omitted)| *is_omitted && was_set(key));
+    let lost = Vec::from_iter(lost.map(|(key, _)| format!("--{key} {}", old[key])));
+    (!lost.is_empty())
+        .then(|| format!("this stop replaces the earlier one, which had {}", lost.join(" and ")))
+}
+
 /// Waits until no deploy pauses `service`, and returns the table's revision. Returns `None` after `patience`.
 async fn await_deploy(
     session: &Session<'_>,
@@ -196,12 +217,17 @@ async fn await_deploy(
     }
 }
 
-/// Refuses a name that has neither instances, routes nor a pause. A misspelt name would be confirmed at once, while the
+/// Refuses a name that has neither instances, routes, a TCP port nor a pause. A misspelt name would be confirmed at once, while the
 /// real service kept its traffic.
 async fn require_known(session: &Session<'_>, service: &str) -> Result<(), CliError> {
     let failed = |error| CliError::call(format!("cannot read {service:?}"), error);
     let has_instances = !session.client.list(Some(service)).await.map_err(failed)?.value.is_empty();
+    let has_tcp_port = async || {
+        let settings = session.client.service_settings(service).await.map_err(failed)?.value;
+        Ok::<_, CliError>(settings.services.get(service).is_some_and(|own| own.calls.tcp_port > 0))
+    };
     if has_instances
+        || Box::pin(has_tcp_port()).await?
         || read(session, service).await.map_err(failed)?.is_some()
         || !expired::read(&session.client, Some(service)).await.is_empty()
     {

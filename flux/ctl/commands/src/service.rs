@@ -190,6 +190,9 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         session.log(&format!(
             "warning: {service} is not internal, and these settings apply only to internal calls"
         ));
+        if what.calls.change().response_timeout_ms.is_some() {
+            session.log("for a public route, give `--add --route HOST --route-timeout DURATION`");
+        }
     }
     if is_internal && (what.internal.is_some() || new_routes.is_some()) {
         Box::pin(warn_if_public(session, service)).await;

@@ -172,6 +172,9 @@ impl OnHosts {
         for path in &self.env_file {
             let found = dotenv::read(path)
                 .map_err(|error| invalid(format!("cannot use --env-file {}: {error}", path.display())))?;
+            if found.is_empty() {
+                sent.empty_file = Some(path.display().to_string());
+            }
             sent.variables
                 .extend(found.into_iter().map(|it| Variable { comment: VARIABLES_SOURCE.to_owned(), ..it }));
         }

@@ -4,6 +4,7 @@
 mod conflicts;
 mod containers;
 mod control_group;
+mod data;
 mod engine;
 mod environment;
 mod image;
@@ -17,6 +18,7 @@ mod words;
 use std::cell::OnceCell;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -39,10 +41,14 @@ pub use self::words::Words;
 use super::address::Claim;
 use super::flags::{Port, Pull, Run};
 use super::host_address::local_host;
-use super::inheritance;
 use super::launch::{Launch, VERSION_VARIABLE};
 use super::processes::{self, Process};
 use super::variables::Variables;
+use super::{inheritance, port};
+
+/// What to say of a container that [looks like a database](Run::expects_data), and has nowhere to keep its data.
+pub const NO_VOLUME_WARNING: &str = "the container has no volume, so each restart deletes what it has stored; name its data directory \
+                                     with `-- --volume PATH`, or give --overlap if it stores nothing";
 
 /// Limits the engine's copy of the output, which `run` passes on anyway.
 const LOG_LIMIT: [&str; 4] = ["--log-opt", "max-size=10m", "--log-opt", "max-file=3"];
@@ -142,18 +148,21 @@ impl Container {
             }
             own.extend(["--label".to_owned(), format!("{USER_LABEL}={user}")]);
         }
-        let words = words.with_volumes(&named);
+        let mut words = words.with_volumes(&named);
         if let Job::Service(_, Some(instance)) = job {
-            let mut port = instance.port;
+            let mut listen = port::listen_address(instance);
             if !words.has_host_network() {
-                port = flags.container_port.unwrap_or(port);
+                listen = (Ipv4Addr::UNSPECIFIED, flags.container_port.unwrap_or(instance.port)).into();
                 let published = Published::find(flags, instance, session.endpoints).await?;
                 if !self.image.has_warned.replace(true) {
                     published.warning().iter().for_each(|text| session.log(text));
                 }
-                own.extend(published.flags(instance.port, port));
+                own.extend(published.flags(instance.port, listen.port()));
             }
-            own.extend(["--env".to_owned(), format!("PORT={port}")]);
+            port::expand(&mut words.command, listen.port());
+            for (name, value) in port::variables(session, &instance.service, listen) {
+                own.extend(["--env".to_owned(), format!("{name}={value}")]);
+            }
         }
         if !entry.version.is_empty() {
             own.extend(["--env".to_owned(), format!("{VERSION_VARIABLE}={}", entry.version)]);

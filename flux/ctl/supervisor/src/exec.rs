@@ -6,7 +6,6 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::rc::Rc;
 
-use flux_plan::Cause;
 use flux_session::flags::credentials::IDENTITY_VARIABLES;
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
@@ -17,7 +16,7 @@ use super::family::Family;
 use super::flags::Run;
 use super::launch::{Launch, with_version};
 use super::memory;
-use super::release::Release;
+use super::release::{Occasion, Release};
 
 /// This process must have the user and the directory of the service's supervisor, whose `flags` and `environment` these are.
 /// Without an image, `words` replace this process.
@@ -33,7 +32,7 @@ pub fn exec<'a>(
         let family = Rc::new(
             Family::new(None).map_err(|error| CliError::Other(format!("cannot handle signals: {error}")))?,
         );
-        let load = Box::pin(Release::load(session, &family, launch, Cause::Start, None, None));
+        let load = Box::pin(Release::load(session, &family, launch, Occasion::START));
         let release = session.stop.run_until_cancelled(load).await.ok_or(CliError::Interrupted)??;
         release.notes.iter().for_each(|note| session.log(&format!("warning: {note}")));
         let version = if release.version.is_empty() { "{version}" } else { &release.version };

@@ -28,12 +28,13 @@ pub(super) const COPIES_MAX: u32 = 32;
 
 pub(crate) const HELP: &str = "Examples:
   registryctl run web --port 8082 -- ./server
-  registryctl run web --port auto --health-path / -- sh -c 'exec python3 -m http.server $PORT'
+  registryctl run web --port auto --health-path / -- python3 -m http.server '$PORT'
   registryctl run web --port auto --follow --version v1 -- '/srv/web/{version}/server'
   registryctl run web --follow --version v1 --image 'shop:{version}' --container-port 3000
   registryctl run jobs --port none --copies 2 --restart always -- ./worker
 
-The program gets its port in the variable PORT, and is registered once its health check passes. It must stay in the foreground.
+The program gets its port in the variable PORT, and $PORT in an argument without spaces is replaced by it.
+The program is registered once its health check passes. It must stay in the foreground.
 SIGTERM, Ctrl-C or closing the terminal drains it, stops it and deregisters it.
 With --port auto, SIGHUP or `registryctl reload` starts a new copy and stops the old one once the new one is ready.
 With --follow, `registryctl deploy` replaces the program on all hosts, and rolls a broken release back.
@@ -76,9 +77,17 @@ pub struct Run {
     #[arg(long)]
     pub(crate) stop_first: bool,
     /// Let several copies use a container's writable volumes at once. Without it, such volumes imply --stop-first,
-    /// and so does `install --tcp-port` without an image.
+    /// and so does `install --tcp-port`.
     #[arg(long)]
     pub overlap: bool,
+    /// Start although another container, such as one for backups, can write to the container's volumes. Unlike
+    /// --overlap, it does not let two copies of this service use them at once.
+    #[arg(long, requires = "image")]
+    pub share_volumes: bool,
+    /// Let a new release start without the data of the volume that was at this path in the container. The volume is not
+    /// deleted. May be repeated.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) abandon_volume: Vec<String>,
     /// Give each container new volumes for the image's VOLUME paths, and delete them with it. By default they are kept.
     #[arg(long, requires = "image", conflicts_with = "overlap")]
     pub(crate) discard_volumes: bool,
@@ -140,7 +149,7 @@ pub struct Run {
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     start_timeout: Option<Duration>,
     /// How long open requests may last once a copy drains. The wait for the service's --min-ready has the same limit
-    /// [default: 30s, or the service's --response-timeout of up to 10m for a request that awaits its response].
+    /// [default: 30s, or the longest response timeout of the service and its routes, up to 10m].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     deadline: Option<Duration>,
     /// The shortest duration of a drain, for proxies and clients that do not confirm drains. At least 500ms.
@@ -212,6 +221,11 @@ impl Run {
     /// Returns whether a new copy starts while the one that it replaces still runs.
     pub fn overlaps(&self) -> bool {
         self.is_replaceable() && !self.stop_first
+    }
+
+    /// Returns whether the program is taken for a database, as most that are called over plain TCP are.
+    pub fn expects_data(&self) -> bool {
+        self.tcp_port.is_some() && self.copies == 1 && !self.overlap && !self.discard_volumes
     }
 
     pub(super) fn restarts(&self) -> bool {

@@ -2,7 +2,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `flags`, `launch` | What to start: the command line, and the directory, environment and instance of each copy |
+//! | `flags`, `launch`, `port` | What to start: the command line, and the directory, environment and instance of each copy |
 //! | `release`, `running` | What is read once for the copies of a version, and their processes or containers |
 //! | `variables`, `container`, `oom` | A release's variables, its image, and its rank when memory runs out |
 //! | `prepare` | What root does for each release of an installed service |
@@ -43,6 +43,7 @@ mod listener;
 mod lock;
 mod memory;
 mod oom;
+mod port;
 pub mod prepare;
 mod processes;
 mod readiness;
@@ -77,7 +78,7 @@ pub use self::calls::make_internal;
 pub use self::capture::Secrets;
 pub use self::checks::Responses;
 pub use self::container::{
-    Conflict, Containers, SharedVolume, Words, engine_of, shared_volumes, volume_prefix,
+    Conflict, Containers, NO_VOLUME_WARNING, SharedVolume, Words, engine_of, shared_volumes, volume_prefix,
 };
 pub use self::control::{ask_for_handover, ignore_lost_balancers};
 pub use self::exec::exec;
@@ -91,6 +92,7 @@ pub use self::host_address::{
 };
 use self::inheritance::{Inheritance, Process};
 use self::lock::{LOCK_HELP, Lock, lock};
+pub use self::port::port_reference;
 use self::readiness::Readiness;
 pub use self::readiness::UnitStatus;
 use self::reload::{Reload, reload};
@@ -258,7 +260,7 @@ fn warn_about_flags(session: &Session<'_>, flags: &Run) {
     flags.unused().into_iter().chain(of_image).for_each(|text| session.log(&format!("warning: {text}")));
     if let Some(volume) = shared_volumes(flags).first().filter(|_| flags.overlaps()) {
         session.log(&format!(
-            "warning: during a deploy or restart, two copies write to {volume}; give --stop-first, or --overlap if that is safe"
+            "warning: during a deploy or restart, two copies write to {volume}; give --stop-first, or --overlap if two copies of the program may use the same files"
         ));
     }
 }

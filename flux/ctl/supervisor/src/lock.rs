@@ -11,6 +11,7 @@ use std::convert::Infallible;
 use std::ffi::OsString;
 use std::future::pending;
 use std::io;
+use std::io::IsTerminal;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -48,7 +49,7 @@ const QUIET_WAIT: Duration = Duration::from_secs(1);
 pub struct Lock {
     /// The lock's name, which is a key.
     name: String,
-    /// Exit with 6 at once if the lock is held.
+    /// Exit with 6 at once if the lock is held. With --min-hold, only a terminal gets a message about that.
     #[arg(long, conflicts_with = "max_wait")]
     no_wait: bool,
     /// Exit with 6 if the lock is still held after this time [default: no limit].
@@ -148,6 +149,12 @@ async fn acquire(session: &Session<'_>, flags: &Lock) -> Result<LockGuard, CliEr
     match result {
         Ok(Acquisition::Acquired(guard)) => Ok(guard),
         _ if session.stop.is_cancelled() => Err(interrupted(session)),
+        // A scheduled job is skipped on all hosts but one, and cron would mail each message.
+        Ok(Acquisition::Unavailable(_))
+            if flags.no_wait && flags.min_hold.is_some() && !io::stderr().is_terminal() =>
+        {
+            Err(CliError::Exit(6))
+        }
         Ok(Acquisition::Unavailable(why)) => Err(CliError::Refused {
             what: format!("the lock {name:?} is unavailable: {why}"),
             hint: String::new(),

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use flux_client::internal::{lengthen, within};
+use flux_client::internal::{lengthen, response_timeout, within};
 use flux_client::{
     BarrierOutcome, BarrierReport, Code, Error, ErrorKind, Instance, Registration, RegistrationState, Status,
 };
@@ -408,7 +408,8 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         let mut deadline = self.launch.flags.deadline().duration().min(limit);
         let mut result = registration.drain(deadline, progress).await;
         if result.as_ref().is_ok_and(|report| report.outcome == BarrierOutcome::TimedOut) {
-            let longer = Box::pin(self.deadline_of_pending()).await.min(limit);
+            let timeout = response_timeout(&self.session.client, &self.instance.service).await;
+            let longer = self.launch.flags.deadline().of_pending(timeout).min(limit);
             if longer > deadline {
                 result = registration.drain(longer - deadline, progress).await;
                 deadline = longer;
@@ -422,6 +423,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             Ok(report) if report.outcome == BarrierOutcome::TimedOut => {
                 let remedy = match deadline == limit {
                     true => "--stop-first cannot hold new requests for longer",
+                    false if holds_requests => "a longer --deadline would also hold new requests for longer",
                     false => "raise --deadline of `run` or `install` to avoid that",
                 };
                 let deadline = humantime::format_duration(deadline);
@@ -465,15 +467,6 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             Some(Ok(record)) => record.value.reg_rev == reg_rev && record.value.status == Status::Up,
             _ => false,
         }
-    }
-
-    /// Returns the deadline of the requests that still await their response.
-    async fn deadline_of_pending(&self) -> Duration {
-        let service = &self.instance.service;
-        let settings = self.session.client.service_settings(service).await.ok();
-        let timeout_ms =
-            settings.and_then(|it| Some(it.value.services.get(service)?.calls.response_timeout_ms));
-        self.launch.flags.deadline().of_pending(Duration::from_millis(timeout_ms.unwrap_or(0).into()))
     }
 
     /// Deregisters before the program stops. The balancers then know that its exit does not complete a response whose

@@ -10,7 +10,7 @@ use flux_session::registry::digests::{self, Setup};
 use flux_session::{CliError, Session};
 use nix::unistd::geteuid;
 
-use super::container::{self, Image};
+use super::container::{self, Image, NO_VOLUME_WARNING};
 use super::family::Family;
 use super::flags::Run;
 use super::launch::{Launch, VERSION_VARIABLE};
@@ -35,15 +35,30 @@ pub(super) struct Release {
     pub rank: Option<Rc<Rank>>,
 }
 
+/// The circumstances in which a release is loaded.
+pub(super) struct Occasion {
+    pub cause: Cause,
+    /// Whether the host can keep its present release if this one is refused. That is not so for a boot, a rollback or a
+    /// host that catches up.
+    pub is_trial: bool,
+    /// How often this release has been loaded before, each time without a healthy copy.
+    pub failed_starts: u32,
+    pub pin: Option<PinnedImage>,
+    pub serving: Option<Rc<Release>>,
+}
+
+impl Occasion {
+    pub const START: Occasion =
+        Occasion { cause: Cause::Start, is_trial: false, failed_starts: 0, pin: None, serving: None };
+}
+
 impl Release {
     /// Reads the variables and finds the image. It is cancel-safe.
     pub async fn load(
         session: &Session<'_>,
         family: &Rc<Family>,
         launch: Launch,
-        cause: Cause,
-        pin: Option<&PinnedImage>,
-        serving: Option<&Release>,
+        Occasion { cause, is_trial, failed_starts, pin, serving }: Occasion,
     ) -> Result<Release, CliError> {
         let (version, launch, mut notes) = (launch.next_version()?, Rc::new(launch), Vec::new());
         // A supervisor that restarts waits for a corrected file.
@@ -51,9 +66,15 @@ impl Release {
             true => CliError::Other(what),
             false => CliError::Usage { what, hint: String::new() },
         };
-        let read = Variables::read(&launch, &version).await;
-        let given =
-            fallback::choose(session, &launch, cause, read, serving.map(|it| &*it.given)).map_err(invalid)?;
+        let serving = serving.filter(|_| cause != Cause::Start);
+        let mut read = Variables::read(&launch, &version).await;
+        if cause == Cause::Start {
+            read = fallback::choose(session, &launch, read, failed_starts);
+        }
+        if let Some(serving) = serving.as_ref().filter(|_| read.is_err()) {
+            fallback::note_trial(session, &launch, None, &serving.given, false);
+        }
+        let given = read.map_err(invalid)?;
         let mut variables = given.clone();
         variables.warnings(&launch.flags).for_each(|text| session.log(&text));
         // The variables of `--uses`, which follow, depend on the host.
@@ -64,7 +85,17 @@ impl Release {
             let mut found = Image::new(family, &launch, &version)?;
             engine_variables =
                 container::engine_variables(&found.words, &launch, &variables).map_err(invalid)?;
-            notes.extend(Box::pin(found.obtain(session, cause, pin)).await?);
+            notes.extend(Box::pin(found.obtain(session, cause, pin.as_ref())).await?);
+            match Box::pin(found.unused_data()).await {
+                Ok(None) => {}
+                Ok(Some(unused)) if is_trial => return Err(unused.into_error()),
+                Ok(Some(unused)) => notes.push(unused.to_string()),
+                Err(error) if is_trial => return Err(error),
+                Err(error) => notes.push(error.explain(&[]).1),
+            }
+            if launch.flags.expects_data() && !found.holds_data() {
+                notes.push(NO_VOLUME_WARNING.to_owned());
+            }
             image = Some(Rc::new(found));
         }
         if !launch.flags.uses.is_empty() {
@@ -77,7 +108,7 @@ impl Release {
             variables.extend(added.map_err(invalid)?);
         }
         let rank = (image.is_none() && launch.is_installed()).then(|| Rc::new(Rank::new(family)));
-        Ok(Release {
+        let release = Release {
             launch,
             version,
             notes,
@@ -87,7 +118,18 @@ impl Release {
             image,
             digests,
             rank,
-        })
+        };
+        if let Some(serving) = serving {
+            let has_new_code = release.version != serving.version || !release.has_same_image(&serving);
+            fallback::note_trial(
+                session,
+                &release.launch,
+                Some(&release.given),
+                &serving.given,
+                has_new_code,
+            );
+        }
+        Ok(release)
     }
 
     pub fn save(&self, is_wanted: bool, copies: Vec<inheritance::Replica>) -> inheritance::Release {
@@ -129,12 +171,6 @@ impl Release {
             engine_variables: saved.engine_variables.clone(),
             image,
         })
-    }
-
-    /// Describes a volume of this release that the `next` would not mount.
-    pub fn volume_dropped_by(&self, next: &Release) -> Option<String> {
-        let target = self.image.as_ref()?.volumes_dropped_by(next.image.as_ref()?).next()?;
-        Some(format!("the new copies do not get the volume at {target}, whose data stays unused"))
     }
 
     pub fn pinned_image(&self) -> Option<PinnedImage> {

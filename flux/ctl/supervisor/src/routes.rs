@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flux_client::{Error, RoutesChange};
 use flux_routes::StoredRoute;
-use flux_session::flags::routes::{RouteFlags, refused};
+use flux_session::flags::routes::{RouteFlags, command_for_options, refused};
 use flux_session::output::some_of;
 use flux_session::{CliError, Session};
 use proto::registry::v1::RouteEntry;
@@ -105,11 +105,7 @@ async fn require_options(
     service: &str,
     wanted: &[StoredRoute],
 ) -> Result<(), CliError> {
-    let policies =
-        |route: &StoredRoute| Vec::from_iter(route.spec().policies.iter().map(|name| name.value.clone()));
-    let strips = |route: &StoredRoute| route.spec().rewrite.prefix.is_some();
-    let buffers = |route: &StoredRoute| route.spec().buffers_requests;
-    if !wanted.iter().any(|route| strips(route) || buffers(route) || !policies(route).is_empty()) {
+    if wanted.iter().all(|route| route.options_beyond(None).is_empty()) {
         return Ok(());
     }
     let listed = match session.client.routes(Some(service)).await {
@@ -119,26 +115,21 @@ async fn require_options(
             return Ok(());
         }
     };
-    let hint = format!("change it with `registryctl service set {service} --add`, or remove the flag");
     for stored in listed.iter().filter_map(|info| StoredRoute::from_json(service, &info.definition).ok()) {
-        let (matches, has) = (stored.matches(), policies(&stored));
+        let (matches, name) = (stored.matches(), stored.name());
         for route in wanted.iter().filter(|route| route.matches().iter().any(|id| matches.contains(id))) {
-            let (name, asked) = (stored.name(), policies(route));
-            if has.is_empty() && !asked.is_empty() {
+            let Some(command) = command_for_options(service, &stored, route) else { continue };
+            let hint = format!("change it with `{command}`, or remove the flag");
+            if stored.spec().policies.is_empty() && !route.spec().policies.is_empty() {
                 let what = format!(
                     "the route {name} is already stored without a policy, so --policy would not protect it"
                 );
                 return Err(CliError::Refused { what, hint });
             }
-            if (!asked.is_empty() && has != asked)
-                || (strips(route) && !strips(&stored))
-                || (buffers(route) && !buffers(&stored))
-            {
-                session.log(&format!(
-                    "warning: the route {name} keeps its stored options ({}); {hint}",
-                    stored.action()
-                ));
-            }
+            session.log(&format!(
+                "warning: the route {name} keeps its stored options ({}); {hint}",
+                stored.action()
+            ));
         }
     }
     Ok(())

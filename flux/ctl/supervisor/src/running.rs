@@ -19,10 +19,10 @@ use super::capture::{self, Secrets};
 use super::child::{Child, Program, Stopped};
 use super::container::{Container, Job};
 use super::family::Family;
-use super::inheritance;
 use super::launch::VERSION_VARIABLE;
 use super::processes::Process;
 use super::release::Release;
+use super::{inheritance, port};
 
 /// How long the engine's command may take to exit after its container.
 const ENGINE_EXIT_WAIT: Duration = Duration::from_secs(10);
@@ -77,7 +77,10 @@ impl Running {
         };
         let (command, mut variables) = if let Some(container) = &container {
             let job = line.as_deref().map_or(Job::Service(slot, instance), Job::Command);
-            (Box::pin(container.command(session, job)).await?, container.variables())
+            let mut variables = container.variables();
+            // The engine's `--env PORT` takes it from here.
+            variables.extend(instance.map(|instance| ("PORT", instance.port.to_string().into())));
+            (Box::pin(container.command(session, job)).await?, variables)
         } else {
             let mut variables = release.program_variables();
             if flags.pass_credentials {
@@ -85,9 +88,14 @@ impl Running {
                 // The inherited value may name another cluster.
                 variables.push(("REGISTRY_ENDPOINTS", session.endpoints.join(",").into()));
             }
-            (line.unwrap_or_else(|| flags.command.clone()), variables)
+            let mut command = line.unwrap_or_else(|| flags.command.clone());
+            if let Some(instance) = instance {
+                port::expand(&mut command, instance.port);
+                let own = port::variables(session, &instance.service, port::listen_address(instance));
+                variables.extend(own.map(|(name, value)| (name, value.into())));
+            }
+            (command, variables)
         };
-        variables.extend(instance.map(|instance| ("PORT", instance.port.to_string().into())));
         variables.extend(flags.follow.then(|| (VERSION_VARIABLE, release.version.as_str().into())));
         let removal = container.as_ref().map(Container::removal).unwrap_or_default();
         let origin =

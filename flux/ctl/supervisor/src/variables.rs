@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use flux_client::internal::{ENDPOINTS_VARIABLE, LISTEN_VARIABLE, SERVICE_VARIABLE};
 use flux_input::file::{is_dash, is_stream};
 use flux_session::CliError;
 use flux_session::files::dotenv::{self, Variable};
@@ -21,6 +22,8 @@ pub struct Variables {
     pub by_name: BTreeMap<String, Variable>,
     /// The comments of all files, also of the empty ones. A pipe has none, because its name does not identify it.
     pub sources: Vec<String>,
+    /// The comment and the path of each file that has no variables.
+    pub empty_files: Vec<(String, String)>,
 }
 
 impl Variables {
@@ -46,6 +49,9 @@ impl Variables {
             let (found, is_pipe) = (read.await.unwrap_or_else(|error| Err(error.into())))
                 .map_err(|error| format!("cannot use --env-file {}: {error}", path.display()))?;
             let source = (!is_pipe).then(|| format!("from {path:?}"));
+            if found.is_empty() {
+                all.empty_files.extend(source.clone().map(|source| (source, path.display().to_string())));
+            }
             all.extend(
                 found.into_iter().map(|it| Variable { comment: source.clone().unwrap_or_default(), ..it }),
             );
@@ -74,8 +80,11 @@ impl Variables {
     /// Describes the variables whose value in the program may surprise.
     pub(super) fn warnings(&self, flags: &Run) -> impl Iterator<Item = String> {
         let has_version = flags.follow || flags.image.is_some() && !flags.instance.version.is_empty();
-        let is_own =
-            move |name: &str| name == "PORT" && !flags.is_worker() || name == VERSION_VARIABLE && has_version;
+        let is_own = move |name: &str| {
+            ["PORT", LISTEN_VARIABLE, SERVICE_VARIABLE, ENDPOINTS_VARIABLE].contains(&name)
+                && !flags.is_worker()
+                || name == VERSION_VARIABLE && has_version
+        };
         self.by_name.iter().filter_map(move |(name, variable)| match is_own(name) {
             true => Some(format!("warning: the variable {name} is ignored, because registryctl sets it")),
             false => variable.has_reference.then(|| {

@@ -4,7 +4,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flux_plan::{Cause, Comparison, Failure};
-use flux_records::PinnedImage;
 use flux_session::CliError;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -14,20 +13,15 @@ use super::child::exit_code;
 use super::context::{Context, Event, describe};
 use super::launch::Launch;
 use super::prepare;
-use super::release::Release;
+use super::release::{Occasion, Release};
 use super::running::{Purpose, Running};
 
 /// How long `--before-deploy` may run. It is the longest that a deploy can wait, because an interrupted migration does more
 /// harm than a slow one.
 const BEFORE_DEPLOY_MAX: Duration = Duration::from_hours(24);
 
-pub(super) async fn load(
-    context: Context<'_, '_>,
-    launch: Result<Launch, CliError>,
-    cause: Cause,
-    pin: Option<PinnedImage>,
-    serving: Option<Rc<Release>>,
-) {
+pub(super) async fn load(context: Context<'_, '_>, launch: Result<Launch, CliError>, occasion: Occasion) {
+    let cause = occasion.cause;
     let load = async {
         let mut launch = launch?;
         if matches!(cause, Cause::Reload | Cause::Renewal(_) | Cause::Revert(_))
@@ -42,15 +36,7 @@ pub(super) async fn load(
             launch.require_program()?;
         }
         let notes = Box::pin(prepare::request(&mut launch)).await;
-        let mut release = Box::pin(Release::load(
-            context.session,
-            &context.family,
-            launch,
-            cause,
-            pin.as_ref(),
-            serving.as_deref(),
-        ))
-        .await?;
+        let mut release = Box::pin(Release::load(context.session, &context.family, launch, occasion)).await?;
         release.notes.extend(notes);
         Ok(release)
     };

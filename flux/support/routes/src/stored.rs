@@ -12,11 +12,13 @@ use crate::rules::{Host, PathRule, Rules};
 use crate::schema::{self, MatchFile, PathFile, RouteFile, ValueFile};
 use crate::spec::{ALL_SERVICES, Action, Selector, Spec};
 
+mod edit;
 mod file;
 mod identity;
 mod shorthand;
 mod tree;
 
+pub use edit::GivenRoute;
 pub use file::RoutesFile;
 pub use shorthand::Shorthand;
 

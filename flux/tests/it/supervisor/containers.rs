@@ -48,11 +48,13 @@ pull shop:v2
 image inspect shop:v2
 ps --all --filter label=LABEL --format {{{{.Names}}}}
 rm --force flux-web-left
-run --name NAME --label LABEL --publish 127.0.0.1:{port}:3000 --env PORT=3000 --env FLUX_VERSION=v2 \
+run --name NAME --label LABEL --publish 127.0.0.1:{port}:3000 --env PORT=3000 --env FLUX_LISTEN=0.0.0.0:3000 \
+--env FLUX_SERVICE=web --env FLUX_ENDPOINTS={} --env FLUX_VERSION=v2 \
 --env A=b shop:v2 server --fast
 stop -t 10 NAME
 rm --force NAME
-"
+",
+        rig.node.url()
     );
     assert_eq!(calls, expected);
 }
@@ -109,7 +111,7 @@ async fn open_port_and_unused_flags_are_named() {
     let rig = rig().await;
     rig.write("app.py", "");
     for (flags, warning) in [
-        ("--host 0.0.0.0", "neither a host firewall"),
+        ("--host 0.0.0.0", "neither does a host firewall"),
         ("--container-port 3000 -- --net=host", "--container-port has no effect"),
         ("--stop-signal INT -- --stop-signal QUIT", "--stop-signal has no effect"),
         ("-- --stop-timeout 60", "use --grace"),

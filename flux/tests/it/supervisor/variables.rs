@@ -73,3 +73,13 @@ async fn reload_reads_the_file_again_and_a_crash_does_not() {
     rig.noted("two").await;
     rig.stop().await;
 }
+
+#[tokio::test]
+async fn port_is_replaced_in_arguments_but_not_in_scripts() {
+    let mut rig = Rig::new().await;
+    rig.write("note", r#"echo "$PORT|$*" >arguments"#);
+    rig.start("exec $RUN -- sh note '$PORT' '--bind=:${PORT}/a' '$PORTAL' 'envsubst $PORT'");
+    let noted = rig.noted("arguments").await;
+    let (port, arguments) = noted.trim().split_once('|').unwrap();
+    assert_eq!(arguments, format!("{port} --bind=:{port}/a $PORTAL envsubst $PORT"));
+}

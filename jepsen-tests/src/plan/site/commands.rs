@@ -82,7 +82,7 @@ impl Invocation {
 /// The command that puts the policy on the guarded route of `service`.
 pub(crate) fn protect(service: Service) -> Invocation {
     let command = Invocation::set(service, Setting::Access(Access::Protected), "service set").with("--add");
-    command.with(guarded_route(service)).with(format!("--policy={POLICY}"))
+    command.with(guarded_route(service)).with(format!("--policy={POLICY}")).with("--route-timeout=40s")
 }
 
 /// The command that replaces the routes of `web` with its public one.
@@ -472,17 +472,19 @@ impl Draw {
 
     fn route(&mut self, layout: &Layout, service: Service) {
         let set = |access| Invocation::set(service, Setting::Access(access), "service set");
-        let mut command = match (service, self.rng.u8(..4)) {
+        let choice = self.rng.u8(..4);
+        let mut command = match (service, choice) {
             (_, 0 | 1) => return self.change(protect(service)),
             (_, 2) => set(Access::Public).with("--add").with(guarded_route(service)),
             // Without its own route, the path belongs to the public one.
             (Service::Web, _) => publish(layout, set(Access::Public).action),
             _ => set(Access::NoRoute).with("--route=none"),
         };
-        if self.rng.bool() {
+        // Otherwise the effect of `--add` would depend on whether this service has its route at that moment.
+        if self.rng.bool() || choice == 2 && service != Service::Web {
             command = command.with("--allow-public");
         } else if service == Service::Web {
-            // The registry must refuse this if the path is protected.
+            // A protected path must stay protected.
             command.action = Action::Other;
         }
         let is_outage = command.action == set(Access::NoRoute).action;

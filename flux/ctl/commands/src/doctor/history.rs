@@ -40,7 +40,7 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
                         "the balancer {name} ignores {address}, which belongs to another cluster, {cluster_id}"
                     ),
                     remedy: "if the address is that of a member, repair that node; otherwise remove the address from the \
-                             balancer's `registry`, and restart the balancer"
+                             balancer's `serviceRegistryURL`, and upgrade the balancer in place with SIGUSR2"
                         .into(),
                 });
             } else if let Notice::KeptRoutes { service } = notice {

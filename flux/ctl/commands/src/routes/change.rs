@@ -1,14 +1,14 @@
 //! The part of `service set` that changes a service's routes and waits for them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use flux_client::tables::TableOutcome;
-use flux_client::{Client, Code, RoutesChange, RoutesChanged};
+use flux_client::{Client, Code, RouteInfo, RoutesChange, RoutesChanged};
 use flux_input::file::{self, Streams};
-use flux_routes::{RoutesFile, StoredRoute};
+use flux_routes::{GivenRoute, RoutesFile, StoredRoute};
 use flux_session::files::out_file::blocking;
 use flux_session::flags::routes::{RouteFlags, refused};
 use flux_session::output::console::printable;
@@ -32,10 +32,10 @@ pub(crate) struct ChangeFlags {
     short: RouteFlags,
     /// Replace the service's routes with those in this YAML or JSON file, or - for standard input. It has a list of routes
     /// with the keys of the route reference.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["policy", "strip_prefix", "buffer_requests"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["policy", "strip_prefix", "buffer_requests", "route_timeout"])]
     routes_file: Option<PathBuf>,
     /// Keep the service's other routes, which --route and --routes-file would otherwise remove. A route with the same
-    /// match is replaced.
+    /// match keeps the options that the command does not name.
     #[arg(long, requires = "routes")]
     add: bool,
     /// Allow routes on a host that belongs to another service. It needs the grant operate for both services.
@@ -59,6 +59,8 @@ pub(crate) struct Change<'a> {
     /// Whether the user may have expected the other routes to stay.
     suggests_add: bool,
     allow_public: bool,
+    /// The name of each stored route that loses options, and their description.
+    losses: Vec<(String, String)>,
     /// Whether one of them has a policy.
     pub(crate) has_policy: bool,
     /// The hosts that they name.
@@ -72,12 +74,13 @@ impl ChangeFlags {
         session: &Session<'_>,
         service: &'a str,
     ) -> Result<Option<Change<'a>>, CliError> {
-        let routes = match &self.routes_file {
+        let given = match &self.routes_file {
             Some(path) => read_file(session, service, path).await?,
             None if self.short.route.is_empty() => return Ok(None),
             None if self.short.is_none() => Vec::new(),
-            None => self.short.parse(service)?,
+            None => self.short.parse(service)?.into_iter().map(GivenRoute::of_shorthand).collect(),
         };
+        let mut routes = Vec::from_iter(given.iter().map(|given| given.route.clone()));
         if self.add && routes.is_empty() {
             let hint = "to remove all routes, use `--route none` without --add".to_owned();
             return Err(CliError::Usage { what: "--add has no route to add".to_owned(), hint });
@@ -98,8 +101,22 @@ impl ChangeFlags {
                 hint: "give several hosts in one route, or use a wildcard".to_owned(),
             });
         }
-        let others =
-            if self.add { others_to_repeat(session, service, &routes).await? } else { Some(Vec::new()) };
+        let listed = stored(session, service).await?;
+        let positions = BTreeMap::from_iter(routes.iter().map(StoredRoute::id).zip(0usize..));
+        let mut losses = Vec::new();
+        for old in listed.iter().filter_map(|info| StoredRoute::from_json(service, &info.definition).ok()) {
+            let position = positions.get(&old.id()).copied();
+            match position {
+                Some(at) if self.add => routes[at] = self.add_to(session, service, &old, &given[at])?,
+                None if self.add => continue,
+                _ => {}
+            }
+            let lost = old.options_beyond(position.map(|at| &routes[at]));
+            if !lost.is_empty() {
+                losses.push((old.name().to_owned(), lost.join(", ")));
+            }
+        }
+        let others = if self.add { others_to_repeat(service, listed, &routes) } else { Some(Vec::new()) };
         let given = routes.iter().map(StoredRoute::json);
         let request = match &others {
             Some(others) => RoutesChange::replace(given.chain(others.iter().map(String::as_str))),
@@ -116,7 +133,27 @@ impl ChangeFlags {
             allow_public: self.allow_public,
             has_policy: routes.iter().any(has_policy),
             hosts,
+            losses,
         }))
+    }
+
+    /// Returns `old` with the options of `given`, and prints those that it keeps.
+    fn add_to(
+        &self,
+        session: &Session<'_>,
+        service: &str,
+        old: &StoredRoute,
+        given: &GivenRoute,
+    ) -> Result<StoredRoute, CliError> {
+        let new = given.applied_to(service, old, self.allow_public).map_err(|problem| CliError::Refused {
+            what: format!("the new options do not fit the stored route {}: {problem}", old.name()),
+            hint: format!("edit the output of `registryctl routes {service} -o json`, and give it as --routes-file without --add"),
+        })?;
+        let kept = new.options_beyond(Some(&given.route));
+        if !kept.is_empty() {
+            session.log(&format!("{} keeps {}", old.name(), kept.join(", ")));
+        }
+        Ok(new)
     }
 }
 
@@ -125,15 +162,11 @@ fn has_policy(route: &StoredRoute) -> bool {
 }
 
 /// Returns the service's other routes if `given` changes a stored one, which only a replacement of all routes can do.
-async fn others_to_repeat(
-    session: &Session<'_>,
-    service: &str,
-    given: &[StoredRoute],
-) -> Result<Option<Vec<String>>, CliError> {
+fn others_to_repeat(service: &str, listed: Vec<RouteInfo>, given: &[StoredRoute]) -> Option<Vec<String>> {
     let ids = BTreeSet::from_iter(given.iter().map(StoredRoute::id));
     let matches = BTreeSet::from_iter(given.iter().flat_map(StoredRoute::matches));
     let (mut others, mut changes_one) = (Vec::new(), false);
-    for info in stored(session, service).await? {
+    for info in listed {
         let old = StoredRoute::from_json(service, &info.definition).ok();
         changes_one |= old
             .as_ref()
@@ -142,10 +175,10 @@ async fn others_to_repeat(
             others.push(info.definition);
         }
     }
-    Ok(changes_one.then_some(others))
+    changes_one.then_some(others)
 }
 
-async fn read_file(session: &Session<'_>, service: &str, path: &Path) -> Result<Vec<StoredRoute>, CliError> {
+async fn read_file(session: &Session<'_>, service: &str, path: &Path) -> Result<Vec<GivenRoute>, CliError> {
     let (name, path) = (path.display().to_string(), path.to_owned());
     let read = move || {
         file::read(&path, FILE_MEBIBYTES_MAX, Streams::AllowSlow).and_then(|bytes| file::text(&bytes))
@@ -177,7 +210,7 @@ impl Change<'_> {
     /// Prints what storing the routes would change.
     pub(crate) async fn dry_run(&self, session: &mut Session<'_>) -> Result<(), CliError> {
         let result = self.check(&session.client).await?;
-        self.warn(session, &result);
+        self.warn(session, &result, "would lose");
         let RoutesChanged { added, changed, removed, .. } = result;
         if session.output.json {
             let value =
@@ -202,7 +235,7 @@ impl Change<'_> {
                 session.log(&format!("{verb} {}", some_of(names.iter())));
             }
         }
-        self.warn(session, &result);
+        self.warn(session, &result, "has lost");
         Ok(result.revision)
     }
 
@@ -247,7 +280,13 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn warn(&self, session: &Session<'_>, result: &RoutesChanged) {
+    fn warn(&self, session: &Session<'_>, result: &RoutesChanged, loses: &str) {
+        for (name, options) in &self.losses {
+            session.log(&format!("{name} {loses} {options}"));
+        }
+        if self.suggests_add && !self.losses.is_empty() && !result.changed.is_empty() {
+            session.log("with --add, a route keeps the options that the command does not name");
+        }
         result.warnings.iter().for_each(|warning| session.log(&format!("warning: {warning}")));
         if self.suggests_add && !result.removed.is_empty() {
             session.log(&format!(

@@ -7,6 +7,7 @@ use flux_session::CliError;
 use flux_session::host::layout::{self, Layout};
 use flux_session::host::secret;
 use flux_session::registry::digests::{self, Setup};
+use flux_supervisor::port_reference;
 
 use crate::system::unit_syntax::assignments;
 
@@ -104,13 +105,9 @@ fn quote(word: &str, expands_port: bool) -> String {
     {
         return word.to_owned();
     }
-    let is_port = |rest: &str| {
-        let is_longer = |after: &str| after.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
-        rest.starts_with("${PORT}") || rest.strip_prefix("$PORT").is_some_and(|after| !is_longer(after))
-    };
     let mut quoted = String::from('"');
     for (at, c) in word.char_indices() {
-        if "\"\\$`".contains(c) && !(expands_port && is_port(&word[at..])) {
+        if "\"\\$`".contains(c) && !(expands_port && port_reference(&word[at..]).is_some()) {
             quoted.push('\\');
         }
         quoted.push(c);

@@ -70,6 +70,8 @@ pub(crate) struct Sent {
     pub variables: Vec<Variable>,
     /// Whether `--env-file` was given, so that the variables of its earlier files are deleted.
     pub has_files: bool,
+    /// The path of one of those files that has no variables.
+    pub empty_file: Option<String>,
     pub digest_key: Option<String>,
 }
 

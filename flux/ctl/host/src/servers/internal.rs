@@ -171,6 +171,12 @@ async fn add(
         })?;
         changes.systemctl_on_failure(&["daemon-reload"]);
         changes.edit(BALANCER_CONFIG, &edited)?;
+        if let Some(subnet) = subnet {
+            let (gateway, port) = (address.ip(), address.port());
+            session.log(&format!(
+                "containers call other services at {address}; a host firewall must allow that and their TCP ports, as with `ufw allow from {subnet} to {gateway} port {port} proto tcp`"
+            ));
+        }
         let sockets = layout.read(INTERNAL_SOCKETS)?.unwrap_or_else(|| "[Unit]\n".to_owned());
         changes.directory(&format!("{}/{UNIT}.service.d", layout::UNITS), 0o755, None, None)?;
         changes.write(INTERNAL_SOCKETS, &(sockets + &wants_socket(address)), 0o644, None)?;

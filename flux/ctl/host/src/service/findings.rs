@@ -2,7 +2,7 @@
 
 use flux_commands::doctor::HostFinding;
 use flux_session::host::layout::Layout;
-use flux_supervisor::{missing, shared_volumes};
+use flux_supervisor::{NO_VOLUME_WARNING, missing, shared_volumes};
 
 use super::Service;
 use super::volumes::CONFLICT_REMEDY;
@@ -17,7 +17,7 @@ pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
         if let Some(volume) = shared_volumes(&run).first().filter(|_| run.overlaps()) {
             found.push(HostFinding::warning(
                 format!("during a deploy or restart of {name}, two copies write to {volume}"),
-                format!("repeat `registryctl install {name}`, which adds --stop-first, or add --overlap if that is safe"),
+                format!("repeat `registryctl install {name}`, which adds --stop-first, or add --overlap if two copies may use the same files"),
             ));
         }
         found.extend(
@@ -41,6 +41,15 @@ pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
         {
             let (_, what, remedy) = error.explain(&[]);
             found.push(HostFinding::problem(format!("{name}: {what}"), remedy));
+        }
+        if run.image.is_some()
+            && run.expects_data()
+            && let Ok(containers) = Box::pin(service.containers(&run)).await
+            && let Ok(false) = containers.can_keep_data().await
+        {
+            let remedy =
+                format!("export its data first, because repeating `registryctl install {name}` restarts it");
+            found.push(HostFinding::warning(format!("{name}: {NO_VOLUME_WARNING}"), remedy));
         }
         if let Some(port) = Box::pin(service.exposed_port(&run)).await {
             found.push(HostFinding::problem(

@@ -35,6 +35,17 @@ impl Notice {
         Err(unconfirmed(service, &why))
     }
 
+    /// Like [`Notice::give`], for a restart that goes ahead in any case.
+    pub async fn offer(session: &Session<'_>, client: &Client, service: &str, host: &str) -> Option<Notice> {
+        let notice = Box::pin(Notice::give(client, service, host)).await.ok();
+        if notice.is_none() {
+            session.log(&format!(
+                "warning: the balancers have not confirmed that they hold the requests of {service}"
+            ));
+        }
+        notice
+    }
+
     pub async fn withdraw(self) {
         self.0.leave();
         let _ = timeout(RETRY_TIME, self.0.left()).await; // the silence ends it too

@@ -97,6 +97,7 @@ impl Install {
         let mut all = Variables::default();
         all.extend(sent.variables.iter().cloned());
         all.sources.extend(sent.has_files.then(|| VARIABLES_SOURCE.to_owned()));
+        all.empty_files.extend(sent.empty_file.clone().map(|path| (VARIABLES_SOURCE.to_owned(), path)));
         Ok(all)
     }
 }
@@ -262,6 +263,7 @@ impl Service<'_> {
             let added = sandbox.engine_flags(&Words::of(&run, &run.instance.version)?)?;
             flags.command = [added, flags.command].concat();
         }
+        Box::pin(self.require_data(session, &flags)).await?;
         flags.take_variables_from(variables.as_ref().map(|_| layout.shown(&self.variables)));
         let copy = variables.as_deref().unwrap_or_default();
         let env = env_file(&flags.command, !has_image, &flags.options(), &own_lines, copy);
@@ -309,9 +311,7 @@ impl Service<'_> {
             if files.shares_host {
                 Box::pin(routes.share(session, self.layout)).await?;
             }
-            let has_options =
-                ["policy", "strip-prefix", "buffer-requests"].iter().any(|flag| flags.has(flag));
-            routes.check(session, has_options).await?;
+            routes.check(session).await?;
             if flags.has("internal") {
                 let stored = Box::pin(flux_supervisor::make_internal(&routes.client, &run, false)).await;
                 stored.map_err(|error| failed("cannot use --internal", &error))?;
@@ -345,7 +345,7 @@ impl Service<'_> {
             return Err(CliError::TimedOut {
                 what: format!("{} is installed and keeps trying, but is not ready: {reason}", self.name),
                 hint: "check that this host has the service's address, that the registry is available, and that every \
-                       balancer reaches this host"
+                       balancer reaches this host through its firewall, which for Podman takes `ufw route allow out on podman0 from NETWORK`"
                     .to_owned(),
             });
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use flux_client::{Client, RoutesChange, RoutesChanged};
 use flux_commands::certs;
 use flux_routes::StoredRoute;
-use flux_session::flags::routes::is_host_taken;
+use flux_session::flags::routes::{command_for_options, is_host_taken};
 use flux_session::host::layout::{Layout, ROOT_TOKEN, failed};
 use flux_session::{CliError, Session};
 use tokio::time::Instant;
@@ -36,8 +36,8 @@ pub(super) fn hosts(routes: &[StoredRoute]) -> Vec<String> {
 }
 
 impl Routes<'_> {
-    /// Fails if the registry would refuse the routes. With `has_options`, also if it would keep one with other options.
-    pub(super) async fn check(&self, session: &Session<'_>, has_options: bool) -> Result<(), CliError> {
+    /// Fails if the registry would refuse the routes, or would keep one that lacks an option of the flags.
+    pub(super) async fn check(&self, session: &Session<'_>) -> Result<(), CliError> {
         let Some(mut result) = self.send(self.change().dry_run()).await? else { return Ok(()) };
         if let Some(what) = result.skipped.pop() {
             let hint = format!(
@@ -47,20 +47,18 @@ impl Routes<'_> {
             return Err(CliError::Refused { what, hint });
         }
         result.warnings.iter().for_each(|warning| session.log(&format!("warning: {warning}")));
-        if !has_options {
+        if self.wanted.iter().all(|route| route.options_beyond(None).is_empty()) {
             return Ok(());
         }
         let list = Box::pin(self.client.routes(Some(self.service))).await;
         let list = list.map_err(|error| failed("cannot list the routes", &error))?.value.routes;
         let stored = list.iter().filter_map(|one| StoredRoute::from_json(self.service, &one.definition).ok());
         for old in stored {
-            if self.wanted.iter().any(|new| new.id() == old.id() && new.action() != old.action()) {
+            let new = self.wanted.iter().find(|new| new.id() == old.id());
+            if let Some(command) = new.and_then(|new| command_for_options(self.service, &old, new)) {
                 return Err(CliError::Refused {
                     what: format!("the route {} exists with other options: {}", old.name(), old.action()),
-                    hint: format!(
-                        "`install` only adds routes; first change it with `registryctl service set {} --add --route`",
-                        self.service
-                    ),
+                    hint: format!("`install` only adds routes; first change it with `{command}`"),
                 });
             }
         }

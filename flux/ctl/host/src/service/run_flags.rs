@@ -183,9 +183,19 @@ impl RunFlags {
 
     /// Returns whether a supervisor of 0.1.3 would refuse to reload with these flags.
     pub(super) fn is_newer_than_0_1_3(&self) -> bool {
-        ["nat", "no-nat", "overlap", "discard-volumes", "tcp-port", "buffer-requests"]
-            .iter()
-            .any(|flag| self.has(flag))
+        [
+            "nat",
+            "no-nat",
+            "overlap",
+            "discard-volumes",
+            "tcp-port",
+            "buffer-requests",
+            "route-timeout",
+            "share-volumes",
+            "abandon-volume",
+        ]
+        .iter()
+        .any(|flag| self.has(flag))
     }
 
     /// Returns whether a supervisor of 0.1.2 would refuse to reload with these flags.

@@ -8,6 +8,7 @@ use flux_session::{CliError, Session};
 use flux_supervisor::{UnitStatus, ignore_lost_balancers};
 
 use super::account::{Supervisor, find_user};
+use super::hold::Notice;
 use super::sandbox::{DROP_INS, MEMORY_DROP_IN, SANDBOX_DROP_IN, Sandbox};
 use super::{Service, hints, interruptible};
 use crate::config::service_files::{follows, normalised};
@@ -78,6 +79,8 @@ impl Service<'_> {
         if replaces {
             Box::pin(self.mind_lost_balancers(session, files, supervisor.as_ref(), restarts)).await?;
         }
+        // A lost balancer would not confirm the hold.
+        let held_host = if replaces && restarts && !files.ignores_lost { self.host().await } else { None };
         let needs_trial = is_running && restarts;
         let old_responses = match needs_trial {
             true => Box::pin(self.measure(session, self.host().await.as_deref())).await,
@@ -117,7 +120,18 @@ impl Service<'_> {
         }
         let (since, starts_anew) = (SystemTime::now(), restarts || !is_running);
         let start = Box::pin(async {
-            self.start(session, changes, verb.filter(|_| is_running), starts_anew).await?;
+            let notice = match &held_host {
+                Some(host) => {
+                    Box::pin(Notice::offer(session, &self.layout.client(session, token)?, self.name, host))
+                        .await
+                }
+                None => None,
+            };
+            let started = self.start(session, changes, verb.filter(|_| is_running), starts_anew).await;
+            if let Some(notice) = notice {
+                notice.withdraw().await;
+            }
+            started?;
             if needs_trial {
                 self.try_copies(session, files.host.as_deref(), old_responses.as_ref()).await?;
             }

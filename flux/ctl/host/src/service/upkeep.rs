@@ -104,12 +104,7 @@ pub(crate) async fn renumber(
             {
                 only_copies = &own;
             }
-            notice = Box::pin(Notice::give(&as_service, name, &copy.host)).await.ok();
-            if notice.is_none() {
-                session.log(&format!(
-                    "warning: the balancers have not confirmed that they hold the requests of {name}"
-                ));
-            }
+            notice = Box::pin(Notice::offer(session, &as_service, name, &copy.host)).await;
         }
         let result = tokio::select! {
             result = Box::pin(units::control(session, "try-restart", &service.unit)) => result,

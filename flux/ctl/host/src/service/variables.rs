@@ -36,13 +36,33 @@ impl Service<'_> {
         if given.by_name.is_empty() && given.sources.is_empty() && unset.is_empty() {
             return Ok((all, self.layout.read(&self.variables)?));
         }
+        let is_changed =
+            |old: &&Variable| given.by_name.get(&old.name).is_some_and(|new| new.value != old.value);
+        let changed = Vec::from_iter(all.by_name.values().filter(is_changed).cloned());
         let is_deleted = |it: &Variable| unset.contains(&it.name) || given.sources.contains(&it.comment);
         let (deleted, kept): (Vec<_>, Vec<_>) = all
             .by_name
             .into_values()
             .filter(|it| !given.by_name.contains_key(&it.name))
             .partition(is_deleted);
+        // A failed export leaves an empty file.
+        for (source, file) in &given.empty_files {
+            let lost = deleted
+                .iter()
+                .filter(|variable| variable.comment == *source && !unset.contains(&variable.name));
+            let names = Vec::from_iter(lost.map(|variable| variable.name.as_str()));
+            if !names.is_empty() {
+                return Err(CliError::Usage {
+                    what: format!(
+                        "--env-file {file} has no variables, which would delete {}",
+                        names.join(", ")
+                    ),
+                    hint: "restore that file, or name each variable to delete with --unset-env".to_owned(),
+                });
+            }
+        }
         for (some, what) in [
+            (&changed, "changing variables"),
             (&deleted, "deleting variables"),
             (&kept, "keeping earlier variables, which --unset-env deletes"),
         ] {

@@ -2,7 +2,7 @@
 
 use flux_session::host::layout;
 use flux_session::{CliError, Session};
-use flux_supervisor::{Containers, Run, SharedVolume, shared_volumes, volume_prefix};
+use flux_supervisor::{Containers, NO_VOLUME_WARNING, Run, SharedVolume, shared_volumes, volume_prefix};
 
 use super::Service;
 use crate::servers::running::{self, State};
@@ -10,7 +10,7 @@ use crate::service::run_flags::{RunFlags, of_unit};
 use crate::system::units;
 
 pub(super) const CONFLICT_REMEDY: &str =
-    "mount it with `:ro` in one of them, or add --overlap if that is safe";
+    "mount it with `:ro` in one of them, or add --share-volumes if both may write to it at once";
 
 /// Adds `--stop-first` if the copies would otherwise share a volume. `old` has the flags of the present installation.
 pub(super) fn decide_overlap(
@@ -19,15 +19,7 @@ pub(super) fn decide_overlap(
     old: Option<&Run>,
 ) -> Result<(), CliError> {
     let run = Box::new(flags.check()?);
-    let is_dropped = |volume: &SharedVolume| matches!(volume, SharedVolume::Named(name) if !flags.command.iter().any(|word| word.contains(name.as_str())));
-    let written = old.map(shared_volumes).unwrap_or_default();
-    if let Some(volume) = written.into_iter().find(is_dropped) {
-        session.log(&format!(
-            "warning: the service will no longer have the data in {volume}, which the command omits"
-        ));
-    }
-    // A program that is called over plain TCP is usually a database, whose files are not declared.
-    if run.tcp_port.is_some() && !flags.has("image") && run.copies == 1 && run.overlaps() {
+    if run.expects_data() && run.overlaps() {
         flags.set("stop-first");
         session.log("added --stop-first, so that two copies of a database never use its files at once; --overlap turns that off");
     }
@@ -40,7 +32,7 @@ pub(super) fn decide_overlap(
         }
         session.log(&format!("warning: {what}; {hint}"));
     }
-    if run.overlaps() {
+    if run.overlaps() && !flags.has("stop-first") {
         flags.set("stop-first");
         session.log(&format!(
             "added --stop-first, so that an old and a new copy never write to {volume} at once; --overlap turns that off"
@@ -67,14 +59,29 @@ impl Service<'_> {
         containers.conflict().await.map_or(Ok(()), |conflict| Err(conflict.into_error()))
     }
 
-    /// Describes a volume in which both this service and another of this host can write, unless one has `--overlap`.
+    /// Fails if the service would start without its data. A supervisor that starts anew only warns, as it must at a boot.
+    pub(super) async fn require_data(&self, session: &Session<'_>, flags: &RunFlags) -> Result<(), CliError> {
+        let (next, old) = (Box::new(flags.check()?), self.flags());
+        let with_engine = old.iter().chain([&next]).find(|run| run.image.is_some());
+        let Some(run) = with_engine.filter(|_| self.layout.is_system) else { return Ok(()) };
+        let Ok(containers) = self.containers(run).await else { return Ok(()) };
+        let deploys = Box::pin(session.client.deploys(Some(self.name))).await.map(|answer| answer.value);
+        let recorded =
+            deploys.into_iter().flatten().map(|own| own.current_version).find(|version| !version.is_empty());
+        containers.require_data(session, &next, recorded).await
+    }
+
+    /// Describes a volume in which both this service and another of this host can write, unless one of them allows that.
     pub(super) fn volume_conflict(&self, run: &Run) -> Option<String> {
         let own = shared_volumes(run);
         let files = self.layout.file_names(layout::SERVICES).ok()?;
         let mut others =
             files.iter().filter_map(|file| file.strip_suffix(".env")).filter(|name| *name != self.name);
         others.find_map(|name| {
-            let other = Service::new(self.layout, name).ok()?.flags().filter(|it| !it.overlap)?;
+            let other = Service::new(self.layout, name)
+                .ok()?
+                .flags()
+                .filter(|other| !other.overlap && !other.share_volumes && !run.share_volumes)?;
             let theirs = shared_volumes(&other);
             let prefix = volume_prefix(name);
             let volume = own.iter().find(|it| {
@@ -114,11 +121,14 @@ impl Service<'_> {
             session.log(&format!("warning: {conflict}; {CONFLICT_REMEDY}"));
         }
         let Ok(containers) = self.containers(&run).await else { return };
+        if run.expects_data() && matches!(containers.can_keep_data().await, Ok(false)) {
+            session.log(&format!("warning: {NO_VOLUME_WARNING}"));
+        }
         if let Ok(true) = containers.use_volumes().await
             && let Ok(names) = containers.volumes().await
         {
             let order = match run.overlaps() && !run.overlap {
-                true => "; that implies --stop-first, which --overlap or --discard-volumes turns off",
+                true => "; that implies --stop-first",
                 false => "",
             };
             session.log(&format!("{} keeps its data in the volumes {}{order}", self.name, names.join(", ")));

@@ -1,10 +1,13 @@
 //! `--route` and its options.
 
+use std::time::Duration;
+
 use clap::Args;
 use flux_client::{Code, Error};
 use flux_records::released_texts::RouteRefusal;
 use flux_routes::{Shorthand, StoredRoute};
 
+use crate::flags::values::duration;
 use crate::{CliError, Session};
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -24,6 +27,10 @@ pub struct RouteFlags {
     /// occupy the program's workers.
     #[arg(long, requires = "route")]
     buffer_requests: bool,
+    /// How long a request to --route waits for its response. A drain waits as long for it, up to 10m [default: each
+    /// balancer's responseTimeout, 30s].
+    #[arg(long, value_name = "DURATION", requires = "route", value_parser = duration)]
+    route_timeout: Option<Duration>,
 }
 
 impl RouteFlags {
@@ -50,6 +57,7 @@ impl RouteFlags {
             strip_prefix: self.strip_prefix,
             policy: self.policy.clone(),
             buffer_requests: self.buffer_requests,
+            response_timeout: self.route_timeout,
         };
         let parse = |text: &String| {
             // Each message starts with `route "TEXT":`.
@@ -65,6 +73,35 @@ impl RouteFlags {
         };
         self.route.iter().map(parse).collect()
     }
+}
+
+/// Returns the command that gives `stored` the options of `wanted`, which is from `--route`, unless it has them already.
+pub fn command_for_options(service: &str, stored: &StoredRoute, wanted: &StoredRoute) -> Option<String> {
+    let (has, wants) = (stored.spec(), wanted.spec());
+    let mut flags = Vec::new();
+    if let Some(policy) = wants.policies.first()
+        && !has.policies.iter().any(|known| known.value == policy.value)
+    {
+        flags.push(format!("--policy {}", policy.value));
+    }
+    if wants.rewrite.prefix.is_some() && has.rewrite.prefix != wants.rewrite.prefix {
+        flags.push("--strip-prefix".to_owned());
+    }
+    if wants.buffers_requests && !has.buffers_requests {
+        flags.push("--buffer-requests".to_owned());
+    }
+    if let Some(timeout) = wants.timeouts.response.filter(|timeout| has.timeouts.response != Some(*timeout)) {
+        flags.push(format!(
+            "--route-timeout {}",
+            humantime::format_duration(timeout).to_string().replace(' ', "")
+        ));
+    }
+    // `--route` cannot name a route with several hosts or paths.
+    let change = match stored.id() == wanted.id() {
+        true => format!("--route '{}' {}", wanted.id(), flags.join(" ")),
+        false => "--routes-file FILE".to_owned(),
+    };
+    (!flags.is_empty()).then(|| format!("registryctl service set {service} --add {change}"))
 }
 
 fn is_none(text: &str) -> bool {

@@ -29,7 +29,7 @@ impl Conflict {
             Conflict::Writer { container, volume } => CliError::Refused {
                 what: format!("the container {container} is using the volume {volume}"),
                 hint: "stop and remove that container first, or mount the volume with `:ro` on one side; if both may write to \
-                       it at once, add --overlap"
+                       it at once, add --share-volumes"
                     .to_owned(),
             },
             Conflict::InternalNetwork(name) => CliError::Usage {
@@ -72,7 +72,7 @@ pub(super) fn exclusive_volumes(flags: &Run) -> Vec<String> {
         SharedVolume::Named(name) => Some(name),
         SharedVolume::OfContainer(_) => None,
     };
-    shared_volumes(flags).into_iter().filter_map(name).collect()
+    shared_volumes(flags).into_iter().filter_map(name).filter(|_| !flags.share_volumes).collect()
 }
 
 async fn writer(engine: &Engine) -> Option<Conflict> {

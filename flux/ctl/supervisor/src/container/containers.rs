@@ -4,12 +4,16 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::rc::Rc;
 
-use flux_session::CliError;
+use flux_plan::Cause;
+use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 
 use super::conflicts::{self, Conflict};
+use super::data::Storage;
 use super::engine::Engine;
+use super::image::Image;
 use super::inspect::Inspected;
+use super::ledger::Ledger;
 use super::volumes::{self, USER_LABEL};
 use super::words::Words;
 use crate::family::Family;
@@ -49,6 +53,32 @@ impl Containers {
         })
     }
 
+    /// Fails if a supervisor with the flags `next` would start without the data of the last release. It pulls a missing
+    /// image. `recorded` is the service's version in the registry. The supervisor reports an engine that does not answer.
+    pub fn require_data<'a>(
+        &'a self,
+        session: &'a Session<'_>,
+        next: &'a Run,
+        recorded: Option<String>,
+    ) -> LocalBoxFuture<'a, Result<(), CliError>> {
+        Box::pin(async move {
+            let last = Ledger::last_storage(&self.0).await.unwrap_or_default();
+            if last.is_empty() {
+                return Ok(());
+            }
+            let unused = if next.image.is_some() {
+                let launch = Rc::new(Launch { flags: next.clone(), ..Launch::clone(&self.0.launch) });
+                let version = recorded.filter(|_| next.follow).map_or_else(|| launch.next_version(), Ok)?;
+                let mut image = Image::new(&self.0.family, &launch, &version)?;
+                Box::pin(image.obtain(session, Cause::Start, None)).await?;
+                Box::pin(image.unused_data()).await?
+            } else {
+                last.unused_by(&self.0, &Storage::default(), next).await
+            };
+            unused.map_or(Ok(()), |unused| Err(unused.into_error()))
+        })
+    }
+
     /// Returns the names of the volumes that the service keeps for its image's paths.
     pub fn volumes(&self) -> LocalBoxFuture<'_, Result<Vec<String>, CliError>> {
         Box::pin(async move { Box::pin(volumes::list(&self.0)).await })
@@ -62,6 +92,12 @@ impl Containers {
     /// Returns whether a container mounts those volumes.
     pub fn use_volumes(&self) -> LocalBoxFuture<'_, Result<bool, CliError>> {
         Box::pin(async move { Ok(self.inspect().await?.iter().any(|it| it.label(USER_LABEL).is_some())) })
+    }
+
+    /// Returns whether each container has a mount to which it can write.
+    pub fn can_keep_data(&self) -> LocalBoxFuture<'_, Result<bool, CliError>> {
+        let can_write = |container: &Inspected| container.mounts.iter().any(|mount| mount.is_writable);
+        Box::pin(async move { Ok(self.inspect().await?.iter().all(can_write)) })
     }
 
     /// Returns a port of the service that is published on all of the host's addresses.

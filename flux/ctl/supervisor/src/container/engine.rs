@@ -27,7 +27,7 @@ pub(super) struct Engine {
     pub service: String,
     /// Marks the containers of this service and this network namespace, in which their claims are visible.
     pub label: String,
-    family: Rc<Family>,
+    pub family: Rc<Family>,
 }
 
 impl Engine {

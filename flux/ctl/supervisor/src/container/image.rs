@@ -14,6 +14,7 @@ use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 use super::conflicts::{self, Conflict};
+use super::data::{Storage, Unused};
 use super::engine::{CALL_TIMEOUT, Engine};
 use super::ledger::{Entry, Ledger};
 use super::mounts::{Mount, Source};
@@ -166,13 +167,22 @@ impl Image {
         !self.volume_targets.is_empty()
     }
 
-    /// Returns the paths at which this image's containers have volumes of the service, and those of `next` have none.
-    pub fn volumes_dropped_by<'a>(&'a self, next: &'a Image) -> impl Iterator<Item = &'a String> {
-        self.volume_targets.iter().filter(|target| !next.volume_targets.contains(target))
+    /// Returns the data of the last served release that this one would not use.
+    pub async fn unused_data(&self) -> Result<Option<Unused>, CliError> {
+        let last = Ledger::last_storage(&self.engine).await?;
+        if last.is_empty() {
+            return Ok(None);
+        }
+        Ok(last.unused_by(&self.engine, &self.storage().await?, &self.engine.launch.flags).await)
+    }
+
+    async fn storage(&self) -> Result<Storage, CliError> {
+        let declared = if self.holds_data() { self.declared().await? } else { Vec::new() };
+        Storage::of(&self.engine.launch, &self.words, &self.entry.version, &self.volume_targets, &declared)
     }
 
     /// Returns whether its containers write to a volume, and so must get the time to save their data before a removal.
-    pub(super) fn holds_data(&self) -> bool {
+    pub fn holds_data(&self) -> bool {
         let is_written = |mount: &Mount| matches!(mount.source, Source::Lasting(_)) && !mount.is_read_only;
         self.has_volumes()
             || self.words.mounts().iter().any(is_written)
@@ -465,7 +475,9 @@ impl Image {
         let (entry, refresh, launch) = (self.entry.clone(), self.refresh, &self.engine.launch);
         let (digest, id) = (self.digest.clone(), entry.id.clone());
         let volumes = conflicts::exclusive_volumes(&launch.flags);
+        let storage = Box::pin(self.storage()).await.ok();
         let add = move |ledger: &mut Ledger| {
+            ledger.storage = storage;
             ledger.volumes = Some(volumes);
             ledger.add_served(entry, refresh);
             ledger.add_digest(digest, &id);

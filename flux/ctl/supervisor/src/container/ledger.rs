@@ -6,9 +6,11 @@ use std::path::Path;
 
 use flux_input::file::{self, Streams};
 use flux_input::output::Replacement;
-use flux_session::Session;
+use flux_session::{CliError, Session};
 use serde::{Deserialize, Serialize};
 
+use super::data::Storage;
+use super::engine::Engine;
 use crate::launch::Launch;
 use crate::memory;
 
@@ -42,6 +44,9 @@ pub(super) struct Ledger {
     /// The volumes that the last served release had to itself. `None` in a file of release 0.1.4.
     #[serde(default)]
     pub volumes: Option<Vec<String>>,
+    /// Where the last served release kept its data. `None` in a file of release 0.1.5.
+    #[serde(default)]
+    pub storage: Option<Storage>,
 }
 
 impl Ledger {
@@ -63,6 +68,14 @@ impl Ledger {
     pub async fn read(launch: &Launch) -> Ledger {
         let Some(path) = memory::path(launch, "images") else { return Ledger::default() };
         tokio::task::spawn_blocking(move || read(&path)).await.unwrap_or_default()
+    }
+
+    /// Returns where the last served release kept its data.
+    pub async fn last_storage(engine: &Engine) -> Result<Storage, CliError> {
+        match Ledger::read(&engine.launch).await.storage {
+            Some(storage) => Ok(storage),
+            None => Box::pin(Storage::of_containers(engine)).await,
+        }
     }
 
     /// `refresh` is the deploy of the running version that has brought the image, if one has.

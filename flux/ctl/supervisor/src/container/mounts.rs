@@ -131,17 +131,23 @@ pub fn shared_volumes(run: &Run) -> Vec<SharedVolume> {
         .is_some_and(|id| id.parse::<u32>().is_ok());
     let is_writable_flag =
         |source: &str| has_group && added.contains(&format!("--volume={source}:{source}").as_str());
+    let others = words.volumes_from().filter(|(_, is_read_only)| !is_read_only);
+    let own =
+        written(&words).into_iter().map(|(_, source)| source).filter(|source| !is_writable_flag(source));
+    let others = others.map(|(container, _)| SharedVolume::OfContainer(container.to_owned()));
+    own.map(SharedVolume::Named).chain(others).collect()
+}
+
+/// Returns the target and the source of each named volume and directory that the user has mounted for writing.
+pub(super) fn written(words: &Words) -> Vec<(String, String)> {
     // A socket or a configuration file is often mounted without `:ro`.
     let is_file =
         |source: &str| source.contains('/') && std::fs::metadata(source).is_ok_and(|it| !it.is_dir());
     let sources = words.mounts().into_iter().filter_map(|mount| match mount.source {
-        Source::Lasting(source) if !mount.is_read_only => Some(source),
+        Source::Lasting(source) if !mount.is_read_only => Some((mount.target, source)),
         _ => None,
     });
-    let others = words.volumes_from().filter(|(_, is_read_only)| !is_read_only);
-    let own = sources.filter(|source| !is_writable_flag(source) && !is_file(source));
-    let others = others.map(|(container, _)| SharedVolume::OfContainer(container.to_owned()));
-    own.map(SharedVolume::Named).chain(others).collect()
+    sources.filter(|(_, source)| !is_file(source)).collect()
 }
 
 /// Returns an absolute path without `.`, repeated slashes and a final slash. The engines compare targets in that form.

@@ -74,9 +74,9 @@ impl Published {
         let place = if self.0.is_empty() { "all addresses".to_owned() } else { open.join(" and ") };
         (!place.is_empty()).then(|| {
             format!(
-                "warning: the container's port is published on {place}, where neither a host firewall such as ufw nor a \
-                 route's policy protects it; if visitors can connect there, give --host an address that only the balancers \
-                 reach, or add `-- --network host`"
+                "warning: the container's port is published on {place}, where a route's policy does not protect it, and \
+                 with Docker neither does a host firewall such as ufw; if visitors can connect there, give --host an address \
+                 that only the balancers reach, or add `-- --network host`"
             )
         })
     }

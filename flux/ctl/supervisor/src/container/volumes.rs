@@ -82,9 +82,7 @@ pub(super) async fn require_unused(engine: &Engine, name: &str) -> Result<(), Cl
     match users.iter().find(|it| engine.owns(it.label("flux.run")) && it.label(USER_LABEL) != Some(COMMAND)) {
         Some(user) => Err(CliError::Refused {
             what: format!("the container {} is using the volume {name}", user.name()),
-            hint: "stop it first, or use --copies; --overlap shares the volume, and --discard-volumes gives each container \
-                   an empty one"
-                .to_owned(),
+            hint: "stop it first, or use --copies, which gives each copy its own volumes".to_owned(),
         }),
         None => Ok(()),
     }

@@ -14,7 +14,7 @@ use super::Supervisor;
 use crate::checks::Old;
 use crate::context::{Context, Event, Identity};
 use crate::registration::Drain;
-use crate::release::Release;
+use crate::release::{Occasion, Release};
 use crate::replica::{Order, Replica};
 use crate::slot::Slot;
 use crate::work;
@@ -27,6 +27,8 @@ pub(super) struct Loaded {
     /// How the old version responded before it was stopped for this one.
     baseline: Option<Old>,
     is_recorded: bool,
+    /// How often it has been loaded. The plan loads it for each attempt until a copy is healthy.
+    loads: u32,
     /// Cancels the work in progress once the release is no longer needed.
     work: Option<DropGuard>,
 }
@@ -139,7 +141,15 @@ impl<'a, 's> Supervisor<'a, 's> {
                 };
                 let serving =
                     self.releases.values().find(|it| it.is_recorded).and_then(|it| it.release.clone());
-                work::load(context, launch, cause, self.plan.pinned_image(id).cloned(), serving).boxed_local()
+                let occasion = Occasion {
+                    cause,
+                    is_trial: self.plan.wanted() != Some(id)
+                        && matches!(cause, Cause::Deploy | Cause::Renewal(_) | Cause::Reload),
+                    failed_starts: self.releases.get(&id).map_or(0, |loaded| loaded.loads),
+                    pin: self.plan.pinned_image(id).cloned(),
+                    serving,
+                };
+                work::load(context, launch, occasion).boxed_local()
             }
             Work::Prepare(comparison) => {
                 work::prepare(context, self.loaded(id), self.old(), comparison).boxed_local()
@@ -207,14 +217,15 @@ impl<'a, 's> Supervisor<'a, 's> {
         match (event, self.copies.get_mut(&id)) {
             (Event::Loaded(release), _) => {
                 let wanted = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref());
-                let dropped = wanted.and_then(|wanted| wanted.volume_dropped_by(&release));
-                for note in release.notes.iter().chain(&dropped) {
+                for note in &release.notes {
                     self.context.session.log(&format!("warning: {note}"));
                     self.plan.note(note.clone());
                 }
                 self.plan.set_image(id, release.pinned_image());
                 self.plan.finished(id, wanted.is_some_and(|wanted| release.has_same_image(wanted)));
-                self.releases.entry(id).or_default().release = Some(release);
+                let loaded = self.releases.entry(id).or_default();
+                loaded.release = Some(release);
+                loaded.loads += 1;
             }
             (Event::Finished(baseline), _) => {
                 self.releases.entry(id).or_default().baseline = baseline;

@@ -17,6 +17,7 @@ fn routes(text: &str) -> Vec<StoredRoute> {
             let options = Shorthand {
                 strip_prefix: word.contains('-'),
                 buffer_requests: false,
+                response_timeout: None,
                 policy: word.contains('!').then(|| "p".into()),
             };
             StoredRoute::from_shorthand("web", word.trim_end_matches(['!', '-']), &options)

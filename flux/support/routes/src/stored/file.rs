@@ -5,13 +5,13 @@ use std::rc::Rc;
 
 use flux_config::yaml::{self, Location, Node, Problem, Value};
 
-use super::{Shorthand, StoredRoute, tree};
+use super::{GivenRoute, Shorthand, StoredRoute, tree};
 
 /// The contents of a routes file.
 #[derive(Debug)]
 pub struct RoutesFile {
     /// The routes with their positions, in the order of the file.
-    pub routes: Vec<(Location, StoredRoute)>,
+    pub routes: Vec<(Location, GivenRoute)>,
     /// Values that are valid but probably unintended.
     pub warnings: Vec<Problem>,
 }
@@ -52,7 +52,11 @@ impl RoutesFile {
                     return Err(Problem::new(node.at, message));
                 }
             }
-            file.routes.push((node.at, route));
+            let given = match tree::to_json(node) {
+                keys if keys.is_object() => GivenRoute { route, keys },
+                _ => GivenRoute::of_shorthand(route),
+            };
+            file.routes.push((node.at, given));
         }
         Ok(file)
     }

@@ -1,5 +1,7 @@
 //! The one-word form of a route: `HOST`, `HOST/PATH`, `/PATH` or a URL.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use crate::path;
@@ -14,6 +16,8 @@ pub struct Shorthand {
     pub policy: Option<String>,
     /// Whether a request body is read before an instance is chosen.
     pub buffer_requests: bool,
+    /// How long a request waits for its response.
+    pub response_timeout: Option<Duration>,
 }
 
 /// Returns the route as JSON.
@@ -57,6 +61,14 @@ pub fn json(text: &str, options: &Shorthand) -> Result<String, String> {
     }
     if options.buffer_requests {
         route["bufferRequests"] = true.into();
+    }
+    if let Some(timeout) = options.response_timeout {
+        let text = match timeout.as_millis() {
+            ms if ms % 60_000 == 0 => format!("{}m", ms / 60_000),
+            ms if ms % 1_000 == 0 => format!("{}s", ms / 1_000),
+            ms => format!("{ms}ms"),
+        };
+        route["timeouts"]["response"] = text.into();
     }
     Ok(route.to_string())
 }

@@ -9,10 +9,10 @@ fn short(text: &str) -> Result<StoredRoute, Problem> {
 fn file(text: &str) -> String {
     match RoutesFile::parse("web", text) {
         Ok(file) => {
-            for (_, route) in &file.routes {
+            for (_, GivenRoute { route, .. }) in &file.routes {
                 assert_eq!(StoredRoute::from_json("web", route.json()).as_ref(), Ok(route));
             }
-            file.routes.iter().map(|(_, route)| format!("{}\n", route.json())).collect()
+            file.routes.iter().map(|(_, given)| format!("{}\n", given.route.json())).collect()
         }
         Err(problem) => format!("{}: {problem}\n", problem.at.map_or(0, |at| at.line)),
     }
@@ -108,7 +108,7 @@ fn text_keeps_its_spelling_in_json() {
     expect![[r#"
         {"mirror":{"percent":0.5,"service":"web","version":"no"},"split":[{"service":"web","version":"1.10","weight":9},{"service":"web","version":"007"}]}
     "#]].assert_eq(&file(text));
-    assert_eq!(RoutesFile::parse("web", text).unwrap().routes[0].1.versions(), ["1.10", "007", "no"]);
+    assert_eq!(RoutesFile::parse("web", text).unwrap().routes[0].1.route.versions(), ["1.10", "007", "no"]);
 }
 
 #[test]
