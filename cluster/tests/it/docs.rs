@@ -1,5 +1,7 @@
 //! Checks the documentation: links, page lengths, examples and generated tables.
 
+#[cfg(feature = "system-tests")]
+mod by_hand;
 mod command_line;
 mod examples;
 mod generated;

@@ -58,19 +58,9 @@ const VARIABLE_PARTS: [(&str, &str); 6] = [
     (r" up \d+ http", " up PID http"),
 ];
 
+/// [`super::by_hand`] runs what follows the first transcript.
 #[test]
 fn readme_walk_works() {
-    readme_walk("node-1");
-}
-
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
-fn readme_walk_works_with_the_other_nodes_as_leader() {
-    readme_walk("node-2");
-    readme_walk("node-3");
-}
-
-fn readme_walk(first_leader: &str) {
     if !is_installed("curl") {
         return;
     }
@@ -79,17 +69,32 @@ fn readme_walk(first_leader: &str) {
     let up =
         first_commands.find(|line| line.starts_with("cargo cluster")).expect("the README starts a cluster");
     let up = up.split('#').next().unwrap_or(up);
-    let steps: Vec<_> = readme.blocks("console").flat_map(Block::transcript).collect();
-    assert!(steps.iter().any(|(command, _)| command == "cargo cluster kill leader"), "{steps:?}");
-    run(walk("readme", up, &steps, first_leader));
+    let steps = readme.blocks("console").next().expect("the README sends a request").transcript();
+    run(walk("readme", up, &steps, "node-1"));
 }
 
 #[test]
 fn local_cluster_walk_works() {
+    guide_walk("node-1");
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+fn local_cluster_walk_works_with_the_other_nodes_as_leader() {
+    guide_walk("node-2");
+    guide_walk("node-3");
+}
+
+fn guide_walk(first_leader: &str) {
+    if !is_installed("curl") {
+        return;
+    }
     let guide = Page::read("docs/guides/local-cluster.md");
     let steps: Vec<_> = guide.blocks("console").flat_map(Block::transcript).collect();
-    assert!(steps.iter().any(|(command, _)| command == "cargo cluster deploy"), "{steps:?}");
-    run(walk("guide", "cargo cluster up", &steps, "node-1"));
+    for expected in ["cargo cluster deploy", "cargo cluster kill leader"] {
+        assert!(steps.iter().any(|(command, _)| command == expected), "{steps:?}");
+    }
+    run(walk("guide", "cargo cluster up", &steps, first_leader));
 }
 
 async fn walk(name: &str, up: &str, steps: &[(String, String)], first_leader: &str) {
@@ -137,7 +142,7 @@ async fn registryctl(endpoints: &str, args: &[&str]) -> Result<String, String> {
 
 /// Returns whether `output` has the lines of `shown`, in which three dots stand for any text within a line.
 /// On a line of their own, they stand for any lines.
-fn is_shown(output: &str, shown: &str) -> bool {
+pub(super) fn is_shown(output: &str, shown: &str) -> bool {
     let pattern = regex::escape(&normalise(shown).join("\n"));
     let pattern = pattern.replace(r"\.\.\.", ".*").replace("\n.*\n", "\n(?s:.*)\n");
     Regex::new(&format!("^{pattern}$")).expect("the pattern is valid").is_match(&normalise(output).join("\n"))
@@ -246,7 +251,15 @@ impl Terminal {
         } else {
             self.stdout(&line).await
         };
-        self.addresses.iter().fold(output, |text, (documented, actual)| text.replace(actual, documented))
+        let output =
+            self.addresses.iter().fold(output, |text, (documented, actual)| text.replace(actual, documented));
+        if !line.ends_with("| sort") {
+            return output;
+        }
+        // The actual ports may have another order than the documented ones.
+        let mut lines = Vec::from_iter(output.lines());
+        lines.sort_unstable();
+        lines.join("\n")
     }
 
     async fn stop_background(&mut self) {
