@@ -1,9 +1,12 @@
 //! A program written against the API of `flux` and `proto` as released in commits 2682011, 2b64b1d, 063d211,
-//! 789f6c7 and 23f4072.
+//! 789f6c7, 23f4072 and 0b1aa02.
 //!
 //! It builds every public struct with a literal, matches every public enum exhaustively and spells out every signature.
 //! If it stops compiling, so do users' programs: change the library, not this program.
 
+// It needs reqwest.
+#[cfg(feature = "examples")]
+mod readme_0b1aa02;
 mod sdk;
 #[macro_use]
 mod sdk_types;
@@ -13,10 +16,12 @@ mod wire_types;
 
 // These use the macros of the modules above.
 mod sdk_063d211;
+mod sdk_0b1aa02;
 mod sdk_23f4072;
 mod sdk_2b64b1d;
 mod sdk_789f6c7;
 mod wire_063d211;
+mod wire_0b1aa02;
 mod wire_23f4072;
 mod wire_2b64b1d;
 mod wire_789f6c7;
