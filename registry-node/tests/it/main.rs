@@ -23,6 +23,7 @@ mod recipe;
 mod registryctl_security;
 mod released;
 mod released_063d211;
+mod released_0b1aa02;
 mod released_23f4072;
 mod released_2b64b1d;
 mod released_789f6c7;

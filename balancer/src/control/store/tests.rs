@@ -68,8 +68,8 @@ fn corrupt_file_fails_and_other_version_is_ignored() {
     assert_eq!(store.load().unwrap(), None);
 }
 
-/// The balancers of commits 2682011, 2b64b1d, 063d211, 789f6c7 and 23f4072 wrote these files, from the catalogs of those
-/// releases in `registry-node/tests/it`.
+/// The balancers of commits 2682011, 2b64b1d, 063d211, 789f6c7, 23f4072 and 0b1aa02 wrote these files, from the catalogs of
+/// those releases in `registry-node/tests/it`.
 #[test]
 fn released_files_are_read_whole() {
     assert_read_whole(include_str!("released.json"));
@@ -77,6 +77,7 @@ fn released_files_are_read_whole() {
     assert_read_whole(include_str!("released_063d211.json"));
     assert_read_whole(include_str!("released_789f6c7.json"));
     assert_read_whole(include_str!("released_23f4072.json"));
+    assert_read_whole(include_str!("released_0b1aa02.json"));
 }
 
 fn assert_read_whole(released: &str) {

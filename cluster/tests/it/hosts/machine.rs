@@ -162,8 +162,12 @@ impl Machine {
     }
 
     pub fn start_service(&mut self) {
-        let command = self.unit("web", r#"/bin/sh -c "exec $COMMAND""#);
-        self.spawn("web", command);
+        self.start_named_service("web");
+    }
+
+    pub fn start_named_service(&mut self, name: &str) {
+        let command = self.unit(name, r#"/bin/sh -c "exec $COMMAND""#);
+        self.spawn(name, command);
     }
 
     /// Starts a service that has `--image`. Its engine is the `docker` in the directory `engine`.

@@ -1,4 +1,4 @@
-//! Hosts that the releases at commits 063d211, 789f6c7 and 23f4072 have set up must keep working.
+//! Hosts that the releases at commits 063d211, 789f6c7, 23f4072 and 0b1aa02 have set up must keep working.
 //!
 //! The files in `released_COMMIT/` come from that release's programs, and must never be regenerated with newer ones. Each
 //! host ran `init --root` with Pebble as its authority, `install web` at v1, a deploy of v2 and `login prod`. Pebble's
@@ -11,6 +11,10 @@
 //! The host of 23f4072 has all of that, and also TCP ports, a floating address and a rotated backup key. `web` was installed
 //! with `--on`, `--upload` and `--uses`. The policy `office` was added to `balancer.yaml`. The balancer's state has an expired
 //! instance, and a route with that policy, which the registry has lost in a rollback.
+//!
+//! The host of 0b1aa02 is like that of 23f4072, without the policy and the rollback. It also has the service `shop`, whose six
+//! copies have an operator's drains, maintenance and weights. A restart with `MODE=bad` has failed, which left the file
+//! `shop.variables`. The supervisor was killed with SIGKILL, so the copies are still registered.
 
 use std::{
     fs,
@@ -44,7 +48,7 @@ const ADDRESS: &str = "127.0.0.63";
 const HTTPS_PORT: u16 = 18443;
 const INSTANCE_PORT: u16 = 18000;
 
-const RELEASES: [&str; 3] = ["063d211", "789f6c7", "23f4072"];
+const RELEASES: [&str; 4] = ["063d211", "789f6c7", "23f4072", "0b1aa02"];
 
 fn fixture(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/it/hosts/released_{release}"))
@@ -186,7 +190,8 @@ async fn use_the_files(mut machine: Machine) {
 
 #[test]
 fn image_service_starts_a_container_of_its_image() {
-    for (release, flags) in [("789f6c7", &[][..]), ("23f4072", &["--memory-swap=134217728"])] {
+    let no_swap = ["--memory-swap=134217728"];
+    for (release, flags) in [("789f6c7", &[][..]), ("23f4072", &no_swap), ("0b1aa02", &no_swap)] {
         run(start_the_container(unpack(release, "released_image"), flags));
     }
 }
@@ -215,7 +220,7 @@ async fn start_the_container(mut machine: Machine, flags: &[&str]) {
 #[test]
 fn backup_rebuilds_the_host_and_the_registry() {
     let calls = [("tcp_port", json!(16432)), ("tcp_tag", json!("early"))];
-    for (release, settings) in [("789f6c7", &[][..]), ("23f4072", &calls)] {
+    for (release, settings) in [("789f6c7", &[][..]), ("23f4072", &calls), ("0b1aa02", &calls)] {
         run(rebuild(release, settings));
     }
 }
@@ -307,42 +312,104 @@ fn balancer_keeps_its_tcp_ports_and_the_policy_that_a_rollback_has_removed() {
 
 #[test]
 fn commands_read_the_drains_the_floating_address_and_the_records_of_remote_commands() {
+    for release in ["23f4072", "0b1aa02"] {
+        run(run_the_commands(unpack(release, "released_commands")));
+    }
+}
+
+async fn run_the_commands(mut machine: Machine) {
+    machine.start_node();
+    machine.await_voters(1).await;
+    let hosts = machine.ctl("hosts").await.ok().out;
+    assert_eq!(hosts.lines().filter(|line| line.contains("drained")).count(), 2, "{hosts}");
+
+    fs::remove_file(machine.path("etc/flux/float/takeover")).expect("the file exists");
+    machine.ctl("hosts refresh").await.ok();
+    let script = machine.read("etc/flux/float/takeover");
+    assert!(script.contains("192.0.2.1") && script.contains("echo taken"), "{script}");
+
+    // The context's token may not restart the service, but the warning precedes that refusal.
+    let warns = async || {
+        Outcome::of(&mut machine.user_command("restart web")).await.err.contains("web.env has changed")
+    };
+    assert!(!warns().await);
+    fs::write(machine.path("web.env"), "GREETING=hello\n").expect("the file is writable");
+    assert!(warns().await);
+
+    // A host that could not read its record of uploads would say that `--upload` did not create the directory.
+    let ssh = format!(
+        "[ \"$1\" != -G ] || exit 0\nwhile [ \"$1\" != -- ]; do shift; done\nshift 3\n\
+         exec '{EXE}' registryctl --root '{}' \"$@\"",
+        machine.root.display()
+    );
+    write_script(&machine.home.join("ssh"), &ssh);
+    // The registry's record of the host still has the original address.
+    let record = machine.read("etc/flux/host.json").replace(&machine.address.to_string(), ADDRESS);
+    fs::write(machine.path("etc/flux/host.json"), record).expect("the file is writable");
+    let mut deploy = machine.user_command("deploy web v1 --upload");
+    deploy.arg(machine.path("srv/web/v2"));
+    deploy.arg("--token-file").arg(machine.path("etc/flux/registry/root.token"));
+    deploy.env("PATH", format!("{}:/usr/bin:/bin", machine.home.display()));
+    Outcome::of(&mut deploy).await.fails(6, "has other files, and may be in use");
+}
+
+#[test]
+fn resumed_hosts_keep_only_the_maintenance_that_an_operator_has_set() {
     run(async {
-        let mut machine = unpack("23f4072", "released_commands");
+        let mut machine = unpack("0b1aa02", "released_resume");
         machine.start_node();
         machine.await_voters(1).await;
-        let hosts = machine.ctl("hosts").await.ok().out;
-        assert_eq!(hosts.lines().filter(|line| line.contains("drained")).count(), 2, "{hosts}");
-
-        fs::remove_file(machine.path("etc/flux/float/takeover")).expect("the file exists");
-        machine.ctl("hosts refresh").await.ok();
-        let script = machine.read("etc/flux/float/takeover");
-        assert!(script.contains("192.0.2.1") && script.contains("echo taken"), "{script}");
-
-        // The context's token may not restart the service, but the warning precedes that refusal.
-        let warns = async || {
-            Outcome::of(&mut machine.user_command("restart web")).await.err.contains("web.env has changed")
-        };
-        assert!(!warns().await);
-        fs::write(machine.path("web.env"), "GREETING=hello\n").expect("the file is writable");
-        assert!(warns().await);
-
-        // A host that could not read its record of uploads would say that `--upload` did not create the directory.
-        let ssh = format!(
-            "[ \"$1\" != -G ] || exit 0\nwhile [ \"$1\" != -- ]; do shift; done\nshift 3\n\
-             exec '{EXE}' registryctl --root '{}' \"$@\"",
-            machine.root.display()
-        );
-        write_script(&machine.home.join("ssh"), &ssh);
-        // The registry's record of the host still has the original address.
-        let record = machine.read("etc/flux/host.json").replace(&machine.address.to_string(), ADDRESS);
-        fs::write(machine.path("etc/flux/host.json"), record).expect("the file is writable");
-        let mut deploy = machine.user_command("deploy web v1 --upload");
-        deploy.arg(machine.path("srv/web/v2"));
-        deploy.arg("--token-file").arg(machine.path("etc/flux/registry/root.token"));
-        deploy.env("PATH", format!("{}:/usr/bin:/bin", machine.home.display()));
-        Outcome::of(&mut deploy).await.fails(6, "has other files, and may be in use");
+        for host in ["early", "late"] {
+            // The host's balancer does not run, so the wait for it times out.
+            machine.ctl(&format!("hosts resume {host} --deadline 1s")).await.fails(4, host);
+            for status in ["up", "maintenance"] {
+                assert_eq!(machine.json(&format!("get {host}-{status}")).await["instance"]["status"], status);
+            }
+        }
     });
+}
+
+#[test]
+fn supervisor_keeps_the_statuses_and_weights_of_its_registered_copies() {
+    let machine = unpack("0b1aa02", "released_registered_copies");
+    // The copies return to the address that they have in the registry.
+    for path in
+        [machine.path("etc/flux/services/shop.env"), machine.home.join(".local/state/flux/shop.slots")]
+    {
+        let moved = fs::read_to_string(&path).expect("the file exists");
+        fs::write(path, moved.replace(&machine.address.to_string(), ADDRESS)).expect("the file is writable");
+    }
+    run(start_the_shop(machine));
+}
+
+/// The registry knows no copy at the host's new address.
+#[test]
+fn supervisor_takes_the_statuses_and_weights_of_unknown_copies_from_its_file() {
+    run(start_the_shop(unpack("0b1aa02", "released_unknown_copies")));
+}
+
+/// Checks that the copies of `shop` start with the variables that have served, and register as the operator left them.
+async fn start_the_shop(mut machine: Machine) {
+    machine.start_node();
+    machine.await_voters(1).await;
+    let stored = machine.json("instances shop").await["revision"].as_u64().expect("a revision");
+    machine.start_named_service("shop");
+    let copies = eventually("the six copies register", TIMEOUT, async || {
+        let list = machine.json("instances shop").await;
+        let instances = list["instances"].as_array().into_iter().flatten();
+        let mut copies: Vec<_> = instances
+            .filter(|it| it["reg_rev"].as_u64() > Some(stored))
+            .map(|it| format!("{} {}", text(&it["status"]), it["weight"]))
+            .collect();
+        copies.sort();
+        if copies.len() == 6 { Ok(copies) } else { Err(format!("{list}\n{}", machine.log("shop"))) }
+    })
+    .await;
+    assert_eq!(
+        copies,
+        ["draining 100", "draining 100", "maintenance 100", "maintenance 100", "up 5", "up 6"]
+    );
+    assert!(machine.log("shop").contains("using the variables that have last served"));
 }
 
 #[test]
