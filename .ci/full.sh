@@ -97,9 +97,9 @@ END
 }
 
 # The releases that a running cluster must be able to upgrade from.
-releases=(2682011 2b64b1d 063d211 789f6c7 23f4072)
+releases=(2682011 2b64b1d 063d211 789f6c7 23f4072 0b1aa02)
 # Those of them that have `init` and `deploy`.
-releases_with_hosts=(063d211 789f6c7 23f4072)
+releases_with_hosts=(063d211 789f6c7 23f4072 0b1aa02)
 
 # build_release COMMIT: builds it once, unoptimised, and keeps only its executable.
 build_release() {
