@@ -127,6 +127,7 @@ def volumes(host: Host) -> None:
     assert host.run("docker ps --quiet") == running
 
     assert "the volumes flux.cache.1.data stay" in host.run("registryctl uninstall cache 2>&1")
+    assert "--abandon-volume /data" in failure(host, install.removesuffix(" -- --volume /data"))
     host.run(install)
     assert keeps_writes(host, 6379)[0] > last
 

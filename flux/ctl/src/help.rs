@@ -114,6 +114,7 @@ const FLAG_GROUPS: [(&str, &[&str]); 9] = [
             "strip-prefix",
             "policy",
             "buffer-requests",
+            "route-timeout",
             "share-host",
             "internal",
             "tcp-port",
@@ -133,7 +134,19 @@ const FLAG_GROUPS: [(&str, &[&str]); 9] = [
             "state-dir",
         ],
     ),
-    ("Containers", &["image", "container-port", "engine", "pull", "overlap", "discard-volumes"]),
+    (
+        "Containers",
+        &[
+            "image",
+            "container-port",
+            "engine",
+            "pull",
+            "overlap",
+            "share-volumes",
+            "abandon-volume",
+            "discard-volumes",
+        ],
+    ),
     (
         "Start and health checks",
         &[

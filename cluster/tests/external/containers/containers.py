@@ -270,7 +270,7 @@ def moved_volumes() -> None:
 
         host.stop()
         host = Host("abandons", "--abandon-volume", "/db/data/", *flags).logged("ready: confirmed")
-        run(*deploy)
+        assert "does not use the data at /db/data" in run(*deploy)
         run("docker", "exec", container(), "sh", "-c", "echo new >/db/row")
         assert "flux.web.1.db" in run(REGISTRYCTL, "rollback", "web")
         assert run("docker", "exec", container(), "sh", "-c", "read row </db/data/row; echo $row") == "kept\n"

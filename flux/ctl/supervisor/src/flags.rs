@@ -80,7 +80,7 @@ pub struct Run {
     /// and so does `install --tcp-port`.
     #[arg(long)]
     pub overlap: bool,
-    /// Start although another container, such as one for backups, can write to the container's volumes. Unlike
+    /// Start although another container, such as one for backups, can write to a volume that you name. Unlike
     /// --overlap, it does not let two copies of this service use them at once.
     #[arg(long, requires = "image")]
     pub share_volumes: bool,

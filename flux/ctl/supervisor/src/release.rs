@@ -88,8 +88,12 @@ impl Release {
             notes.extend(Box::pin(found.obtain(session, cause, pin.as_ref())).await?);
             match Box::pin(found.unused_data()).await {
                 Ok(None) => {}
-                Ok(Some(unused)) if is_trial => return Err(unused.into_error()),
-                Ok(Some(unused)) => notes.push(unused.to_string()),
+                Ok(Some(unused)) => {
+                    if is_trial {
+                        unused.require_consent()?;
+                    }
+                    notes.push(unused.to_string());
+                }
                 Err(error) if is_trial => return Err(error),
                 Err(error) => notes.push(error.explain(&[]).1),
             }

@@ -75,7 +75,7 @@ impl Containers {
             } else {
                 last.unused_by(&self.0, &Storage::default(), next).await
             };
-            unused.map_or(Ok(()), |unused| Err(unused.into_error()))
+            unused.map_or(Ok(()), |unused| unused.require_consent())
         })
     }
 

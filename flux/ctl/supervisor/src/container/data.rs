@@ -32,7 +32,11 @@ struct Volume {
 }
 
 /// The volumes with data that a release would not use. There is at least one.
-pub(crate) struct Unused(Vec<Volume>);
+pub(crate) struct Unused {
+    volumes: Vec<Volume>,
+    /// Whether `--abandon-volume` names them all. Otherwise, it names none of them.
+    is_abandoned: bool,
+}
 
 impl Storage {
     /// `kept` has the paths at which each copy gets a volume of its own.
@@ -63,12 +67,18 @@ impl Storage {
         })
     }
 
-    /// Returns the service's own volumes that its containers have. It stands in for the record of the last release, which
-    /// needs a state directory and release 0.1.6.
+    /// Returns the service's own volumes that its containers have, or all if it has no container. It stands in for the
+    /// record of the last release, which needs a state directory and release 0.1.6, and which `uninstall` deletes.
     pub async fn of_containers(engine: &Engine) -> Result<Storage, CliError> {
         let names = engine.containers().await?;
         let containers = Inspected::all(engine, &Vec::from_iter(names.split_whitespace())).await?;
         let prefix = volume_prefix(&engine.launch.flags.instance.service);
+        if names.trim().is_empty() {
+            let kept =
+                |source: String| Some(Volume { target: volumes::target_of(&prefix, &source)?, source });
+            let volumes = volumes::list(engine).await?.into_iter().filter_map(kept).collect();
+            return Ok(Storage { volumes, ..Storage::default() });
+        }
         let own = containers
             .into_iter()
             .flat_map(|container| container.mounts)
@@ -81,16 +91,19 @@ impl Storage {
         self.volumes.is_empty()
     }
 
-    /// Returns the volumes with data that `next` would not use, apart from those that its `flags` abandon.
+    /// Returns the volumes with data that `next`, which has `flags`, would not use.
     pub async fn unused_by(&self, engine: &Engine, next: &Storage, flags: &Run) -> Option<Unused> {
-        let mut unused = Vec::new();
+        let mut volumes = Vec::new();
         for volume in self.volumes.iter().filter(|volume| !self.is_used(volume, next)) {
-            let is_abandoned = flags.abandon_volume.iter().any(|path| normalised(path) == volume.target);
-            if !is_abandoned && Box::pin(may_have_data(engine, &volume.source)).await {
-                unused.push(volume.clone());
+            if Box::pin(may_have_data(engine, &volume.source)).await {
+                volumes.push(volume.clone());
             }
         }
-        (!unused.is_empty()).then_some(Unused(unused))
+        let is_named =
+            |volume: &Volume| flags.abandon_volume.iter().any(|path| normalised(path) == volume.target);
+        let is_abandoned = volumes.iter().all(is_named);
+        volumes.retain(|volume| is_named(volume) == is_abandoned);
+        (!volumes.is_empty()).then_some(Unused { volumes, is_abandoned })
     }
 
     fn is_used(&self, volume: &Volume, next: &Storage) -> bool {
@@ -104,7 +117,10 @@ impl Storage {
             && self.declared.contains(&volume.target)
             && !next.declared.contains(&volume.target)
             && next.volumes.iter().any(is_new);
-        is_mounted && !has_moved
+        let mut at_path = next.volumes.iter().filter(|other| other.target == volume.target).peekable();
+        let is_displaced = at_path.peek().is_some()
+            && at_path.all(|other| other.source != volume.source && other.source != counterpart);
+        is_mounted && !has_moved && !is_displaced
     }
 }
 
@@ -126,20 +142,23 @@ async fn may_have_data(engine: &Engine, source: &str) -> bool {
 }
 
 impl Unused {
-    /// Returns the error that refuses the release. It has no separate hint, because a deploy reports only one short text.
-    pub fn into_error(self) -> CliError {
-        let target = &self.0[0].target;
+    /// Fails unless the data is abandoned. The error has no separate hint, because a deploy reports only one short text.
+    pub fn require_consent(&self) -> Result<(), CliError> {
+        if self.is_abandoned {
+            return Ok(());
+        }
+        let target = &self.volumes[0].target;
         let what =
             format!("{self}; if that is intended, add `--abandon-volume {target}` to `install` or `run`");
-        CliError::Refused { what, hint: String::new() }
+        Err(CliError::Refused { what, hint: String::new() })
     }
 }
 
 impl fmt::Display for Unused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Volume { target, source } = &self.0[0];
+        let Volume { target, source } = &self.volumes[0];
         write!(f, "this release does not use the data at {target} (in {source})")?;
-        if self.0.len() > 1 { write!(f, " and {} more", self.0.len() - 1) } else { Ok(()) }
+        if self.volumes.len() > 1 { write!(f, " and {} more", self.volumes.len() - 1) } else { Ok(()) }
     }
 }
 
@@ -170,6 +189,7 @@ mod tests {
             ("7 /data db:/data", "7 /data other:/data", false),
             ("7 /data db:/data", "8 /data /logs db:/data own:/logs", true),
             ("17 /pg/data db:/pg/data", "18 /pg db:/pg/data own:/pg", false),
+            ("7 /data db:/data", "7 /data db:/typo own:/data", false),
             ("17 /pg/data db:/pg/data", "18 /pg db:/pg", true),
             ("v1 /srv/v1/tmp:/tmp", "v2 /srv/v2/tmp:/tmp", true),
         ] {

@@ -237,11 +237,31 @@ fn escaped(text: &str) -> String {
     text.bytes().map(escape).collect()
 }
 
+/// Returns the path for which [`names`] gives `name`.
+pub(super) fn target_of(prefix: &str, name: &str) -> Option<String> {
+    let path = name.strip_prefix(prefix)?.split_once('.')?.1.replace('.', "/");
+    let mut parts = path.split('_');
+    let mut bytes = format!("/{}", parts.next()?).into_bytes();
+    for part in parts {
+        let (code, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(code, 16).ok()?);
+        bytes.extend(rest.bytes());
+    }
+    String::from_utf8(bytes).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn name_of_a_volume_gives_its_path() {
+        let name = format!("flux.db.2.var.{}", escaped("my_données.d"));
+        assert_eq!(target_of("flux.db.", &name).unwrap(), "/var/my_données.d");
+        assert_eq!(target_of("flux.web.", &name), None);
+    }
 
     #[test]
     fn container_keeps_its_slot() {
