@@ -10,8 +10,8 @@ async fn finds_a_registered_service() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let mut node = Command::new(env!("CARGO_BIN_EXE_registry-node"));
     node.arg("--dir").arg(dir.path()).args(["--ballast-mib", "0"]).kill_on_drop(true);
-    // Find three free ports, on an address where outgoing connections do not take them.
-    let bind = || TcpListener::bind("127.0.0.2:0");
+    // Find three free ports. Outgoing connections take none on the first address, which macOS lacks.
+    let bind = || TcpListener::bind("127.0.0.2:0").or_else(|_| TcpListener::bind("127.0.0.1:0"));
     let [rest, grpc, peer] =
         [bind()?, bind()?, bind()?].map(|port| port.local_addr().map(|at| at.to_string()));
     let rest = rest?;

@@ -283,7 +283,7 @@ async fn add_keeps_the_options_that_it_does_not_name() {
         ("policy: office, maxBodyBytes: 1KiB", "--allow-public", "maxBodyBytes: 1KiB"),
     ] {
         set(&file(before)).await.expect(0, "");
-        set(&format!("--add --route a.com/api {flags}")).await.expect(0, "");
+        set(format!("--add --route a.com/api {flags}").trim_end()).await.expect(0, "");
         assert_eq!(
             set(&format!("{} --dry-run", file(after))).await.out,
             "nothing would change\n",

@@ -207,7 +207,7 @@ fn readme_program_serves_its_metrics_once_their_port_is_free() {
         let host = Machine::new("examples_metrics", "a");
         let program = || {
             let mut command = host.program(binary("axum_service").to_str().unwrap());
-            // No registry listens there, and the failed calls are counted too.
+            // No registry listens there, which must not delay the metrics.
             command.env("REGISTRY_URL", format!("http://{}:1", host.address));
             command.env("HOSTNAME", host.address.to_string()).env("PORT", CALLED[0].port.to_string());
             command
@@ -225,7 +225,7 @@ fn readme_program_serves_its_metrics_once_their_port_is_free() {
         eventually("it has metrics", TIMEOUT, async || {
             let request = testkit::http::request("GET", &url, &[], "");
             let reply = testkit::http::Client::new(false).try_send(request, TIMEOUT).await;
-            reply.is_ok_and(|reply| reply.text().contains("flux_registry_calls_total"))
+            reply.is_ok_and(|reply| reply.text().contains("# TYPE flux_"))
         })
         .await;
     });

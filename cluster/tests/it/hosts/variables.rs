@@ -19,8 +19,10 @@ impl Site {
             "cd {}; echo $MODE >>starts; grep -qx \"$FLUX_VERSION $MODE\" accepted && exec python3 {SERVER}",
             host.home.display()
         );
-        let mut install =
-            host.command(&format!("install web --version v1 --env MODE=first --host {}", host.address));
+        let mut install = host.command(&format!(
+            "install web --version v1 --restart always --env MODE=first --host {}",
+            host.address
+        ));
         Outcome::of(install.args(["--", "sh", "-c", &program])).await.ok();
         let mut site = Site(host);
         site.accept("v1 first\nv1 second\n");

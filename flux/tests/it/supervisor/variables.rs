@@ -77,7 +77,7 @@ async fn reload_reads_the_file_again_and_a_crash_does_not() {
 #[tokio::test]
 async fn port_is_replaced_in_arguments_but_not_in_scripts() {
     let mut rig = Rig::new().await;
-    rig.write("note", r#"echo "$PORT|$*" >arguments"#);
+    rig.write("note", r#"echo "arguments $PORT|$*" >>events"#);
     rig.start("exec $RUN -- sh note '$PORT' '--bind=:${PORT}/a' '$PORTAL' 'envsubst $PORT'");
     let noted = rig.noted("arguments").await;
     let (port, arguments) = noted.trim().split_once('|').unwrap();
