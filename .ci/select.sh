@@ -40,8 +40,8 @@ suites_of_path() {
         flux/examples/languages/*) echo languages ui ;;
         flux/examples/* | cluster/examples/*) echo system ;;
         registry-node/key-checker/*) echo system simulation faults ;;
+        jepsen-tests/sim/*) echo simulation ;;
         jepsen-tests/*) echo system faults ;;
-        registry-node/sim/*) echo simulation ;;
         registry-node/ui/*) echo ui ;;
         # The simulation contains none of these.
         balancer/* | cluster/src/* | flux/client/* | flux/src/* | registry-node/src/* | registry-node/formats/*)

@@ -107,7 +107,7 @@ fn every_invariant_lists_its_checks() {
             }
         }
     }
-    visit(&package.join("sim/src"), &mut |_, text| checkers += text);
+    visit(&package.join("../jepsen-tests/sim/src"), &mut |_, text| checkers += text);
     let is_id =
         |text: &&str| text.strip_prefix(char::is_uppercase).is_some_and(|rest| rest.parse::<u8>().is_ok());
     for id in checkers.split('"').filter(is_id) {
