@@ -1,5 +1,6 @@
 //! What `registryctl` needs beyond the SDK's methods. It is not part of the stable API.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ pub use crate::positions::Feed;
 pub use crate::registration::own_drain::{OWN_DRAIN_REASON, is_operators_drain};
 pub use crate::transport::call::Call;
 pub use crate::transport::connector::resolve;
+pub use crate::transport::network::{Duplex, Network};
 pub use crate::withdrawn::withdrawn;
 use crate::{Answer, Builder, Client, Error, Instance, Status};
 
@@ -29,6 +31,12 @@ pub fn for_operator(mut builder: Builder, credentials: Sources, slow_timeout: Du
     builder.slow_call_timeout = slow_timeout;
     builder.credentials = credentials;
     builder.numbers_writes = true;
+    builder
+}
+
+/// Configures a client that reaches its nodes through `network`.
+pub fn over(mut builder: Builder, network: Arc<dyn Network>) -> Builder {
+    builder.network = Some(network);
     builder
 }
 

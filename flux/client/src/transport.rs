@@ -7,6 +7,7 @@ pub(crate) mod call;
 pub(crate) mod connector;
 pub(crate) mod grpc;
 pub(crate) mod grpc_channel;
+pub(crate) mod network;
 mod other_server;
 mod probe;
 pub(crate) mod rest;
@@ -25,6 +26,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::call::{Reply, Request};
+use self::network::Network;
 use crate::credentials::{Bearer, Credentials};
 use crate::error::Code;
 use crate::latency::Latencies;
@@ -59,6 +61,7 @@ pub(crate) struct Connections {
     choice: Transport,
     grpc: grpc::Grpc,
     rest: rest::Rest,
+    network: Option<Arc<dyn Network>>,
     links: Mutex<HashMap<Node, Link>>,
     pub(crate) latencies: Arc<Latencies>,
     pub(crate) credentials: Arc<Credentials>,
@@ -114,12 +117,15 @@ impl Connections {
         choice: Transport,
         credentials: Arc<Credentials>,
         metrics: Metrics,
+        network: Option<Arc<dyn Network>>,
     ) -> Arc<Connections> {
+        let dialer = connector::Dialer { tls: credentials.tls.clone(), network: network.clone() };
         let latencies = Arc::<Latencies>::default();
         Arc::new(Connections {
             choice,
-            grpc: grpc::Grpc::new(credentials.tls.clone(), Arc::clone(&latencies)),
-            rest: rest::Rest::new(credentials.tls.clone(), Arc::clone(&latencies)),
+            grpc: grpc::Grpc::new(dialer.clone(), Arc::clone(&latencies)),
+            rest: rest::Rest::new(dialer, Arc::clone(&latencies)),
+            network,
             links: Mutex::default(),
             latencies,
             credentials,
@@ -129,7 +135,12 @@ impl Connections {
 
     /// Returns separate connections with the same settings.
     pub(crate) fn separate(&self) -> Arc<Connections> {
-        Connections::new(self.choice, Arc::clone(&self.credentials), self.metrics.clone())
+        Connections::new(
+            self.choice,
+            Arc::clone(&self.credentials),
+            self.metrics.clone(),
+            self.network.clone(),
+        )
     }
 
     pub(crate) fn grpc(&self) -> &grpc::Grpc {

@@ -10,6 +10,7 @@ use crate::failover::Dispatcher;
 use crate::leader_hint::Node;
 use crate::metrics::Metrics;
 use crate::transport::Connections;
+use crate::transport::network::Network;
 use crate::{Error, Transport};
 
 /// The default of [`Builder::call_timeout`].
@@ -42,6 +43,7 @@ pub struct Builder {
     pub(crate) may_lack_ca: bool,
     /// For a caller that makes one write at a time. See [`Dispatcher::write`].
     pub(crate) numbers_writes: bool,
+    pub(crate) network: Option<Arc<dyn Network>>,
 }
 
 impl Builder {
@@ -57,6 +59,7 @@ impl Builder {
             reads_env: false,
             may_lack_ca: false,
             numbers_writes: false,
+            network: None,
         }
     }
 
@@ -162,7 +165,7 @@ impl Builder {
         if let Some(registry) = &self.metrics {
             metrics.expose(registry)?;
         }
-        let connections = Connections::new(self.transport, credentials, metrics);
+        let connections = Connections::new(self.transport, credentials, metrics, self.network);
         let mut dispatcher = Dispatcher::new(nodes, connections, self.name, self.call_timeout);
         dispatcher.limit_max = self.slow_call_timeout;
         dispatcher.numbers_writes = self.numbers_writes;

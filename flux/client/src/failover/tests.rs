@@ -37,7 +37,7 @@ fn unresponsive<const N: usize>(limit: Duration) -> ([TcpListener; N], Dispatche
             .expect("an endpoint")
     };
     let nodes = unresponsive.iter().map(node).collect();
-    let connections = Connections::new(Transport::Auto, Arc::default(), Metrics::new());
+    let connections = Connections::new(Transport::Auto, Arc::default(), Metrics::new(), None);
     (unresponsive, Dispatcher::new(nodes, connections, "t".into(), limit))
 }
 

@@ -19,6 +19,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 use tower::{BoxError, Service, ServiceExt};
 
+use super::network::{Duplex, Network};
 use super::other_server::USE_CLIENT_PORT;
 use crate::Error;
 use crate::credentials::Tls;
@@ -43,10 +44,18 @@ pub(super) enum Alpn {
     Http2,
 }
 
+/// How a client opens its connections.
+#[derive(Clone, Debug)]
+pub(crate) struct Dialer {
+    pub tls: Option<Tls>,
+    /// `None` for the kernel's.
+    pub network: Option<Arc<dyn Network>>,
+}
+
 /// The connector for tonic and hyper. It serves one node, and measures how long its handshakes take.
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
-    tls: Option<Tls>,
+    dialer: Dialer,
     alpn: Alpn,
     latency: Arc<Latency>,
 }
@@ -65,17 +74,18 @@ pub(super) struct Stream {
 enum Socket {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
+    OfNetwork(Box<dyn Duplex>),
 }
 
 /// Connects to `url` to find out whether TLS is why its requests fail. The HTTP libraries often report a rejected
 /// certificate only as a closed connection.
 pub(super) async fn diagnose(tls: &Tls, url: &str) -> Option<Error> {
     let uri: Uri = url.parse().ok().filter(is_https)?;
-    let cause: BoxError =
-        match Connector::new(Some(tls.clone()), Alpn::Http1, Arc::default()).connect(uri).await {
-            Ok(mut stream) => timeout(ALERT_WAIT, stream.read_u8()).await.ok()?.err()?.into(),
-            Err(error) => error,
-        };
+    let dialer = Dialer { tls: Some(tls.clone()), network: None };
+    let cause: BoxError = match Connector::new(dialer, Alpn::Http1, Arc::default()).connect(uri).await {
+        Ok(mut stream) => timeout(ALERT_WAIT, stream.read_u8()).await.ok()?.err()?.into(),
+        Err(error) => error,
+    };
     let error = Error::certificate(format!("TLS with {url} failed: {}", flux_tls::explain(&*cause)?));
     if flux_tls::find_tls_error(&*cause)
         == Some(&rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol))
@@ -101,52 +111,58 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 impl Connector {
-    pub(super) fn new(tls: Option<Tls>, alpn: Alpn, latency: Arc<Latency>) -> Connector {
-        Connector { tls, alpn, latency }
+    pub(super) fn new(dialer: Dialer, alpn: Alpn, latency: Arc<Latency>) -> Connector {
+        Connector { dialer, alpn, latency }
     }
 
     async fn connect(self, uri: Uri) -> Result<Stream, BoxError> {
-        let tcp = self.dial(&uri).await?;
-        let socket = if is_https(&uri) { self.secure(tcp, &uri).await? } else { Socket::Plain(tcp) };
+        let socket = match self.dial(&uri).await? {
+            Socket::Plain(tcp) if is_https(&uri) => self.secure(tcp, &uri).await?,
+            socket => socket,
+        };
         let latency = (self.alpn == Alpn::Http2).then_some(self.latency);
         Ok(Stream { socket, latency, opened_at: Some(Instant::now()) })
     }
 
     /// The first handshake waits for a slow network. The kernel repeats it less and less often, so short ones run beside
     /// it to notice the end of an outage.
-    async fn dial(&self, uri: &Uri) -> Result<TcpStream, BoxError> {
+    async fn dial(&self, uri: &Uri) -> Result<Socket, BoxError> {
         let redial = async {
             sleep(REDIAL_INTERVAL).await;
             loop {
                 let next = sleep(REDIAL_INTERVAL);
-                if let Ok(tcp) = self.dial_once(uri, REDIAL_INTERVAL).await {
-                    return tcp;
+                if let Ok(socket) = self.dial_once(uri, REDIAL_INTERVAL).await {
+                    return socket;
                 }
                 next.await;
             }
         };
         tokio::select! {
             biased;
-            tcp = redial => Ok(tcp),
+            socket = redial => Ok(socket),
             result = self.dial_once(uri, HANDSHAKE_TIMEOUT) => result,
         }
     }
 
     /// Resolves the host name, and then connects within `limit`.
-    async fn dial_once(&self, uri: &Uri, limit: Duration) -> Result<TcpStream, BoxError> {
+    async fn dial_once(&self, uri: &Uri, limit: Duration) -> Result<Socket, BoxError> {
         let began = Instant::now();
-        let mut connector = HttpConnector::new_with_resolver(Resolver(Arc::clone(&self.latency)));
-        connector.enforce_http(false);
-        connector.set_connect_timeout(Some(limit));
-        connector.set_nodelay(true);
-        let tcp = connector.oneshot(uri.clone()).await?.into_inner();
+        let socket = if let Some(network) = &self.dialer.network {
+            Socket::OfNetwork(timeout(limit, network.connect(uri.host().unwrap_or_default())).await??)
+        } else {
+            let mut connector = HttpConnector::new_with_resolver(Resolver(Arc::clone(&self.latency)));
+            connector.enforce_http(false);
+            connector.set_connect_timeout(Some(limit));
+            connector.set_nodelay(true);
+            Socket::Plain(connector.oneshot(uri.clone()).await?.into_inner())
+        };
         self.latency.raise(began.elapsed());
-        Ok(tcp)
+        Ok(socket)
     }
 
     async fn secure(&self, tcp: TcpStream, uri: &Uri) -> Result<Socket, BoxError> {
         let (tls, began) = (
-            self.tls.as_ref().ok_or("this client has no CA certificates; set REGISTRY_CA_FILE")?,
+            self.dialer.tls.as_ref().ok_or("this client has no CA certificates; set REGISTRY_CA_FILE")?,
             Instant::now(),
         );
         let mut config = ClientConfig::clone(&*tls.0.fresh_config().await);
@@ -219,6 +235,7 @@ macro_rules! delegate {
         match &mut $stream.socket {
             Socket::Plain(stream) => Pin::new(stream).$method($($argument),*),
             Socket::Tls(stream) => Pin::new(stream).$method($($argument),*),
+            Socket::OfNetwork(stream) => Pin::new(stream).$method($($argument),*),
         }
     };
 }

@@ -21,12 +21,12 @@ use wire::admin_client::AdminClient;
 use wire::registry_client::RegistryClient;
 
 use super::call::{Encoded, Reply, Request};
-use super::connector::{Alpn, Connector};
+use super::connector::{Alpn, Connector, Dialer};
 use super::grpc_channel::Channel;
 use super::watch_message::{WatchMessage, Watcher};
 use super::{ByteStream, Failure, NOT_A_REGISTRY, RESPONSE_BYTES_MAX};
 use crate::Error;
-use crate::credentials::{Bearer, Tls};
+use crate::credentials::Bearer;
 use crate::error::Code;
 use crate::latency::Latencies;
 use crate::leader_hint::Node;
@@ -41,14 +41,14 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The gRPC connections to all nodes.
 #[derive(Debug)]
 pub(crate) struct Grpc {
-    tls: Option<Tls>,
+    dialer: Dialer,
     latencies: Arc<Latencies>,
     channels: Mutex<HashMap<Node, transport::Channel>>,
 }
 
 impl Grpc {
-    pub(crate) fn new(tls: Option<Tls>, latencies: Arc<Latencies>) -> Grpc {
-        Grpc { tls, latencies, channels: Mutex::default() }
+    pub(crate) fn new(dialer: Dialer, latencies: Arc<Latencies>) -> Grpc {
+        Grpc { dialer, latencies, channels: Mutex::default() }
     }
 
     /// Sends one call to `node` with `limit` as the request's timeout. The caller must also enforce it locally.
@@ -162,7 +162,7 @@ impl Grpc {
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true);
-        let connector = Connector::new(self.tls.clone(), Alpn::Http2, self.latencies.of(node));
+        let connector = Connector::new(self.dialer.clone(), Alpn::Http2, self.latencies.of(node));
         // If the application enables tonic's own TLS, `connect_with_connector_lazy` refuses an `https` URL.
         let channel = transport::Channel::new(tower::util::MapErr::new(connector, ConnectError), endpoint);
         self.lock().insert(node.clone(), channel.clone());

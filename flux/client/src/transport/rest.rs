@@ -18,12 +18,12 @@ use tokio::time::Instant;
 use tokio_stream::StreamExt;
 
 use super::call::{self, Encoded, Reply, from_json};
-use super::connector::{Alpn, Connector};
+use super::connector::{Alpn, Connector, Dialer};
 use super::rest_request::Request;
 use super::watch_message::{WatchMessage, Watcher};
 use super::{Failure, NOT_A_REGISTRY, RESPONSE_BYTES_MAX, other_server};
 use crate::Error;
-use crate::credentials::{Bearer, Tls};
+use crate::credentials::Bearer;
 use crate::error::Code;
 use crate::latency::{Latencies, Latency, until};
 use crate::leader_hint::Node;
@@ -40,7 +40,7 @@ type Pool = Client<Connector, Full<Bytes>>;
 /// The HTTP connection pools of all nodes.
 #[derive(Debug)]
 pub(crate) struct Rest {
-    tls: Option<Tls>,
+    dialer: Dialer,
     latencies: Arc<Latencies>,
     pools: Mutex<HashMap<Node, Arc<Pool>>>,
 }
@@ -78,8 +78,8 @@ struct ProblemLeader {
 }
 
 impl Rest {
-    pub(crate) fn new(tls: Option<Tls>, latencies: Arc<Latencies>) -> Rest {
-        Rest { tls, latencies, pools: Mutex::default() }
+    pub(crate) fn new(dialer: Dialer, latencies: Arc<Latencies>) -> Rest {
+        Rest { dialer, latencies, pools: Mutex::default() }
     }
 
     pub(crate) async fn call(
@@ -208,7 +208,7 @@ impl Rest {
             let pool = Client::builder(TokioExecutor::new())
                 .pool_timer(TokioTimer::new())
                 .pool_idle_timeout(POOL_IDLE_TIMEOUT)
-                .build(Connector::new(self.tls.clone(), Alpn::Http1, self.latencies.of(node)));
+                .build(Connector::new(self.dialer.clone(), Alpn::Http1, self.latencies.of(node)));
             Arc::new(pool)
         };
         Arc::clone(self.lock().entry(node.clone()).or_insert_with(new))

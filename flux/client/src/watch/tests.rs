@@ -331,7 +331,8 @@ fn injected_cursor_bugs_are_detected() {
 /// Returns a watch task that the test feeds directly, and the receiver of its updates.
 fn watch_task() -> (WatchTask, mpsc::Receiver<Update>) {
     let node = Node::parse("127.0.0.1:1").expect("an endpoint");
-    let connections = crate::transport::Connections::new(Transport::Grpc, Arc::default(), Metrics::new());
+    let connections =
+        crate::transport::Connections::new(Transport::Grpc, Arc::default(), Metrics::new(), None);
     let dispatcher = Dispatcher::new(vec![node], connections, "t".into(), Duration::from_secs(1));
     let (updates, incoming) = mpsc::channel(UPDATE_BUFFER_SIZE);
     let status = WatchStatus {
