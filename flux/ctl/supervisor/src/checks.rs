@@ -128,7 +128,7 @@ impl Responses {
 }
 
 async fn check_of(client: &Client, instance: &Instance) -> Option<Check> {
-    let mut check = Check::new(client, instance, Vec::new()).ok()?;
+    let mut check = Check::new(client, instance, Vec::new(), crate::health::over_tcp).ok()?;
     // This finds the form in which it takes requests.
     let _ = Box::pin(check.run(Instant::now())).await;
     check.finish();

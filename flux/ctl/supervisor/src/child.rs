@@ -103,7 +103,8 @@ struct Guard {
 }
 
 /// How a copy ended after it was asked to stop.
-pub(super) enum Stopped {
+pub enum Stopped {
+    /// It exited within the grace period.
     Exited(ExitStatus),
     /// The grace period ended.
     Killed,

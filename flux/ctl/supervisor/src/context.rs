@@ -12,9 +12,9 @@ use tokio::sync::mpsc;
 use super::checks::Old;
 use super::family::Family;
 use super::health::Check;
+use super::machine::{Machine, Program};
 use super::registration::Record;
 use super::release::Release;
-use super::running::Running;
 
 pub(super) enum Event {
     Loaded(Rc<Release>),
@@ -49,13 +49,14 @@ pub(super) struct Identity {
     pub port: u16,
     pub check: Option<Rc<Check>>,
     pub record: Option<Record>,
-    pub running: Weak<Running>,
+    pub running: Weak<dyn Program>,
 }
 
 #[derive(Clone)]
 pub(super) struct Context<'a, 's> {
     pub session: &'a Session<'s>,
     pub family: Rc<Family>,
+    pub machine: Rc<dyn Machine>,
     /// The name under which the supervisor reports.
     pub host: &'a str,
     /// The plan's id of the copy or the release.

@@ -31,6 +31,7 @@ use super::family::Family;
 use super::flags::{COPIES_MAX, Run};
 use super::inheritance::{Inheritance, Process};
 use super::launch::Launch;
+use super::machine::Machine;
 use super::memory::{Memory, Remembered};
 use super::readiness::{Readiness, UnitStatus};
 use super::replica::Order;
@@ -80,6 +81,7 @@ struct Supervisor<'a, 's> {
 
 /// What the loop takes over from the start of the process.
 pub(super) struct Start {
+    pub machine: Rc<dyn Machine>,
     pub process: Process,
     pub inheritance: Option<Box<Inheritance>>,
     pub readiness: Readiness,
@@ -93,7 +95,7 @@ pub(super) async fn run(
     session: &Session<'_>,
     family: Rc<Family>,
     own: &Run,
-    Start { process, inheritance, mut readiness, stop }: Start,
+    Start { machine, process, inheritance, mut readiness, stop }: Start,
     name: &str,
     requests: &mut mpsc::Receiver<Request>,
 ) -> Result<(), CliError> {
@@ -119,7 +121,7 @@ pub(super) async fn run(
     let saved = inheritance.as_ref().map_or(&memory.stored.slots, |it| &it.slots);
     let saved = saved.iter().cloned().chain(std::iter::repeat_with(Default::default));
     let mut supervisor = Box::new(Supervisor {
-        context: Context { session, family, host: name, id: 0, events: sender },
+        context: Context { session, family, machine, host: name, id: 0, events: sender },
         follower,
         launch,
         plan: HostPlan::new(settings, &version),

@@ -40,6 +40,7 @@ pub fn take_over_process() {
 }
 
 /// The running copies, oldest first.
+#[derive(Default)]
 pub(super) struct Family {
     copies: RefCell<Vec<Member>>,
     /// The children that belong to no copy, such as `docker pull`.

@@ -4,14 +4,12 @@
 //! and the ready barrier reports the verdict of the balancers.
 
 mod forms;
+mod prober;
 
 use std::time::Duration;
 
 use flux_client::{Client, Instance};
-use flux_probe::{
-    Defaults, Definition, Direct, Endpoint, Failure, Form, FormSearch, Kind, Passed, Port, Probe, Unverified,
-    key,
-};
+use flux_probe::{Defaults, Definition, Endpoint, Failure, Form, FormSearch, Kind, Passed, Port, Probe, key};
 use flux_routes::StoredRoute;
 use flux_session::CliError;
 use http::response::Parts;
@@ -20,6 +18,8 @@ use tokio::time::Instant;
 
 use self::forms::Forms;
 pub(super) use self::forms::Route;
+pub(super) use self::prober::over_tcp;
+pub use self::prober::{Page, Prober};
 
 /// The timeout of the first check, unless the record has one. It doubles each time that it ends.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ const LAST_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Check {
     probe: Probe,
     /// Verifying the certificate is left to the balancers, which have the CA.
-    dialer: Direct,
+    prober: Box<dyn Prober>,
     forms: Forms,
     search: FormSearch,
     /// What is checked, for messages.
@@ -59,7 +59,12 @@ pub(super) fn is_http(instance: &Instance) -> bool {
 
 impl Check {
     /// Fails if the instance could never pass. `routes` are those of the command line.
-    pub fn new(client: &Client, instance: &Instance, routes: Vec<StoredRoute>) -> Result<Check, CliError> {
+    pub fn new(
+        client: &Client,
+        instance: &Instance,
+        routes: Vec<StoredRoute>,
+        prober: impl FnOnce(&str) -> Box<dyn Prober>,
+    ) -> Result<Check, CliError> {
         let usage = |what| CliError::Usage { what, hint: "correct --url or --meta".to_owned() };
         let url: Uri =
             instance.url.parse().map_err(|_| usage(format!("{:?} is not a valid URL", instance.url)))?;
@@ -91,7 +96,7 @@ impl Check {
             Kind::Grpc => format!("the gRPC check of {place}"),
         };
         Ok(Check {
-            dialer: Direct { host: host.to_owned(), tls: Unverified::default() },
+            prober: prober(host),
             forms: Forms::follow(client, instance, routes),
             search: FormSearch::default(),
             subject,
@@ -138,7 +143,7 @@ impl Check {
         headers: HeaderMap,
     ) -> Result<(Parts, Option<String>), Failure> {
         let path = format!("{}{path}", self.base);
-        let (head, next) = Box::pin(self.probe.get(form, &self.dialer, &path, headers)).await?;
+        let (head, next) = self.prober.get(&self.probe, form, &path, headers).await?;
         Ok((head, next.and_then(|next| Some(next.strip_prefix(&self.base)?.to_owned()))))
     }
 
@@ -148,11 +153,11 @@ impl Check {
         let left = Duration::from_secs(left.as_secs()).max(LAST_TIMEOUT);
         let mut probe = Probe { timeout: self.probe.timeout.min(left), ..self.probe.clone() };
         let (forms, mut http2_search) = (self.forms.get().await, self.search);
-        let mut result = self.search.run(&probe, &forms, &self.dialer).await;
+        let mut result = self.prober.check(&probe, &forms, &mut self.search).await;
         if self.may_be_http2 && matches!(result, Err(Failure::Response(_))) {
             probe.port.is_http2 = true;
             if let answered @ (Ok(_) | Err(Failure::Status(_))) =
-                http2_search.run(&probe, &forms, &self.dialer).await
+                self.prober.check(&probe, &forms, &mut http2_search).await
             {
                 (self.search, self.probe.port.is_http2) = (http2_search, answered.is_ok());
                 result = answered;
@@ -168,7 +173,7 @@ impl Check {
             Failure::Status(status) => matches!(status.as_u16(), 400 | 401 | 403),
             _ => false,
         };
-        if may_be_refusal && self.dialer.tls.was_asked_for_certificate() {
+        if may_be_refusal && self.prober.was_asked_for_certificate() {
             return Ok(Healthy::NeedsCertificate);
         }
         if matches!(failure, Failure::Timeout(_)) && !self.has_own_timeout {

@@ -9,16 +9,14 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::{fs, io};
 
-use flux_client::{FOLLOWER_KEY, Instance, TTL_DEFAULT, check_version};
+use flux_client::check_version;
 use flux_input::file::{self, Streams};
-use flux_session::flags::instance::mark_supervised;
-use flux_session::{CliError, Session};
+use flux_session::CliError;
 use nix::unistd::Pid;
 
-use super::address::{self, Claim};
-use super::flags::{Port, Run};
+use super::flags::Run;
 use super::processes::Process;
-use super::{health, host_address, inheritance, parse_run};
+use super::{inheritance, parse_run};
 
 pub(super) type Environment = BTreeMap<String, String>;
 
@@ -196,50 +194,6 @@ impl Launch {
         match &self.flags.version_file {
             Some(file) => read_version(&self.directory().unwrap_or_default().join(file)),
             None => Ok(self.flags.instance.version.clone()),
-        }
-    }
-
-    /// Describes the next copy. With `--port auto`, it gets `last_port` if that is free. It gets `last_host` unless
-    /// this machine's address has changed.
-    pub async fn next_instance(
-        &self,
-        session: &Session<'_>,
-        version: String,
-        last_host: &str,
-        last_port: Option<u16>,
-    ) -> Result<(Instance, Option<Claim>), CliError> {
-        let flags = &self.flags.instance;
-        let (port, claim) = self.next_port(last_port)?;
-        let is_named = flags.host.is_some() || flags.url.is_some();
-        let host = match is_named {
-            true => last_host.to_owned(),
-            false => Box::pin(host_address::next_host(session.endpoints, last_host)).await,
-        };
-        let mut instance = self.flags.record(Some(&host), port, TTL_DEFAULT)?;
-        instance.version = version;
-        instance.metadata.extend(self.follower.clone().map(|id| (FOLLOWER_KEY.to_owned(), id)));
-        mark_supervised(&mut instance);
-        if instance.health_path.is_empty() && health::is_http(&instance) {
-            // The balancers must check the same path, whatever their own default.
-            instance = instance.health_path("/health");
-        }
-        if address::is_taken(&instance.host, instance.port).await {
-            return Err(CliError::Refused {
-                what: format!("another process is listening on {}, port {}", instance.host, instance.port),
-                hint: "stop that process, or use another --port".to_owned(),
-            });
-        }
-        Ok((instance, claim))
-    }
-
-    /// Returns `None` for the port of `--url`.
-    fn next_port(&self, last: Option<u16>) -> Result<(Option<u16>, Option<Claim>), CliError> {
-        match self.flags.port() {
-            Some(Port::Auto) => address::free_port(last)
-                .map(|(port, claim)| (Some(port), claim))
-                .map_err(|error| CliError::Other(format!("cannot find a free port: {error}"))),
-            Some(Port::Fixed(port)) => Ok((Some(port), None)),
-            Some(Port::None) | None => Ok((None, None)),
         }
     }
 }

@@ -15,6 +15,7 @@
 //! | `host_address` | The machine's address for the service, and the wait for it |
 //! | `health`, `listener`, `address` | Whether a copy serves, and whether the listener on its port is its own |
 //! | `child`, `family`, `processes`, `stop`, `sys` | The processes of a copy, and which of them get a signal |
+//! | `machine`, `local`, `embedded` | What the loop needs from its host, this host, and the loop on another one |
 //! | `capture` | The output of the copies |
 //! | `handover`, `inheritance` | Replacing the supervisor itself while its copies keep running |
 //! | `signals`, `terminal`, `control`, `reload` | Requests from outside: signals, the terminal and `registryctl reload` |
@@ -29,6 +30,7 @@ mod child;
 mod container;
 mod context;
 mod control;
+pub mod embedded;
 mod event_loop;
 mod exec;
 mod fallback;
@@ -40,7 +42,9 @@ mod host_address;
 mod inheritance;
 mod launch;
 mod listener;
+mod local;
 mod lock;
+mod machine;
 mod memory;
 mod oom;
 mod port;
@@ -207,6 +211,7 @@ async fn supervise(
     loop {
         let (stop, is_adopted, mut next) = (session.stop.child_token(), inheritance.is_some(), None);
         let start = event_loop::Start {
+            machine: Rc::new(local::LocalMachine(family.clone())),
             process,
             inheritance: inheritance.take(),
             readiness: readiness.clone(),

@@ -1,5 +1,6 @@
 //! The life of one copy, from its start to its deregistration.
 
+mod instance;
 mod kept;
 mod server;
 
@@ -22,11 +23,12 @@ use self::server::Server;
 use super::checks::Old;
 use super::child::{Stopped, exit_code};
 use super::context::{Context, Event, Identity, describe};
+use super::machine::{Program, Purpose, Startable};
 use super::registration::{Cut, Drain};
 use super::release::Release;
-use super::running::{Purpose, Running};
+use super::running::Running;
 use super::slot::Slot;
-use super::{handover, inheritance, listener};
+use super::{handover, inheritance};
 
 const IN_BACKGROUND: &str = "went into the background, where it cannot be supervised; start it in the foreground, as \
                              with nginx -g 'daemon off;', or without --daemon or --detach";
@@ -54,7 +56,7 @@ pub(super) struct Replica<'a, 's> {
 /// A copy that has been started.
 struct Started<'a, 's> {
     name: String,
-    running: Rc<Running>,
+    running: Rc<dyn Program>,
     is_adopted: bool,
     /// `None` for a worker.
     server: Option<Box<Server<'a, 's>>>,
@@ -115,10 +117,13 @@ impl<'a, 's> Replica<'a, 's> {
             None => (format!("{}-{}", launch.flags.instance.service, self.start.slot + 1), "a worker"),
         };
         let purpose = Purpose::Copy(self.start.slot, instance);
-        let running =
-            Box::pin(Running::start(session, &self.context.family, &self.release, purpose, &name)).await?;
+        let running = self
+            .context
+            .machine
+            .start(session, Startable { release: &self.release, purpose, name: &name })
+            .await?;
         session.log(&format!("{name}: started process {} for {what}", running.pid()));
-        Ok(Started { name, running: Rc::new(running), is_adopted: false, server })
+        Ok(Started { name, running, is_adopted: false, server })
     }
 
     /// Returns the exit code once nothing of the copy is left.
@@ -133,7 +138,7 @@ impl<'a, 's> Replica<'a, 's> {
             };
             let end = tokio::select! {
                 biased;
-                status = Box::pin(running.wait()) => End::Exited(status),
+                status = running.wait() => End::Exited(status),
                 order = orders.recv() => End::Ordered(order),
                 Err(error) = Box::pin(serve) => End::Failed(error),
             };
@@ -157,7 +162,7 @@ impl<'a, 's> Replica<'a, 's> {
                 };
                 let drained = tokio::select! {
                     biased;
-                    status = Box::pin(running.wait()) => Err(status),
+                    status = running.wait() => Err(status),
                     () = resumed, if failure.is_none() => {
                         Box::pin(entry.resume()).await;
                         continue;
@@ -179,9 +184,9 @@ impl<'a, 's> Replica<'a, 's> {
     }
 
     /// Brings up a worker.
-    async fn work(&self, name: &str, running: &Rc<Running>, is_adopted: bool) -> Infallible {
+    async fn work(&self, name: &str, running: &Rc<dyn Program>, is_adopted: bool) -> Infallible {
         if !is_adopted {
-            self.await_worker(name, running).await;
+            self.await_worker(name, &**running).await;
         }
         let (name, running) = (name.to_owned(), Rc::downgrade(running));
         let identity = Identity { name, port: 0, check: None, record: None, running };
@@ -190,10 +195,10 @@ impl<'a, 's> Replica<'a, 's> {
         std::future::pending().await
     }
 
-    async fn await_worker(&self, name: &str, running: &Running) {
+    async fn await_worker(&self, name: &str, running: &dyn Program) {
         let wait = self.release.launch.flags.ready_after();
         sleep(wait).await;
-        running.identify().await;
+        let _ = running.confirm(None).await; // it has no listener that could be a stranger's
         if self.start.comparison.as_ref().is_some_and(|it| !it.checks.clone().into_fields().0.is_empty()) {
             self.context.send(Event::Note("not checked: a worker has no port for --check".to_owned()));
         }
@@ -205,18 +210,10 @@ impl<'a, 's> Replica<'a, 's> {
     /// Reports and deregisters a program that has exited, and stops the processes that it left behind.
     async fn clean_up(&self, copy: Started<'_, '_>, status: ExitStatus) -> u8 {
         let Started { name, running, mut server, .. } = copy;
-        let has_left_processes = !running.processes().is_empty();
-        let is_in_background = match &server {
-            Some(server) if server.was_healthy() => {
-                has_left_processes && listener::is_open(&server.entry.instance)
-            }
-            Some(server) => {
-                has_left_processes
-                    || status.success() && listener::may_be_container(&server.entry.instance).await
-            }
-            None => has_left_processes,
-        };
-        let (code, how, detail) = match status.success() && is_in_background {
+        let instance = server.as_ref().map(|server| &server.entry.instance);
+        let was_healthy = server.as_ref().is_some_and(|server| server.was_healthy());
+        let is_in_background = status.success() && running.is_in_background(instance, was_healthy).await;
+        let (code, how, detail) = match is_in_background {
             true => (1, IN_BACKGROUND.to_owned(), IN_BACKGROUND.to_owned()),
             false => (exit_code(status), format!("ended ({status})"), describe(status)),
         };
@@ -226,7 +223,7 @@ impl<'a, 's> Replica<'a, 's> {
             self.context.send(Event::Failed { failure, code, reason: format!("the new copy {how}") });
         };
         let deregister = OptionFuture::from(server.as_mut().map(|server| server.entry.deregister()));
-        tokio::join!(deregister, report, Box::pin(running.clean_up()));
+        tokio::join!(deregister, report, running.clean_up());
         code
     }
 
@@ -234,9 +231,7 @@ impl<'a, 's> Replica<'a, 's> {
     async fn stop(&self, copy: Started<'_, '_>) -> u8 {
         let (Started { name, running, server, .. }, flags) = (copy, &self.release.launch.flags);
         let (session, signal) = (self.context.session, flags.stop_signal());
-        let listeners =
-            || server.iter().flat_map(|server| listener::sockets(&server.entry.instance)).collect();
-        let code = match Box::pin(running.stop(listeners)).await {
+        let code = match running.stop(server.as_ref().map(|server| &server.entry.instance)).await {
             Stopped::Exited(status) if status.signal() == Some(signal as i32) => 0,
             // Shells and Java report the signal as an exit code.
             Stopped::Exited(status) if status.code() == Some(128 + signal as i32) => 0,

@@ -8,7 +8,6 @@ use std::process::ExitStatus;
 use std::rc::Rc;
 use std::time::Duration;
 
-use flux_client::Instance;
 use flux_session::flags::credentials;
 use flux_session::{CliError, Session};
 use nix::sys::signal::{Signal, kill};
@@ -20,6 +19,7 @@ use super::child::{Child, Program, Stopped};
 use super::container::{Container, Job};
 use super::family::Family;
 use super::launch::VERSION_VARIABLE;
+use super::machine::Purpose;
 use super::processes::Process;
 use super::release::Release;
 use super::{inheritance, port};
@@ -32,15 +32,6 @@ const ATTACH_PAUSE: Duration = Duration::from_secs(1);
 
 /// The exit code with which the engines report a failure of their own.
 const ENGINE_FAILED: i32 = 125;
-
-/// What to start from a release.
-#[derive(Clone, Copy)]
-pub(super) enum Purpose<'a> {
-    /// The copy in a slot. A worker has no instance.
-    Copy(u32, Option<&'a Instance>),
-    /// A line for `sh -c`.
-    Command(&'a str),
-}
 
 pub(super) struct Running {
     /// For a container, the engine's command, which is replaced if the container outlives it.
@@ -146,6 +137,11 @@ impl Running {
 
     pub fn pid(&self) -> Pid {
         self.child().pid()
+    }
+
+    /// Returns whether the listener on its port must be one of its processes.
+    pub fn needs_own_listener(&self) -> bool {
+        self.container.is_none() && !self.origin.release.launch.flags.any_listener
     }
 
     pub fn processes(&self) -> Vec<Process> {

@@ -12,9 +12,9 @@ use super::checks::Old;
 use super::child::exit_code;
 use super::context::{Context, Event, describe};
 use super::launch::Launch;
+use super::machine::{Purpose, Startable};
 use super::prepare;
 use super::release::{Occasion, Release};
-use super::running::{Purpose, Running};
 
 /// How long `--before-deploy` may run. It is the longest that a deploy can wait, because an interrupted migration does more
 /// harm than a slow one.
@@ -80,7 +80,9 @@ pub(super) async fn before_deploy(
             return Err(CliError::Other(format!("cannot put the version into --before-deploy: {flaw}")));
         }
         let line = line.replace("{version}", &release.version);
-        Running::start(session, &context.family, &release, Purpose::Command(&line), "before-deploy").await
+        let command =
+            Startable { release: &release, purpose: Purpose::Command(&line), name: "before-deploy" };
+        context.machine.start(session, command).await
     };
     let running = match exiting.run_until_cancelled(Box::pin(start)).await {
         Some(Ok(running)) => running,
@@ -97,14 +99,14 @@ pub(super) async fn before_deploy(
         sleep(flags.deadline().duration()).await;
     };
     let result = tokio::select! {
-        status = Box::pin(running.wait()) => Ok(status),
+        status = running.wait() => Ok(status),
         () = exit => Err("was stopped with its supervisor"),
         () = abort.cancelled() => Err("was stopped by `rollback --abort-command`"),
         () = sleep(BEFORE_DEPLOY_MAX) => Err("was stopped after 24 h"),
     };
     match result {
-        Ok(_) => Box::pin(running.clean_up()).await,
-        Err(_) => _ = Box::pin(running.stop(Vec::new)).await,
+        Ok(_) => running.clean_up().await,
+        Err(_) => _ = running.stop(None).await,
     }
     let (code, how) = result.map_or_else(|how| (1, how.to_owned()), |it| (exit_code(it), describe(it)));
     let reason = format!("--before-deploy {how}");

@@ -1,5 +1,6 @@
 //! Saves the loop's state for a handover, and continues from it afterwards.
 
+use std::any::Any;
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -16,6 +17,7 @@ use crate::flags::Run;
 use crate::handover::{self, Prepared, Refusal};
 use crate::inheritance::{self, Inheritance, Process};
 use crate::release::Release;
+use crate::running::Running;
 
 /// The stages of a handover.
 pub(super) enum Handover<'a> {
@@ -90,7 +92,8 @@ impl Supervisor<'_, '_> {
 
     fn save_copy(&self, copy: &Handle) -> Option<inheritance::Replica> {
         let identity = copy.identity.as_ref()?;
-        let (child, container) = identity.running.upgrade()?.save()?;
+        let program: Rc<dyn Any> = identity.running.upgrade()?;
+        let (child, container) = program.downcast_ref::<Running>()?.save()?;
         Some(inheritance::Replica {
             name: identity.name.clone(),
             slot: self.slots.iter().position(|slot| Rc::ptr_eq(slot, &copy.slot))? as u32,

@@ -12,12 +12,13 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Replica;
-use crate::address::{Claim, claim_port};
+use super::instance::next_instance;
+use crate::address::claim_port;
+use crate::checks;
 use crate::context::{Event, Identity};
 use crate::health::Check;
+use crate::machine::{Program, Reservation};
 use crate::registration::CopyRegistration;
-use crate::running::Running;
-use crate::{checks, listener};
 
 /// The pause between health checks of a starting copy. It grows to ten times this.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,16 +39,15 @@ pub(super) struct Server<'a, 's> {
     was_healthy: bool,
     /// Whether it has come from a handover, and has not been checked since.
     is_adopted: bool,
-    _claim: Option<Claim>,
+    _claim: Option<Reservation>,
 }
 
 impl<'a, 's> Server<'a, 's> {
     /// Chooses the address.
     pub async fn new(replica: &Replica<'a, 's>, version: String) -> Result<Server<'a, 's>, CliError> {
         let Replica { context, release, start, slot, .. } = replica;
-        let (session, launch) = (context.session, &release.launch);
         let (mut instance, claim) =
-            launch.next_instance(session, version, context.host, slot.port(&start.version)).await?;
+            next_instance(context, &release.launch, version, slot.port(&start.version)).await?;
         if start.generation > 0 {
             instance.metadata.insert(GENERATION_KEY.to_owned(), start.generation.to_string());
         }
@@ -56,8 +56,8 @@ impl<'a, 's> Server<'a, 's> {
 
     /// Continues with an instance that is registered.
     pub fn adopt(replica: &Replica<'a, 's>, instance: Instance) -> Result<Server<'a, 's>, CliError> {
-        let claim = claim_port(instance.port).ok();
-        let mut server = Server::at(replica, instance, claim)?;
+        let claim = Box::new(claim_port(instance.port).ok());
+        let mut server = Server::at(replica, instance, Some(claim))?;
         server.entry.adopt();
         Ok(Server { was_healthy: true, is_adopted: true, ..server })
     }
@@ -65,12 +65,13 @@ impl<'a, 's> Server<'a, 's> {
     fn at(
         replica: &Replica<'a, 's>,
         instance: Instance,
-        claim: Option<Claim>,
+        claim: Option<Reservation>,
     ) -> Result<Server<'a, 's>, CliError> {
         let Replica { context, release, start, slot, .. } = replica;
         let (session, launch) = (context.session, &release.launch);
         let routes = launch.flags.routes.parse(&instance.service).unwrap_or_default();
-        let check = Rc::new(Check::new(&session.client, &instance, routes)?);
+        let check =
+            Rc::new(Check::new(&session.client, &instance, routes, |host| context.machine.prober(host))?);
         let entry = CopyRegistration::new(session, launch.clone(), instance, slot.clone(), start.release);
         Ok(Server { entry, check, was_healthy: false, is_adopted: false, _claim: claim })
     }
@@ -83,7 +84,7 @@ impl<'a, 's> Server<'a, 's> {
     pub async fn serve(
         &mut self,
         replica: &Replica<'_, '_>,
-        running: &Rc<Running>,
+        running: &Rc<dyn Program>,
     ) -> Result<Infallible, CliError> {
         let (context, flags) = (&replica.context, &replica.release.launch.flags);
         let role = if self.was_healthy { Role::First } else { replica.start.role };
@@ -91,7 +92,7 @@ impl<'a, 's> Server<'a, 's> {
             if role == Role::Reload { flags.replacement_timeout() } else { flags.first_start_timeout() };
         let mut end = Instant::now() + limit;
         if !self.was_healthy {
-            Box::pin(self.become_healthy(replica, running, limit)).await?;
+            Box::pin(self.become_healthy(replica, &**running, limit)).await?;
             self.was_healthy = true;
             let began = Instant::now();
             Box::pin(self.compare(replica)).await?;
@@ -126,28 +127,24 @@ impl<'a, 's> Server<'a, 's> {
     async fn become_healthy(
         &mut self,
         replica: &Replica<'_, '_>,
-        running: &Running,
+        running: &dyn Program,
         limit: Duration,
     ) -> Result<(), CliError> {
-        let (entry, flags, started) = (&mut self.entry, &replica.release.launch.flags, Instant::now());
+        let (entry, started) = (&mut self.entry, Instant::now());
         let check = Rc::get_mut(&mut self.check).expect("only a healthy copy shares its check");
         loop {
             let reason = match check.run(started + limit).await {
-                Ok(healthy) => match listener::stranger(&entry.instance, || running.processes()).await {
-                    Some(who) if !flags.any_listener && flags.image.is_none() => format!(
-                        "port {} belongs to {who}, not to the program; if that is intended, give --any-listener",
-                        entry.instance.port
-                    ),
-                    _ => {
+                Ok(healthy) => match running.confirm(Some(&entry.instance)).await {
+                    Err(reason) => reason,
+                    Ok(()) => {
                         if let Some(note) = healthy.record_in(&mut entry.instance) {
                             entry.log(&note);
                         }
-                        running.identify().await;
                         check.finish();
                         return Ok(());
                     }
                 },
-                Err(reason) if listener::is_only_on_loopback(&entry.instance) => {
+                Err(reason) if running.is_only_on_loopback(&entry.instance) => {
                     format!("{reason}; the program listens only on loopback, so give it the address 0.0.0.0")
                 }
                 Err(reason) => reason,
