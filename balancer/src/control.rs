@@ -54,7 +54,7 @@ use crate::telemetry::metrics::Metrics;
 use internal::InternalServices;
 use notes::Notes;
 use pauses::PauseTracker;
-use probe::Prober;
+use probe::Probes;
 use resolver::Resolver;
 use routes::RouteSources;
 use state::{Policy, ProbeResult, ProbeTicket, State};
@@ -97,7 +97,7 @@ pub struct Control {
     /// The ids of closed endpoints whose last request has ended.
     idle: mpsc::Receiver<Arc<str>>,
     resolver: Resolver,
-    prober: Arc<Prober>,
+    prober: Arc<dyn Probes>,
     probes: JoinSet<(ProbeTicket, ProbeResult)>,
     /// Finds out which of the instances that a reset has removed were withdrawn, and must not be kept as expired.
     withdrawn: JoinSet<Vec<String>>,
@@ -155,7 +155,7 @@ pub struct Parts {
     /// The TLS settings for `https` instances.
     pub tls: UpstreamTls,
     /// Sends the probes.
-    pub prober: Prober,
+    pub prober: Arc<dyn Probes>,
     /// The on-disk cache of the catalog, if configured.
     pub store: Option<Store>,
     /// The slot in which tables are published.
@@ -210,7 +210,7 @@ impl Control {
             unacknowledged: None,
             discovery,
             reports: parts.reports,
-            prober: Arc::new(parts.prober),
+            prober: parts.prober,
             probes: JoinSet::new(),
             withdrawn: JoinSet::new(),
             store: parts.store,
@@ -295,7 +295,7 @@ impl Control {
         }
         if self.next_sweep <= now {
             self.next_sweep = now + PROBE_IDLE_TIMEOUT;
-            self.prober.idle.close_unused(PROBE_IDLE_TIMEOUT);
+            self.prober.idle().close_unused(PROBE_IDLE_TIMEOUT);
         }
         self.check_route_timers(now);
         self.announce_catalog(now);

@@ -29,7 +29,7 @@ pub(crate) mod context;
 mod cookie_path;
 mod date;
 mod debug_headers;
-mod deploy;
+pub(crate) mod deploy;
 pub(crate) mod downstream;
 mod endpoint_monitor;
 mod exchange;

@@ -70,4 +70,6 @@ mod upstream;
 use flux_config::{input_file, suggest};
 
 pub use config::Args;
+#[doc(hidden)]
+pub use run::embedded;
 pub use run::main;

@@ -13,6 +13,7 @@ use crate::preflight;
 
 mod activation;
 mod certificates;
+pub mod embedded;
 mod inherited;
 mod listeners;
 mod pid_file;

@@ -98,11 +98,8 @@ fn run_worker(
     });
     runtime.spawn_local(worker.write_batch.clone().run(ring));
     runtime.block_on(async move {
-        let deadlines = worker.deadlines.clone();
         let background = [
-            tokio::task::spawn_local(periodically(SWEEP_INTERVAL, worker.clone(), Worker::sweep)),
-            tokio::task::spawn_local(periodically(ENDPOINT_CHECK_INTERVAL, worker.clone(), Worker::check_endpoints)),
-            tokio::task::spawn_local(async move { deadlines.run().await }),
+            tokio::task::spawn_local(run_timers(worker.clone())),
             tokio::task::spawn_local(flush_access_log(worker.clone())),
             tokio::task::spawn_local(answer_liveness_checks(checks)),
         ];
@@ -153,4 +150,12 @@ async fn flush_access_log(worker: Rc<Worker>) {
     if let Some(telemetry) = &worker.telemetry {
         telemetry.flush().await;
     }
+}
+
+/// Runs the deadlines and the periodic jobs of `worker`, until it is dropped.
+pub(crate) async fn run_timers(worker: Rc<Worker>) {
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn_local(periodically(SWEEP_INTERVAL, worker.clone(), Worker::sweep));
+    tasks.spawn_local(periodically(ENDPOINT_CHECK_INTERVAL, worker.clone(), Worker::check_endpoints));
+    worker.deadlines.run().await;
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use flux_probe::{Defaults, Dial, Failure, Handshake, IdleConnections, KeepAlive, Port};
+use futures_util::future::BoxFuture;
 use tokio::net::TcpStream;
 
 use super::record::Probe;
@@ -31,6 +32,25 @@ pub struct Prober {
     pub statuses: Vec<u16>,
     /// The connections that stay open between probes.
     pub idle: Arc<IdleConnections>,
+}
+
+/// What the control task needs to check its endpoints. The simulation has its own implementation.
+pub trait Probes: Send + Sync {
+    /// Carries out one probe, within its timeout.
+    fn send<'a>(&'a self, order: &'a ProbeOrder) -> BoxFuture<'a, ProbeResult>;
+
+    /// Returns the connections that it keeps between probes.
+    fn idle(&self) -> &IdleConnections;
+}
+
+impl Probes for Prober {
+    fn send<'a>(&'a self, order: &'a ProbeOrder) -> BoxFuture<'a, ProbeResult> {
+        Box::pin(self.probe(order))
+    }
+
+    fn idle(&self) -> &IdleConnections {
+        &self.idle
+    }
 }
 
 impl Prober {

@@ -21,7 +21,7 @@ impl Control {
         for order in orders {
             let prober = self.prober.clone();
             self.probes.spawn(async move {
-                let result = catch_panic(prober.probe(&order)).await;
+                let result = catch_panic(prober.send(&order)).await;
                 (order.ticket, result)
             });
         }

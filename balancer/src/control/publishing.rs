@@ -74,7 +74,7 @@ impl Control {
         }
         let Some(obstacles) = self.state.take_obstacles(now) else { return };
         // An idle connection could delay the shutdown of a drained instance.
-        self.state.take_closed().iter().for_each(|address| self.prober.idle.close(address));
+        self.state.take_closed().iter().for_each(|address| self.prober.idle().close(address));
         self.pauses.count(&self.state, &mut self.tables);
         // A service in the cache may have become internal since.
         if self.pauses.has_arrived && (self.internal.has_settings() || self.discovery.received.initialized())

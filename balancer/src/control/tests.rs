@@ -19,12 +19,12 @@ pub(super) fn control(store: Option<Store>) -> Control {
         resolver: Resolver::new(resolver::ResolverSettings::system(Vec::new())),
         networks: AllowedNetworks::default(),
         tls: UpstreamTls::default(),
-        prober: Prober {
+        prober: Arc::new(probe::Prober {
             timeout: Duration::from_secs(60),
             method: record::Probe::Tcp,
             statuses: Vec::new(),
             idle: Arc::new(flux_probe::IdleConnections::new(0)),
-        },
+        }),
         store,
         table: Arc::new(ArcSwap::from_pointee(Table::default())),
         routes,

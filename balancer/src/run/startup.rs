@@ -26,7 +26,7 @@ use crate::acme::{self, Acme};
 use crate::admin::{self, Admin};
 use crate::admin_tokens::AdminTokens;
 use crate::config::{Config, Limits, Loaded};
-use crate::control::probe::Prober;
+use crate::control::probe::{Prober, Probes};
 use crate::control::resolver::{Resolver, ResolverSettings};
 use crate::control::store::Store;
 use crate::control::tcp_ports::OpenPorts;
@@ -66,14 +66,36 @@ const FIRST_PROBES_TIMEOUT: Duration = Duration::from_secs(1);
 const FIRST_CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state that the control task and the workers both use.
-struct Common {
-    table: Arc<ArcSwap<Table>>,
-    pending_queue: Arc<PendingQueue>,
-    metrics: Arc<Metrics>,
-    automatic: Arc<Automatic>,
-    internal: InternalAddresses,
-    readiness: Arc<Readiness>,
-    stop_saving: CancellationToken,
+pub(super) struct Common {
+    pub table: Arc<ArcSwap<Table>>,
+    pub pending_queue: Arc<PendingQueue>,
+    pub metrics: Arc<Metrics>,
+    pub automatic: Arc<Automatic>,
+    pub internal: InternalAddresses,
+    pub readiness: Arc<Readiness>,
+    pub stop_saving: CancellationToken,
+}
+
+impl Common {
+    pub fn new(config: &Config, automatic: Arc<Automatic>, internal: InternalAddresses) -> Common {
+        Common {
+            table: Arc::new(ArcSwap::from_pointee(Table::empty(config.routes.clone()))),
+            pending_queue: Arc::default(),
+            metrics: Arc::new(Metrics::new()),
+            automatic,
+            internal,
+            readiness: Arc::default(),
+            stop_saving: CancellationToken::new(),
+        }
+    }
+}
+
+/// How the control task reaches the registry, the instances and the listeners.
+pub(super) struct Edges {
+    pub client: flux_client::Builder,
+    pub prober: Arc<dyn Probes>,
+    pub tls: UpstreamTls,
+    pub open_ports: OpenPorts,
 }
 
 /// Binds the listeners and starts the workers and all background tasks.
@@ -104,21 +126,21 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
 
     let tasks = Tasks::default();
     let (stop, stop_control) = (server::Stop::default(), CancellationToken::new());
-    let common = Common {
-        table: Arc::new(ArcSwap::from_pointee(Table::empty(config.routes.clone()))),
-        pending_queue: Arc::default(),
-        metrics: Arc::new(Metrics::new()),
-        automatic: listeners.automatic().clone(),
-        internal: listeners.internal_addresses(),
-        readiness: Arc::default(),
-        stop_saving: CancellationToken::new(),
-    };
+    let common = Common::new(config, listeners.automatic().clone(), listeners.internal_addresses());
     let apply_listeners = listeners::updater(listeners.clone(), reloads.clone(), stop.accepting.clone());
     let (reloader, routes) = start_reloader(loaded, apply_listeners, &common, &tasks);
     let upstream_tls = UpstreamTls::load(&config.upstream_tls).context("upstreamTls")?;
     let tls_clients = upstream_tls.clients().chain(registry_tls(config)?).collect();
     let open_ports = listeners::port_opener(listeners.clone(), reloads.clone(), stop.accepting.clone());
-    let (control, reporter) = build_control(config, routes, upstream_tls, open_ports, &common)?;
+    let prober = Prober {
+        timeout: config.probe_timeout,
+        method: config.probe_method,
+        statuses: config.probe_statuses.clone(),
+        idle: Arc::new(IdleConnections::new(idle_probes_max(&config.limits))),
+    };
+    let edges =
+        Edges { client: config.registry_client(), prober: Arc::new(prober), tls: upstream_tls, open_ports };
+    let (control, reporter) = build_control(config, routes, edges, &common)?;
     let acme = Acme::new(acme::Parts {
         config,
         participant: control.participant(),
@@ -230,19 +252,15 @@ fn registry_tls(config: &Config) -> Result<Option<Arc<flux_tls::Client>>, flux_t
     credentials.has_tls_files().then(load).transpose()
 }
 
-fn build_control(
+pub(super) fn build_control(
     config: &Config,
     routes: watch::Receiver<Arc<Routes>>,
-    tls: UpstreamTls,
-    open_ports: OpenPorts,
+    Edges { client, prober, tls, open_ports }: Edges,
     common: &Common,
 ) -> anyhow::Result<(Control, Reporter)> {
     let (mut reporter, reports) = report::channel(common.metrics.reports_dropped.clone());
-    let client = config
-        .registry_client()
-        .metrics(common.metrics.registry())
-        .build()
-        .context("cannot set up the registry client")?;
+    let client =
+        client.metrics(common.metrics.registry()).build().context("cannot set up the registry client")?;
     let store = config.state_dir.as_ref().map(|dir| Store::open(dir, &config.name)).transpose();
     let control = Control::new(Parts {
         name: config.name.clone(),
@@ -255,12 +273,7 @@ fn build_control(
         resolver: Resolver::new(ResolverSettings::system(config.name_servers.clone())),
         networks: config.upstream_networks.clone().without(common.internal.clone()),
         tls,
-        prober: Prober {
-            timeout: config.probe_timeout,
-            method: config.probe_method,
-            statuses: config.probe_statuses.clone(),
-            idle: Arc::new(IdleConnections::new(idle_probes_max(&config.limits))),
-        },
+        prober,
         store: store
             .context("cannot use the state directory")?
             .map(|it| it.until(common.stop_saving.clone())),
@@ -319,31 +332,48 @@ fn worker_state(
     exporters: &Exporters,
     common: &Common,
 ) -> Shared {
-    let (for_metrics, discovery) = (admin.clone(), admin.discovery.clone());
+    let for_metrics = admin.clone();
     Shared {
         open: admin.open.clone(),
+        limits,
+        exposition: Exposition::new(move || for_metrics.exposition()).with_public(admin.tokens.is_none()),
+        access: exporters.access_log(),
+        tracer: exporters.tracer(),
+        ..routing_state(config, reporter, admin.discovery.clone(), common)
+    }
+}
+
+/// Returns the part of the workers' state that needs neither the admin port nor the exporters.
+pub(super) fn routing_state(
+    config: &Config,
+    reporter: Reporter,
+    discovery: DiscoveryStatus,
+    common: &Common,
+) -> Shared {
+    Shared {
+        open: CancellationToken::new(),
         bodies: BodyStore::new(config.request_buffering.clone(), common.metrics.buffered_bytes.clone()),
         table: common.table.clone(),
         pending_queue: common.pending_queue.clone(),
         suspensions: Arc::default(),
         readiness: common.readiness.clone(),
         passwords: Arc::new(PasswordChecker::new(config.workers)),
-        limits,
+        limits: config.limits.clone(),
         reporter,
         metrics: common.metrics.clone(),
-        exposition: Exposition::new(move || for_metrics.exposition()).with_public(admin.tokens.is_none()),
+        exposition: Exposition::new(String::new),
         debug_config: config.debug_config,
         age: Arc::new(move || discovery.age()),
         automatic: common.automatic.clone(),
-        access: exporters.access_log(),
-        tracer: exporters.tracer(),
+        access: None,
+        tracer: None,
         io_uring: config.io_uring,
     }
 }
 
 /// Cancels `open`, which lets the workers accept connections, once the registry's catalog has been health-checked or the
 /// startup timeouts have passed. A saved catalog may list only copies that a deploy has stopped since.
-async fn open_when_ready(discovery: DiscoveryStatus, open: CancellationToken) {
+pub(super) async fn open_when_ready(discovery: DiscoveryStatus, open: CancellationToken) {
     let _open_on_return = open.drop_guard();
     if tokio::time::timeout(FIRST_CATALOG_TIMEOUT, discovery.received_unless_down()).await != Ok(true) {
         if !discovery.is_known() {
