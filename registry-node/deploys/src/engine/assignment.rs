@@ -51,7 +51,8 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
     let mut own = Orders {
         task: assigned.map(|assigned| assigned.task.clone()),
         delays_start: fleet.unprepared(&versions, follower).is_some(),
-        stops_old: match deploy {
+        // A promoted deploy gives no further order to stop, although it may still wait for a host.
+        stops_old: match deploy.filter(|deploy| deploy.outcome != Some(DeployOutcome::Promoted)) {
             Some(_) => orders.stops_old,
             None => follows && has_missed_stop(fleet, follower, &assignment.version),
         },

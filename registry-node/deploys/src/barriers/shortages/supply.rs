@@ -135,6 +135,8 @@ pub(in crate::barriers) struct Supply {
     service: ServiceName,
     min_ready: u32,
     shares: Traffic,
+    /// The version that balancers bar, even if no other is ready.
+    standby: Option<String>,
     demands: Demands,
     /// Sorted by id.
     members: Vec<(Arc<Record>, Standing)>,
@@ -149,10 +151,14 @@ impl Supply {
     ) -> Supply {
         let applied = opinions.applied(service);
         let member = |record: &Arc<Record>| (record.clone(), opinions.standing(record, applied));
+        let shares = catalog.settings().get(service).map(|it| it.traffic.clone()).unwrap_or_default();
+        // The versions are slow to read, and a service without shares has no standby.
+        let versions = (!shares.is_empty()).then(|| catalog.versions(service));
         Supply {
             service: service.clone(),
             min_ready: catalog.settings().min_ready(service),
-            shares: catalog.settings().get(service).map(|it| it.traffic.clone()).unwrap_or_default(),
+            shares,
+            standby: versions.and_then(|versions| versions.orders.standby().map(str::to_owned)),
             demands,
             members: catalog.members(service).map(member).collect(),
         }
@@ -239,7 +245,8 @@ impl Supply {
     fn with_shares<'a>(&self, counts: &Counts<'a>) -> Count<'a> {
         let mut all = Count::default();
         let mut shared = Count::default();
-        for (version, count) in counts {
+        for (version, count) in counts.iter().filter(|(version, _)| self.standby.as_deref() != Some(version))
+        {
             all.add(*count);
             if self.shares.get(*version).is_some_and(|share| *share > 0) {
                 shared.add(*count);

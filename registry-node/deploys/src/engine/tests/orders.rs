@@ -236,6 +236,36 @@ fn a_rollback_takes_back_the_copies_that_drain_or_stand_by() {
 }
 
 #[test]
+fn version_on_standby_does_not_count_as_serving() {
+    let mut world = World::supervised(&["a"], &profile());
+    world.features.push("standby".to_owned());
+    world.tick();
+    world.succeeds(deploy("v2", DeployPlan { standby_ms: 600_000, ..plan() }));
+    for (lost, is_short) in [("v1", false), ("v2", true)] {
+        let shortages =
+            world.tracker.shortages_without(&world.catalog, &web(), |record| record.spec.version == lost);
+        assert_eq!(shortages.iter().any(|shortage| shortage.need == Need::Service), is_short, "{lost}");
+    }
+}
+
+#[test]
+fn host_that_returns_while_a_deploy_finishes_also_stops_first() {
+    let mut world = World::supervised(&["a", "b", "c"], &profile());
+    (world.host("b").is_silent, world.host("c").is_silent) = (true, true);
+    world.pass(10 * SECOND);
+    world.request(deploy("v2", DeployPlan { stop_first: true, ..plan() })).unwrap();
+    world.reach(Phase::Finishing, 100);
+    // The new leader waits for the report of c.
+    world.change_leader();
+    world.events.clear();
+    world.host("b").is_silent = false;
+    world.pass(2 * SECOND);
+    assert_eq!(world.latest().stage().phase, Phase::Finishing);
+    world.events.retain(|event| event.starts_with("b "));
+    assert_eq!(world.events, ["b stop v1", "b start v2"]);
+}
+
+#[test]
 fn stop_first_holds_the_requests_while_no_copy_runs() {
     let mut world = World::supervised(&["a", "b"], &profile());
     let stop_first = |version| deploy(version, DeployPlan { stop_first: true, ..plan() });
