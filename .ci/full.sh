@@ -187,3 +187,4 @@ step "the training for profile-guided builds" "$bin/cluster" bench train
 step "keys beside etcd and Consul, and a full key store" key_benchmarks
 step "2,000 certificates" "$bin/cluster" bench certificates --check
 step "deploys without a failed request" "$bin/cluster" bench deploys --rate 1000 --seconds 10 --answers 20000 --check
+step "simulation, 2,000 sites" cargo sim --site

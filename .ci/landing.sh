@@ -82,7 +82,11 @@ cpu_bound_steps() {
         step "the quick tier compiles without the system tier" cargo check --workspace --test it --features cluster/examples
     fi
     # The release suite runs all of `cargo sim`, which also checks that every kind of event occurs.
-    if selected simulation; then step "simulation, 250 seeds" cargo sim --seeds 250; fi
+    if selected simulation; then
+        step "simulation, 250 seeds" cargo sim --seeds 250
+        # Orders on single copies meet the open faults in docs/internals/testing.md. The release suite gives them.
+        step "simulation, 40 sites" cargo sim --site --no-orders --seeds 40
+    fi
 }
 
 # script_suite DIRECTORY DESCRIPTION: the suite has the directory's name.

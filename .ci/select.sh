@@ -33,19 +33,18 @@ suites_of_path() {
         */tests/it/* | cluster/bench/*) echo system ;;
         cluster/deploy/container/*) echo system clients systemd docker containers ;;
         cluster/deploy/*) echo system clients systemd ;;
-        flux/ctl/supervisor/src/container*) echo system faults "${scripts[@]}" systemd docker containers ;;
+        flux/ctl/supervisor/src/container*) echo "${checked[@]}" systemd docker containers ;;
         # The supervisor and the host's tools run as root, and use the other packages of registryctl.
-        flux/ctl/*) echo system faults "${scripts[@]}" systemd docker ;;
-        balancer/src/floating_address*) echo system faults "${scripts[@]}" systemd ;;
+        flux/ctl/*) echo "${checked[@]}" systemd docker ;;
+        balancer/src/floating_address*) echo "${checked[@]}" systemd ;;
         flux/examples/languages/*) echo languages ui ;;
         flux/examples/* | cluster/examples/*) echo system ;;
         registry-node/key-checker/*) echo system simulation faults ;;
         jepsen-tests/sim/*) echo simulation ;;
         jepsen-tests/*) echo system faults ;;
         registry-node/ui/*) echo ui ;;
-        # The simulation contains none of these.
         balancer/* | cluster/src/* | flux/client/* | flux/src/* | registry-node/src/* | registry-node/formats/*)
-            echo system faults "${scripts[@]}"
+            echo "${checked[@]}"
             ;;
         *) echo "${slow[@]}" ;;
     esac

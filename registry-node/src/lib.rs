@@ -21,4 +21,6 @@ mod tidy;
 #[doc(hidden)]
 pub use api::router;
 pub use cli::Args;
+#[doc(hidden)]
+pub use http::connection::Connection;
 pub use run::main;

@@ -113,22 +113,6 @@ pub struct Counts {
     pub drains_with_lost: u64,
     /// Guarded drains that reached their deadline.
     pub budget_waits: u64,
-    /// Deploys, restarts and rollbacks that have ended, and those that the judge rolled back.
-    pub deploys: u64,
-    pub judged: u64,
-    /// Those that succeeded: restarts, deploys of workers, and deploys with `--stop-first` and `--standby`.
-    pub restarts: u64,
-    pub worker_deploys: u64,
-    pub stops_first: u64,
-    pub standbys: u64,
-    /// Runs of `--before-deploy`.
-    pub commands: u64,
-    /// Draining copies that served again.
-    pub resumes: u64,
-    /// Copies that were kept for a lost balancer, and requests that were refused for one.
-    pub kept_copies: u64,
-    pub lost_refusals: u64,
-    pub supervisor_kills: u64,
     /// Acknowledged reports of TTL checks, missed TTLs, and removals of critical instances.
     pub reports: u64,
     pub misses: u64,

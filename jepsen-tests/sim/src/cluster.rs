@@ -25,7 +25,7 @@ use crate::{
     disk::SimDisk,
     injected_fault::InjectedFault,
     net::Net,
-    params::{LOST_AFTER, TTL},
+    params::TTL,
     trace::Trace,
 };
 
@@ -45,8 +45,10 @@ pub struct ClusterParams {
     pub disk_micros_max: u64,
     /// Size of the watch history. A watcher that is further behind receives a reset.
     pub ring: usize,
-    /// Seed of the nodes' wall clocks, which jump on every read.
-    pub clocks: u64,
+    /// Seed of the nodes' wall clocks, which jump on every read. Without it, they are steady.
+    pub clocks: Option<u64>,
+    /// How long a balancer may be silent before it counts as lost.
+    pub lost_after: Duration,
     /// The injected fault, if any.
     pub fault: Option<InjectedFault>,
 }
@@ -91,8 +93,8 @@ pub struct Process {
     pub id: u64,
     pub registry: Registry,
     pub consensus: Consensus,
-    scope: SimContext,
-    gone: CancellationToken,
+    pub scope: SimContext,
+    pub gone: CancellationToken,
 }
 
 impl Process {
@@ -114,7 +116,7 @@ impl Cluster {
         let nodes: BTreeMap<u64, Node> = members.keys().map(|id| node(*id)).collect();
         let disks = nodes.iter().map(|(id, node)| (*id, node.disk.clone())).collect();
         let checker = Checker::new(trace.clone(), disks, members.keys().copied().collect());
-        let clocks = fastrand::Rng::with_seed(params.clocks);
+        let clocks = fastrand::Rng::with_seed(params.clocks.unwrap_or_default());
         let nodes = Mutex::new(State { rng, clocks, nodes });
         Self(Arc::new(Inner { params, net, trace, checker, nodes }))
     }
@@ -204,6 +206,9 @@ impl Cluster {
                 return;
             }
             let scope = SimContext::new(state.rng.u64(..), state.clocks.u64(..));
+            if self.0.params.clocks.is_none() {
+                scope.use_system_clock();
+            }
             let gone = CancellationToken::new();
             node.scope = Some((scope.clone(), gone.clone()));
             node.paused = false;
@@ -415,7 +420,7 @@ fn advertise(id: u64) -> Advertise {
 }
 
 /// Returns the metrics that all nodes of all runs share. They are never read.
-fn metrics() -> Arc<Metrics> {
+pub fn metrics() -> Arc<Metrics> {
     static METRICS: OnceLock<Arc<Metrics>> = OnceLock::new();
     METRICS.get_or_init(|| Arc::new(Metrics::new())).clone()
 }
@@ -429,7 +434,7 @@ fn config(id: u64, origin: &Origin, params: &ClusterParams) -> Config {
         advertise: advertise(id),
         snapshot_every: params.snapshot_every,
         log_keep: params.log_keep,
-        limits: Limits { ttl_min: TTL, participant_lost_after: LOST_AFTER, ..Limits::default() },
+        limits: Limits { ttl_min: TTL, participant_lost_after: params.lost_after, ..Limits::default() },
         ..Config::default()
     }
 }

@@ -12,23 +12,51 @@ use std::{
 
 use failpoints::{Bug, here};
 
-use crate::{guard::guarded, world::RunOptions};
+use crate::{
+    guard::guarded,
+    site::{self, Job},
+    world::RunOptions,
+};
 
 /// Maximum number of characters printed for a violation.
 const LINE: usize = 160;
 
-/// Returns the number of seeds within which `bug` must be detected, or `None` if the simulation does not cover it.
-fn effort(bug: Bug) -> Option<u64> {
+/// The number of sites within which a rule must detect its bug.
+const SITES: u64 = 200;
+
+/// What must detect a bug.
+#[derive(Clone, Copy)]
+enum Search {
+    /// Any invariant, within this many seeds of the registry.
+    Registry(u64),
+    /// This rule of a site.
+    Site(&'static str),
+}
+
+impl Search {
+    fn violation(self, seed: u64, bug: Option<Bug>) -> Option<String> {
+        match self {
+            Search::Registry(_) => {
+                here(bug, || guarded(seed, RunOptions::default())).violations.into_iter().next()
+            }
+            Search::Site(rule) => {
+                site::run_one(Job { seed, gives_orders: rule == "Ordered", verbose: false }, bug)
+                    .violations
+                    .into_iter()
+                    .find(|text| text.starts_with(rule))
+            }
+        }
+    }
+}
+
+/// Returns `None` if the simulation does not cover `bug`.
+fn search(bug: Bug) -> Option<Search> {
     let seeds = match bug {
         Bug::ResumeAtR | Bug::HashOrder => 5,
         Bug::SlowWatcherDrops | Bug::NoDedupe | Bug::AppliedIndexApart => 20,
         Bug::ReadWithoutQuorum | Bug::NoGrace => 50,
         Bug::ExpireUnchecked | Bug::SilentInstall | Bug::CompactionOffByOne => 200,
         Bug::DrainIgnoresBudget => 100,
-        Bug::LeavingCopyCounts => 500,
-        Bug::StopBeforeRecord | Bug::DeployEndsEarly => 100,
-        Bug::VersionOnlyInDeploy => 500,
-        Bug::KeptCopyStopped | Bug::LostBalancerIgnored => 500,
         Bug::ElectionWithoutPreVote | Bug::LongLeaderLease | Bug::NoEarlyElection => 100,
         Bug::DrainSkipsSilent => 500,
         Bug::KeyWatchSkipsDeletes | Bug::FenceRestarts => 50,
@@ -38,13 +66,20 @@ fn effort(bug: Bug) -> Option<u64> {
         Bug::NoSessionGrace | Bug::RenewalKeepsRecord => 300,
         Bug::VoteNotPersisted => 500,
         Bug::ReadPointReused => 1_000,
+        Bug::EarlyDrainAck | Bug::KeptCopyStopped | Bug::LostBalancerIgnored => {
+            return Some(Search::Site("Drained"));
+        }
+        Bug::LeavingCopyCounts => return Some(Search::Site("Served")),
+        Bug::DeployEndsEarly | Bug::VersionOnlyInDeploy => return Some(Search::Site("Settled")),
+        Bug::StopBeforeRecord | Bug::GoodReleaseRejected => return Some(Search::Site("Promoted")),
+        Bug::OrderNotInherited => return Some(Search::Site("Ordered")),
+        Bug::StopFirstForgotten => return Some(Search::Site("Alone")),
         // These bugs prove the rules of the site test.
         Bug::KeyWriteDropped
         | Bug::ExpiredNotKept
         | Bug::UncountedPicks
         | Bug::AllowListIgnored
         | Bug::PostStreamEnded
-        | Bug::GoodReleaseRejected
         | Bug::ReadyCopiesNotCounted => return None,
         // These bugs are in sled's files, the watch client or the balancer.
         Bug::SkipFdatasync
@@ -52,19 +87,18 @@ fn effort(bug: Bug) -> Option<u64> {
         | Bug::OlderSnapshotAccepted
         | Bug::PostRetried
         | Bug::ExpiredOutlivesCheck
-        | Bug::TaggedExpiredKept
-        | Bug::EarlyDrainAck => {
+        | Bug::TaggedExpiredKept => {
             return None;
         }
     };
-    Some(seeds)
+    Some(Search::Registry(seeds))
 }
 
 /// Tests every bug, or only `named`, in parallel. Fails if a bug is not detected within its limit, or if the detecting
 /// seed also fails without the bug.
 pub fn run_all(named: Option<Bug>) -> ExitCode {
     let bugs = Bug::ALL.iter().filter(|bug| named.is_none_or(|named| named == **bug));
-    let bugs: Vec<(Bug, u64)> = bugs.filter_map(|bug| Some((*bug, effort(*bug)?))).collect();
+    let bugs: Vec<(Bug, Search)> = bugs.filter_map(|bug| Some((*bug, search(*bug)?))).collect();
     if bugs.is_empty() {
         eprintln!(
             "the simulation does not cover this bug; see docs/internals/testing.md for the test that detects it"
@@ -76,8 +110,8 @@ pub fn run_all(named: Option<Bug>) -> ExitCode {
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
-                while let Some(&(bug, effort)) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    match look_for(bug, effort) {
+                while let Some(&(bug, search)) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    match look_for(bug, search) {
                         Ok(found) => println!("{bug}: {found}"),
                         Err(why) => {
                             eprintln!("{bug}: {why}");
@@ -99,17 +133,13 @@ pub fn run_all(named: Option<Bug>) -> ExitCode {
 }
 
 /// Describes the first seed that detects `bug`, and the violation.
-fn look_for(bug: Bug, effort: u64) -> Result<String, String> {
-    let mut seeds = 1..=effort;
-    let finding = seeds.find_map(|seed| {
-        let report = here(Some(bug), || guarded(seed, RunOptions::default()));
-        report.violations.into_iter().next().map(|violation| (seed, violation))
-    });
+fn look_for(bug: Bug, search: Search) -> Result<String, String> {
+    let effort = if let Search::Registry(seeds) = search { seeds } else { SITES };
+    let finding = (1..=effort).find_map(|seed| Some((seed, search.violation(seed, Some(bug))?)));
     let Some((seed, violation)) = finding else {
         return Err(format!("not detected in {effort} seeds"));
     };
-    let sound = here(None, || guarded(seed, RunOptions::default()));
-    if let Some(violation) = sound.violations.first() {
+    if let Some(violation) = search.violation(seed, None) {
         return Err(format!("seed {seed} also fails without the bug: {violation}"));
     }
     let violation: String = violation.replace('\n', " ").chars().take(LINE).collect();

@@ -6,11 +6,11 @@
 //!     cargo sim --seeds N       the first N seeds
 //!     cargo sim --seed N        one seed
 //!     cargo sim --seed N -v     one seed with its full trace; RUST_LOG=registry_core=info adds the nodes' log
-//!     cargo planted             bugs injected into the node's code, each to be detected within its limit of seeds
+//!     cargo sim --site          whole sites instead, with the same flags; see `site`
+//!     cargo planted             bugs injected into the shipped code, each to be detected within its limit of seeds
 //!
 //! The simulation runs the production code for Raft, the log, the state machine, the store, the proposer, bootstrap,
-//! leases, checks, watches, deploys and the registry API, assembled as in the server's `run.rs`, and for the supervisor's plan.
-//! It replaces the clock (tokio's,
+//! leases, checks, watches, deploys and the registry API, assembled as in the server's `run.rs`. It replaces the clock (tokio's,
 //! paused), the TCP connections between nodes (`net`), the database (`disk`) and the writer thread, through interfaces
 //! that the server also uses. A seed always produces the same trace, regardless of the nodes' wall clocks. The program
 //! verifies this on a few seeds first.
@@ -30,8 +30,8 @@ mod keys;
 mod net;
 mod params;
 mod rollback;
-mod rollouts;
 mod run;
+mod site;
 mod tables;
 mod trace;
 mod world;
@@ -71,6 +71,10 @@ const FAILURES_MAX: usize = 5;
 
 struct Options {
     injected: bool,
+    /// Whether the seeds are those of whole sites.
+    site: bool,
+    /// Cleared by `--no-orders`.
+    gives_orders: bool,
     first: u64,
     seeds: u64,
     /// Whether to verify first that the checker detects injected faults. Set by `--seeds`.
@@ -80,6 +84,9 @@ struct Options {
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if let Some(code) = site::run_as_child() {
+        return code;
+    }
     let Some(options) = options(&arguments) else { return ExitCode::SUCCESS };
     keep_panics();
     std::thread::spawn(watch_for_hangs);
@@ -93,6 +100,10 @@ fn main() -> ExitCode {
             return ExitCode::from(64);
         }
     };
+    if options.site {
+        let Options { first: seed, gives_orders, verbose, .. } = options;
+        return site::run_all(site::Job { seed, gives_orders, verbose }, options.seeds);
+    }
     if options.seeds == 1 {
         let report = guarded(options.first, RunOptions { verbose: options.verbose, ..RunOptions::default() });
         println!("{report:#?}");
@@ -147,7 +158,15 @@ fn run_injected_bugs(_: Option<failpoints::Bug>) -> ExitCode {
 /// Parses the arguments. Unknown flags are ignored, because `cargo test -- --nocapture` passes them to every test
 /// binary.
 fn options(arguments: &[String]) -> Option<Options> {
-    let mut options = Options { injected: false, first: 1, seeds: SEEDS, self_check: false, verbose: false };
+    let mut options = Options {
+        injected: false,
+        site: false,
+        gives_orders: true,
+        first: 1,
+        seeds: SEEDS,
+        self_check: false,
+        verbose: false,
+    };
     let number = |at: usize| arguments.get(at + 1).and_then(|n| n.parse().ok());
     for (at, argument) in arguments.iter().enumerate() {
         match (argument.as_str(), number(at)) {
@@ -158,6 +177,8 @@ fn options(arguments: &[String]) -> Option<Options> {
                 eprintln!("{argument} needs a number, as in `cargo sim {argument} 7`");
                 std::process::exit(64);
             }
+            ("--site", _) => options.site = true,
+            ("--no-orders", _) => options.gives_orders = false,
             ("-v", _) => options.verbose = true,
             ("--planted", _) => options.injected = true,
             ("--list", _) => return None,
@@ -293,17 +314,6 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.counts.outages), "outages"),
         (sum(|r| r.counts.drains), "drains confirmed"),
         (sum(|r| r.counts.drains_with_lost), "with a lost participant"),
-        (sum(|r| r.counts.deploys), "deploys"),
-        (sum(|r| r.counts.judged), "rolled back by the judge"),
-        (sum(|r| r.counts.restarts), "restarts"),
-        (sum(|r| r.counts.worker_deploys), "deploys of workers"),
-        (sum(|r| r.counts.stops_first), "with --stop-first"),
-        (sum(|r| r.counts.standbys), "with --standby"),
-        (sum(|r| r.counts.commands), "runs of --before-deploy"),
-        (sum(|r| r.counts.resumes), "drains cancelled"),
-        (sum(|r| r.counts.kept_copies), "copies kept for a lost balancer"),
-        (sum(|r| r.counts.lost_refusals), "deploys refused for one"),
-        (sum(|r| r.counts.supervisor_kills), "supervisors killed"),
         (sum(|r| r.counts.budget_waits), "drains over budget"),
         (sum(|r| r.counts.reports), "check reports"),
         (sum(|r| r.counts.misses), "missed TTLs"),

@@ -191,6 +191,11 @@ impl Net {
         }
     }
 
+    /// Sets the conditions of both directions between two parties.
+    pub fn set_link(&self, one: u64, other: u64, conditions: NetworkConditions) {
+        self.state().local.extend([((one, other), conditions), ((other, one), conditions)]);
+    }
+
     /// Sets the conditions of all directions without an override.
     pub fn set_conditions(&self, conditions: NetworkConditions) {
         self.state().conditions = conditions;
@@ -249,7 +254,7 @@ impl Net {
 
     /// Transmits a message, with retransmissions. Returns false if the connection fails first. If the message is
     /// duplicated, calls `double` with the duplicate's delay.
-    async fn carry(
+    pub async fn carry(
         &self,
         (from, to): (u64, u64),
         what: &str,

@@ -25,9 +25,7 @@ use crate::{
     keys::Keys,
     net::{Net, NetworkConditions},
     params::TTL,
-    rollback,
-    rollouts::{Rollouts, SETTLES_WITHIN},
-    tables,
+    rollback, tables,
     world::{Faults, RECOVERY, RunOptions, TICK, World},
 };
 
@@ -43,7 +41,7 @@ const IN_FLIGHT: u64 = 16;
 /// (E2).
 const EXPIRY: Duration = Duration::from_millis(1_500 + 500 + 600 + 1_000);
 
-/// How often the rollout and key workloads lose their leader after the other faults.
+/// How often the key workload loses its leader after the other faults.
 const LEADER_CHANGES: u32 = 3;
 
 /// The result of a run.
@@ -95,7 +93,8 @@ impl World {
         }
     }
 
-    async fn play(&mut self, seed: u64) {
+    /// Starts the nodes, and waits until they can take faults.
+    pub async fn found_cluster(&mut self) {
         self.cluster.ids().into_iter().for_each(|id| self.cluster.start(id));
         if !self.wait(RECOVERY, |world| world.cluster.processes().len() as u64 == world.params.voters).await {
             return self.cluster.checker().violated("C3: the cluster did not bootstrap".into());
@@ -107,17 +106,20 @@ impl World {
         };
         if !self.wait(RECOVERY, founded).await {
             let states = self.states();
-            return self
-                .cluster
-                .checker()
-                .violated(format!("C3: the cluster did not become ready: {states}"));
+            self.cluster.checker().violated(format!("C3: the cluster did not become ready: {states}"));
+        }
+    }
+
+    async fn play(&mut self, seed: u64) {
+        self.found_cluster().await;
+        if self.has_failed() {
+            return;
         }
         self.start_clients();
         deploys::start(seed, &self.cluster, &self.trace, &self.stop);
         checks::start(seed, &self.cluster, &self.trace, &self.stop);
         tables::start(seed, &self.cluster, &self.trace, &self.stop);
         let keys = Keys::start(seed, &self.cluster, &self.trace);
-        let rollouts = Rollouts::start(seed, &self.cluster, &self.trace);
         self.check_failover(seed).await;
         let chaos = Duration::from_millis(self.rng.u64(1_000..4_000));
         self.net.set_refusing(seed.is_multiple_of(3));
@@ -132,10 +134,6 @@ impl World {
         }
         if self.rng.u32(..6) == 0 && self.params.voters > 1 && self.faults.members == 0 {
             self.check_late_expiry().await;
-        }
-        if let Some(rollouts) = rollouts {
-            self.change_leaders().await;
-            self.check_deploys_end(&rollouts).await;
         }
         if let Some(keys) = keys {
             self.change_leaders().await;
@@ -161,7 +159,7 @@ impl World {
         }
     }
 
-    async fn chaos(&mut self, lasts: Duration) {
+    pub async fn chaos(&mut self, lasts: Duration) {
         let end = Instant::now() + lasts;
         while Instant::now() < end && !self.has_failed() {
             let calm = Duration::from_millis(self.rng.u64(5..300));
@@ -174,7 +172,8 @@ impl World {
     fn inject_random_fault(&mut self) {
         let ids = self.cluster.ids();
         let id = ids[self.rng.usize(..ids.len())];
-        match self.rng.u32(..20) {
+        // The last two kinds can leave a cluster without a quorum, which would end a site's run without a verdict.
+        match self.rng.u32(..if self.is_site { 18 } else { 20 }) {
             0..=2 => {
                 self.faults.power_cuts += 1;
                 self.cluster.crash(id, true);
@@ -559,33 +558,6 @@ impl World {
                 self.faults.transfers += 1;
                 tokio::spawn(async move { leader.call(leader.registry.transfer(None)).await });
             }
-        }
-    }
-
-    /// P4, P5, P8: after all faults end, the running deploy ends, every placement runs the recorded version, and a good
-    /// version is promoted.
-    async fn check_deploys_end(&mut self, rollouts: &Rollouts) {
-        self.end_all_faults();
-        rollouts.end_faults();
-        // Unlike the SDK, actors choose a random node for every call, and would keep waiting for one that never joined.
-        let members = self.cluster.checker().members();
-        for node in self.cluster.processes() {
-            if !members.contains(&node.id) && node.consensus.status().last_log_index == 0 {
-                self.cluster.crash(node.id, false);
-            }
-        }
-        let has_settled = |world: &mut Self| {
-            // Restart nodes whose join got no response, as an operator would.
-            world.cluster.checker().members().iter().for_each(|id| world.cluster.start(*id));
-            rollouts.unmet().is_none()
-        };
-        if !self.wait(SETTLES_WITHIN, has_settled).await {
-            let refused = self.cluster.refused();
-            let up: Vec<u64> = self.cluster.ids().into_iter().filter(|id| !refused.contains(id)).collect();
-            self.report_no_progress(&up, |states| {
-                let what = rollouts.unmet().unwrap_or_default();
-                format!("{what}, {SETTLES_WITHIN:?} after the last fault: {states}")
-            });
         }
     }
 

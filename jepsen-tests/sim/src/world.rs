@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use registry_core::config::Limits;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -12,11 +13,15 @@ use crate::{
     cluster::{Cluster, ClusterParams, Process},
     injected_fault::InjectedFault,
     net::Net,
+    params::LOST_AFTER,
     trace::Trace,
 };
 
 /// Interval between invariant checks.
 pub const TICK: Duration = Duration::from_millis(5);
+const SITE_TICK: Duration = Duration::from_millis(50);
+/// More entries than a site commits in a tick. The checker must read each one before the nodes purge it.
+const SITE_LOG_KEEP: u64 = 32;
 /// After all faults end, requests must succeed within this time (C3).
 pub const RECOVERY: Duration = Duration::from_secs(10);
 
@@ -58,6 +63,8 @@ pub struct RunOptions {
     /// Seed of the wall clocks. It must not affect the run (E7).
     pub clocks: u64,
     pub fault: Option<InjectedFault>,
+    /// Whether the nodes serve a whole site, which has the shipped timers and so runs much longer.
+    pub is_site: bool,
 }
 
 /// The simulated cluster and network of one run.
@@ -70,26 +77,38 @@ pub struct World {
     pub faults: Faults,
     pub next_id: u64,
     pub stop: Arc<AtomicBool>,
+    pub is_site: bool,
 }
 
 impl World {
-    pub fn new(seed: u64, RunOptions { verbose, clocks, fault }: RunOptions) -> Self {
+    pub fn new(seed: u64, RunOptions { verbose, clocks, fault, is_site }: RunOptions) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
         let trace = Trace::new(verbose);
         let net = Net::new(rng.fork(), trace.clone());
         let tiny = rng.bool();
         let params = ClusterParams {
-            voters: [1, 3, 3, 3, 3, 3, 5, 5][rng.usize(..8)],
+            voters: if is_site { [1, 3][rng.usize(..2)] } else { [1, 3, 3, 3, 3, 3, 5, 5][rng.usize(..8)] },
             snapshot_every: if tiny { rng.u64(5..60) } else { 10_000 },
-            log_keep: if rng.bool() { 0 } else { rng.u64(1..40) },
+            log_keep: if rng.bool() { 0 } else { rng.u64(1..40) } + if is_site { SITE_LOG_KEEP } else { 0 },
             disk_micros_max: [50, 500, 5_000, 40_000][rng.usize(..4)],
             ring: if rng.bool() { rng.usize(4..24) } else { 1 << 17 },
-            clocks,
+            clocks: (!is_site).then_some(clocks),
+            lost_after: if is_site { Limits::default().participant_lost_after } else { LOST_AFTER },
             fault,
         };
         let cluster = Cluster::new(params.clone(), rng.fork(), net.clone(), trace.clone());
         let next_id = params.voters + 1;
-        Self { rng, trace, net, cluster, params, faults: Faults::default(), next_id, stop: Arc::default() }
+        Self {
+            rng,
+            trace,
+            net,
+            cluster,
+            params,
+            faults: Faults::default(),
+            next_id,
+            stop: Arc::default(),
+            is_site,
+        }
     }
 
     pub fn has_failed(&self) -> bool {
@@ -109,13 +128,13 @@ impl World {
     }
 
     pub async fn tick(&mut self) {
-        sleep(TICK).await;
+        sleep(if self.is_site { SITE_TICK } else { TICK }).await;
         let observed = self.cluster.observe();
         self.cluster.checker().look(&observed);
         self.check_leader_leases();
         self.cluster.note_repaired(&observed);
         let ((messages, _), now) = (self.net.counts(), self.trace.now());
-        if (messages > MESSAGES_MAX || now > SIMULATED_MAX) && !self.has_failed() {
+        if (messages > MESSAGES_MAX || now > SIMULATED_MAX) && !self.is_site && !self.has_failed() {
             let what =
                 format!("R2: {messages} messages in {now:?}, at most {MESSAGES_MAX} in {SIMULATED_MAX:?}");
             self.cluster.checker().violated(what);

@@ -20,8 +20,8 @@ pub struct SimContext(Arc<Mutex<State>>);
 
 struct State {
     rng: fastrand::Rng,
-    /// Generates the wall clock readings.
-    clock: fastrand::Rng,
+    /// Generates the wall clock readings. Without it, they are the system's.
+    clock: Option<fastrand::Rng>,
     life: Life,
     /// Tasks that were woken while the process was paused.
     held: Vec<Waker>,
@@ -39,7 +39,12 @@ impl SimContext {
     /// read.
     pub fn new(seed: u64, clock: u64) -> Self {
         let [rng, clock] = [seed, clock].map(fastrand::Rng::with_seed);
-        Self(Arc::new(Mutex::new(State { rng, clock, life: Life::Running, held: Vec::new() })))
+        Self(Arc::new(Mutex::new(State { rng, clock: Some(clock), life: Life::Running, held: Vec::new() })))
+    }
+
+    /// Makes [`wall_ms`] agree with the other programs of a site.
+    pub fn use_system_clock(&self) {
+        self.state().clock = None;
     }
 
     /// Runs `future` in this process, including the tasks that it spawns with [`scoped`].
@@ -104,9 +109,11 @@ pub fn scoped<F: Future>(future: F) -> impl Future<Output = F::Output> + use<F> 
 
 /// Returns the wall clock in milliseconds since the Unix epoch. The clock may jump, so use it for display only.
 pub fn wall_ms() -> u64 {
-    let real = |_| SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_millis() as u64);
+    let real = || SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_millis() as u64);
     // All simulated readings have 19 digits, so that the size of a JSON message does not depend on them.
-    CONTEXT.try_with(|scope| scope.state().clock.u64(10_u64.pow(18)..10_u64.pow(19))).unwrap_or_else(real)
+    let jumping =
+        |scope: &SimContext| Some(scope.state().clock.as_mut()?.u64(10_u64.pow(18)..10_u64.pow(19)));
+    CONTEXT.try_with(jumping).ok().flatten().unwrap_or_else(real)
 }
 
 /// Returns the time since the Unix epoch, or `None` in a simulated process, whose clock must decide nothing.

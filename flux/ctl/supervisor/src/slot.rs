@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use failpoints::Bug;
 use flux_client::internal::{is_operators_drain, own_status, within};
 use flux_client::{Answer, Change, Client, Error, ErrorKind, EventKind, History, Instance, Status};
 use flux_records::drain::{MAINTENANCE_KEY, MaintenanceOwner};
@@ -124,6 +125,7 @@ impl Slot {
         let saved = self.saved.borrow();
         let mut all = [Status::Up, Status::Draining, Status::Maintenance].into_iter();
         let status = all.find(|status| saved.status.as_deref() == Some(status.as_str()));
+        let status = status.filter(|_| !failpoints::is(Bug::OrderNotInherited));
         (status.unwrap_or(given.status), saved.weight.unwrap_or(given.weight))
     }
 

@@ -128,6 +128,10 @@ bugs! {
     GoodReleaseRejected = "good-release-rejected",
     /// A placement counts none of its copies as ready, so `doctor` reports healthy hosts.
     ReadyCopiesNotCounted = "ready-copies-not-counted",
+    /// A copy does not inherit the status that an operator has given its predecessor.
+    OrderNotInherited = "order-not-inherited",
+    /// A supervisor forgets `--stop-first` when it finds that a release has no volumes.
+    StopFirstForgotten = "stop-first-forgotten",
 }
 
 impl Display for Bug {

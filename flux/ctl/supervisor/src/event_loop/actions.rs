@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Instant;
 
+use failpoints::Bug;
 use flux_plan::{Action, Cause, Start, Work};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
@@ -107,7 +108,8 @@ impl<'a, 's> Supervisor<'a, 's> {
                     self.plan.wanted().and_then(|id| self.releases.get(&id)).is_some_and(Loaded::has_volumes)
                 }
             };
-        let stop_first = is_needed || self.launch.flags.stop_first;
+        let stop_first =
+            is_needed || self.launch.flags.stop_first && !failpoints::is(Bug::StopFirstForgotten);
         if stop_first != was_set {
             if is_needed {
                 self.context

@@ -1,0 +1,126 @@
+//! The operator's orders: drains and maintenance of copies, and drains of hosts.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use flux_client::Status;
+use tokio::time::{Instant, sleep};
+
+use super::operator::ctl;
+use super::rules;
+use super::truth::{Order, Replica, Site};
+
+/// The exit codes of a command that has certainly changed nothing.
+const NOT_FOUND: u8 = 3;
+const REFUSED: u8 = 6;
+
+/// How long the operator waits for a copy to leave.
+const AMBUSH_TIME: Duration = Duration::from_secs(12);
+
+/// Takes copies out of rotation and back, until the calm.
+pub async fn give(site: Rc<Site>) {
+    let prefers_leaving = site.one_in(2);
+    while site.pause(100..6_000).await {
+        let servers =
+            Vec::from_iter(site.copies.borrow().iter().filter(|copy| !copy.address.is_empty()).cloned());
+        if servers.is_empty() {
+            continue;
+        }
+        let leaving = if prefers_leaving { first_to_leave(&site, &servers).await } else { None };
+        let copy = leaving.unwrap_or_else(|| site.pick(&servers));
+        sleep(site.millis(0..1_200)).await;
+        let status = match copy.place().order.get() {
+            Order::Up => {
+                site.pick(&[Status::Draining, Status::Draining, Status::Maintenance, Status::Up, Status::Up])
+            }
+            _ if site.one_in(2) => continue,
+            _ => site.pick(&[Status::Up, Status::Up, Status::Up, Status::Maintenance]),
+        };
+        order(&site, &copy, status).await;
+    }
+}
+
+/// Waits until one of `copies` exits or is drained by its supervisor. An order is most easily lost at that time.
+async fn first_to_leave(site: &Site, copies: &[Rc<Replica>]) -> Option<Rc<Replica>> {
+    let leaves = |copy: &&Rc<Replica>| {
+        copy.exited.is_cancelled()
+            || copy.place().order.get() == Order::Up
+                && rules::own_status(site, copy) == Some(Status::Draining)
+    };
+    let end = Instant::now() + AMBUSH_TIME;
+    while Instant::now() < end && site.pause(50..100).await {
+        if let Some(copy) = copies.iter().find(leaves) {
+            return Some(copy.clone());
+        }
+    }
+    None
+}
+
+/// Gives the instance of `copy` a status, and notes what the operator can then rely on.
+pub async fn order(site: &Site, copy: &Replica, status: Status) {
+    let verb = match status {
+        Status::Up => "up",
+        Status::Draining => site.pick(&["drain", "drain --why shutting_down", "drain --wait --force"]),
+        Status::Maintenance => "maintenance",
+    };
+    let slot = copy.place();
+    let (before, resets) = (slot.order.get(), slot.resets.get());
+    let wanted = if status == Status::Up { Order::Up } else { Order::Out(status) };
+    if wanted != before {
+        slot.order.set(Order::Unknown);
+        slot.serves.take();
+        site.count("orders");
+    }
+    // An order on a copy that is on trial or on standby binds only that copy.
+    let binds_slot = || {
+        copy.is_established.get()
+            && !copy.unit.service.release.borrow().is_some_and(|release| release.has_standby)
+    };
+    let bound_slot = binds_slot();
+    let code = ctl(site, &format!("{verb} {}", copy.id)).await;
+    if slot.resets.get() != resets {
+        return;
+    }
+    match code {
+        0 if bound_slot && binds_slot() => slot.order.set(wanted),
+        NOT_FOUND | REFUSED if !verb.contains("--wait") => slot.order.set(before),
+        _ => {}
+    }
+}
+
+/// Drains one host at a time and resumes it, until the calm.
+pub async fn drain_hosts(site: Rc<Site>) {
+    while site.pause(500..20_000).await {
+        let host = site.pick(&site.units).party;
+        let (address, began) = (host.address().to_string(), Instant::now());
+        let set = |order| {
+            for unit in site.units.iter().filter(|unit| unit.party == host) {
+                unit.host_order.set(order);
+                unit.slots.iter().for_each(|slot| drop(slot.serves.take()));
+            }
+        };
+        set(Order::Unknown);
+        site.count("orders");
+        if ctl(&site, &format!("hosts drain {address} --deadline 40s{}", site.pick(&["", " --force"]))).await
+            == 0
+        {
+            site.count("hosts drained");
+            set(Order::Out(Status::Maintenance));
+            rules::check_drained_host(&site, host, began);
+        }
+        site.pause(500..20_000).await;
+        set(Order::Unknown);
+        while ctl(&site, &format!("hosts resume {address} --deadline 10s")).await != 0
+            && is_drained(&site, &address)
+        {
+            sleep(Duration::from_secs(1)).await;
+        }
+        set(Order::Up);
+    }
+}
+
+/// Returns whether the host is drained, or a write that drains it may still be on its way.
+fn is_drained(site: &Site, address: &str) -> bool {
+    site.registry_faults.reaches(Instant::now())
+        || site.committed(|catalog| catalog.is_drained_address(address))
+}

@@ -1,0 +1,137 @@
+//! Runs a shipped balancer under a steady load, and starts it again whenever it ends.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use balancer::config::{Config, Task};
+use balancer::control::probe::Probes;
+use balancer::control::state::{ProbeOrder, ProbeResult};
+use balancer::embedded::{Attempt, Embedded};
+use balancer::pool::Endpoint;
+use clap::Parser;
+use flux_probe::IdleConnections;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http::StatusCode;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::links::{Party, ROOT_TOKEN};
+use super::rules;
+use super::truth::{Order, Proxy, Service, Signals, Site};
+
+/// The settings of `registryctl init` that affect picks.
+const SETTINGS: &str = "registryRoutes: true\nstrategy: adaptive\nkeepExpired: 1h\n";
+
+pub async fn run(site: Rc<Site>, proxy: Rc<Proxy>) {
+    let name = format!("lb-{}", proxy.party.0);
+    loop {
+        site.note(proxy.party, "the balancer starts");
+        let signals = Signals::default();
+        let config = configure(&name, &site.links.endpoints().join(","));
+        signals.kill.run_until_cancelled(Box::pin(serve(&site, &proxy, &config, &signals))).await;
+        proxy.process.take();
+        proxy.cut_since.take();
+        for slot in site.units.iter().flat_map(|unit| &unit.slots) {
+            slot.serves.borrow_mut().remove(&proxy.party);
+        }
+        let downtime = if site.one_in(3) { 10_000..30_000 } else { 100..3_000 };
+        proxy.faults.during(async { _ = site.pause(downtime).await }).await;
+        if site.one_in(6) {
+            site.note(proxy.party, "the balancer's state is lost");
+            std::fs::remove_dir_all(&name).expect("the balancer has created it");
+        }
+    }
+}
+
+fn configure(name: &str, registry: &str) -> Config {
+    std::fs::write("config.yaml", SETTINGS).expect("the directory is writable");
+    let words = ["balancer", "--name", name, "--state-dir", name, "--registry", registry, "--workers", "1"];
+    match balancer::Args::parse_from(words).task().expect("the settings are valid") {
+        Task::Run(loaded) => loaded.config,
+        Task::Checked(..) => unreachable!("the command is not `check`"),
+    }
+}
+
+async fn serve(site: &Rc<Site>, proxy: &Rc<Proxy>, config: &Config, signals: &Signals) {
+    let (gone, mut tasks, mut requests) = (CancellationToken::new(), JoinSet::new(), JoinSet::new());
+    let _end = gone.drop_guard_ref();
+    let client = site.links.attach(config.registry_client().token(ROOT_TOKEN), proxy.party, &gone);
+    let probes = Arc::new(SimProbes { listeners: site.listeners.clone(), idle: IdleConnections::new(0) });
+    let balancer =
+        Rc::new(Embedded::start(config, client, probes, &mut tasks).expect("the settings are valid"));
+    proxy.process.replace(Some((balancer.clone(), signals.clone())));
+    while signals.stop.run_until_cancelled(sleep(site.millis(1..300))).await.is_some() {
+        while requests.try_join_next().is_some() {}
+        for service in site.services.iter().filter(|service| !service.is_worker && balancer.is_open()) {
+            requests.spawn_local(request(site.clone(), proxy.clone(), balancer.clone(), service.clone()));
+        }
+    }
+    balancer.shut_down(timeout(config.limits.drain_grace, requests.join_all()).map(drop)).await;
+    // The control task saves the catalog meanwhile.
+    sleep(Duration::from_millis(10)).await;
+}
+
+async fn request(site: Rc<Site>, proxy: Rc<Proxy>, balancer: Rc<Embedded>, service: Rc<Service>) {
+    let head = format!("{} / HTTP/1.1\r\nhost: {}.test\r\n\r\n", site.pick(&["GET", "POST"]), service.name);
+    let was_received = std::cell::Cell::new(false);
+    let transmit = |endpoint: &Endpoint| {
+        was_received.update(|before| before || site.listener_at(&endpoint.authority).is_some());
+        attempt(site.clone(), proxy.party, endpoint.authority.clone()).boxed_local()
+    };
+    let began = Instant::now();
+    let result = balancer.request(&head, &transmit).await;
+    site.count("requests");
+    // A request that a copy has received fails only with that copy, and the rule Drained judges its stop.
+    if let Err(status) = result
+        && !was_received.get()
+    {
+        rules::check_refusal(&site, &proxy, &service, status, began);
+    }
+}
+
+async fn attempt(site: Rc<Site>, party: Party, address: Arc<str>) -> Attempt {
+    let Some(copy) = site.listener_at(&address) else {
+        sleep(Duration::from_millis(1)).await;
+        return Attempt::Refused;
+    };
+    if copy.is_established.get()
+        && copy.place().order.get() == Order::Up
+        && copy.unit.host_order.get() == Order::Up
+        && !copy.unit.is_stopping()
+        && site.is_undisturbed(Instant::now())
+    {
+        copy.place().serves.borrow_mut().insert(party);
+    }
+    let _open = copy.requests[&party].clone();
+    let duration = site.millis(if site.one_in(25) { 500..5_000 } else { 1..100 });
+    match copy.exited.run_until_cancelled(sleep(duration)).await {
+        None => Attempt::Broke,
+        Some(()) if copy.is_broken() => Attempt::Answered(StatusCode::INTERNAL_SERVER_ERROR),
+        Some(()) => Attempt::Answered(StatusCode::OK),
+    }
+}
+
+struct SimProbes {
+    listeners: Arc<Mutex<BTreeMap<String, Instant>>>,
+    idle: IdleConnections,
+}
+
+impl Probes for SimProbes {
+    fn send<'a>(&'a self, order: &'a ProbeOrder) -> BoxFuture<'a, ProbeResult> {
+        Box::pin(async {
+            sleep(Duration::from_millis(2)).await;
+            match self.listeners.lock().expect("mutex poisoned").get(&*order.endpoint.authority) {
+                Some(since) if *since <= Instant::now() => ProbeResult::Healthy,
+                _ => ProbeResult::Refused,
+            }
+        })
+    }
+
+    fn idle(&self) -> &IdleConnections {
+        &self.idle
+    }
+}

@@ -1,0 +1,296 @@
+//! The rules that a site must keep. Each exception is a reason that `docs/reference/guarantees.md` gives.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use flux_client::{Deploy, DeployOutcome, Status};
+use http::StatusCode;
+use registry_catalog::{InstanceId, ServiceName};
+use tokio::time::Instant;
+
+use super::links::Party;
+use super::truth::{FIRST_VERSION, Order, Proxy, Replica, Service, Site};
+
+/// The default `--deadline`, which is also the longest that a drain waits for a silent party.
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// The registry counts a balancer as lost after 15 s of silence.
+const LOST_TIME: Duration = Duration::from_secs(16);
+
+/// Alone: copies that must not overlap do not run at once on a host. Migrated: no copy starts before its migration.
+pub fn check_start(site: &Site, new: &Replica) {
+    let service = &new.unit.service;
+    let is_exclusive = service.exclusive_versions.borrow().contains(&new.version);
+    let number = |copy: &Replica| copy.version.trim_start_matches(char::is_alphabetic).parse::<u32>().ok();
+    for old in site.copies_of(&new.unit) {
+        let differs = old.version != new.version;
+        if service.stops_first && (differs || old.slot == new.slot)
+            || is_exclusive && number(&old) < number(new)
+        {
+            site.checker.violated(format!(
+                "Alone: {} ({}) starts beside {} ({})",
+                new.id, new.version, old.id, old.version
+            ));
+        }
+    }
+    if service.has_migration && service.migrations.borrow().get(&new.version) != Some(&true) {
+        site.checker.violated(format!(
+            "Migrated: {} starts before --before-deploy of {} has succeeded",
+            new.id, new.version
+        ));
+    }
+}
+
+/// Migrated: `--before-deploy` runs once for each deploy.
+pub fn check_migration(site: &Site, service: &Service, version: &str) {
+    site.count("migrations");
+    let mut migrations = service.migrations.borrow_mut();
+    if migrations.contains_key(version) && version != FIRST_VERSION {
+        site.checker.violated(format!("Migrated: --before-deploy of {version} runs again"));
+    }
+    migrations.entry(version.to_owned()).or_default();
+}
+
+/// Drained: a supervisor stops no copy that a covered balancer can still pick, or at which it has a request.
+pub fn check_stop(site: &Site, copy: &Rc<Replica>) {
+    site.note(copy.unit.party, &format!("{} gets its stop signal", copy.id));
+    check_recorded(site, copy);
+    for proxy in site.proxies.iter().filter(|_| copy.listens() && !copy.address.is_empty()) {
+        let open = Rc::strong_count(&copy.requests[&proxy.party]) - 1;
+        if open == 0 && !can_pick(proxy, copy) {
+            site.count("drains judged");
+        } else if proxy.faults.reaches(Instant::now()) && is_on_trial(site, copy) {
+            // Only a replaced copy is kept for a lost balancer, which must return to it.
+            site.count("drains excused");
+        } else if is_covered(site, proxy, copy) {
+            let number = proxy.party.0;
+            site.checker.violated(format!(
+                "Drained: {} is stopped, but lb-{number} can pick it or has {open} requests there",
+                copy.id
+            ));
+        } else {
+            site.count("drains excused");
+            copy.place().serves.borrow_mut().remove(&proxy.party);
+        }
+    }
+}
+
+/// Promoted: a slot keeps its old version until the new one is recorded, unless the deploy stops first.
+fn check_recorded(site: &Site, copy: &Rc<Replica>) {
+    let service = &copy.unit.service;
+    let name = ServiceName::new(service.name).expect("the name is valid");
+    let versions = site.committed(|catalog| catalog.versions(&name));
+    let Some(deploy) = versions.running.filter(|deploy| deploy.new != versions.current) else { return };
+    let others = site.copies_of(&copy.unit);
+    let has_other = |version: &str| {
+        others
+            .iter()
+            .any(|other| other.slot == copy.slot && other.version == version && !Rc::ptr_eq(other, copy))
+    };
+    let is_replaced = copy.version == versions.current && has_other(&deploy.new) && !has_other(&copy.version);
+    if is_replaced
+        && copy.is_established.get()
+        && !copy.unit.is_stopping()
+        && site.is_undisturbed(Instant::now())
+    {
+        site.checker.violated(format!("Promoted: {} is stopped before {} is recorded", copy.id, deploy.new));
+    }
+}
+
+fn is_on_trial(site: &Site, copy: &Rc<Replica>) -> bool {
+    let is_beside = |other: &Rc<Replica>| other.slot == copy.slot && !Rc::ptr_eq(other, copy);
+    !copy.is_established.get() && site.copies_of(&copy.unit).iter().any(is_beside)
+}
+
+fn can_pick(proxy: &Proxy, copy: &Replica) -> bool {
+    let Some(table) = proxy.serving().map(|balancer| balancer.table()) else { return false };
+    let name = copy.unit.service.name;
+    let mut rotation = table.services.get(name).into_iter().flat_map(|pool| pool.rotation());
+    !table.pauses.contains_key(name)
+        && rotation.any(|entry| *entry.endpoint.authority == copy.address && !entry.endpoint.is_closed())
+}
+
+fn is_covered(site: &Site, proxy: &Proxy, copy: &Rc<Replica>) -> bool {
+    let (unit, now) = (&copy.unit, Instant::now());
+    if ![&site.registry_faults, &unit.faults, &proxy.faults].iter().any(|faults| faults.reaches(now)) {
+        return true;
+    }
+    // A supervisor that is asked to stop cannot wait for the registry or for a lost balancer.
+    if unit.is_stopping() {
+        return false;
+    }
+    // A balancer of no host leaves the roster when it stops, and may then start from its cache without the registry.
+    if !proxy.is_of_host && !is_listed(site, proxy) {
+        return false;
+    }
+    if may_stop_first(&unit.service) {
+        // Such a release is refused only if the balancer is already known to be lost.
+        let release = unit.service.release.borrow().filter(|release| !release.ignores_lost);
+        return release.zip(proxy.cut_since.get()).is_some_and(|(release, cut)| {
+            cut + LOST_TIME < release.began && !site.registry_faults.reaches(cut) && !unit.faults.reaches(cut)
+        });
+    }
+    true
+}
+
+fn is_listed(site: &Site, proxy: &Proxy) -> bool {
+    let name = format!("lb-{}", proxy.party.0);
+    site.committed(|catalog| catalog.roster().iter().any(|(_, participant)| participant.name == name))
+}
+
+fn may_stop_first(service: &Service) -> bool {
+    service.stops_first || !service.exclusive_versions.borrow().is_empty()
+}
+
+/// Served: a balancer finds an instance while a slot that has served it has had no crash, stop or order.
+pub fn check_refusal(site: &Site, proxy: &Proxy, service: &Rc<Service>, status: StatusCode, began: Instant) {
+    for unit in site.units.iter().filter(|unit| Rc::ptr_eq(&unit.service, service) && !unit.is_stopping()) {
+        // A fault can make a replacement that stops first outlast its hold.
+        let may_have_gap = may_stop_first(service) && !site.is_undisturbed(began - DEADLINE);
+        if !may_have_gap && unit.slots.iter().any(|slot| slot.serves.borrow().contains(&proxy.party)) {
+            let (number, host) = (proxy.party.0, unit.party.address());
+            return site.checker.violated(format!(
+                "Served: lb-{number} responds with {status}, although {host} should serve {}",
+                service.name
+            ));
+        }
+    }
+    site.count("requests excused");
+}
+
+/// Ordered: no copy is up in a slot that the operator has taken out. It also notes which copies are established.
+pub fn check_orders(site: &Site) {
+    for copy in site.copies.borrow().iter().filter(|copy| copy.listens() && !copy.address.is_empty()) {
+        let service = &copy.unit.service;
+        let is_alone =
+            || site.copies_of(&copy.unit).iter().filter(|other| other.slot == copy.slot).count() == 1;
+        if !copy.is_established.get()
+            && service.release.borrow().is_none()
+            && copy.version == *service.version.borrow()
+            && is_alone()
+        {
+            copy.is_established.set(own_status(site, copy).is_some());
+        }
+        if matches!(copy.unit.host_order.get(), Order::Out(_)) && is_up(site, copy) {
+            site.checker.violated(format!("Ordered: {} is up, although its host is drained", copy.id));
+        }
+        if let Order::Out(ordered) = copy.place().order.get()
+            && copy.is_established.get()
+            && is_up(site, copy)
+        {
+            site.checker.violated(format!(
+                "Ordered: {} is up, although its slot was set to {}",
+                copy.id,
+                ordered.as_str()
+            ));
+        }
+    }
+}
+
+/// Returns the status that the copy's record would have if its host were not drained.
+pub fn own_status(site: &Site, copy: &Replica) -> Option<Status> {
+    let own =
+        site.committed(|catalog| catalog.get(&id(copy)).map(|record| catalog.own_status(&record.spec)))?;
+    Some(match own {
+        registry_catalog::Status::Up => Status::Up,
+        registry_catalog::Status::Draining => Status::Draining,
+        registry_catalog::Status::Maintenance => Status::Maintenance,
+    })
+}
+
+fn is_up(site: &Site, copy: &Replica) -> bool {
+    site.committed(|catalog| {
+        catalog.get(&id(copy)).is_some_and(|record| record.spec.status == registry_catalog::Status::Up)
+    })
+}
+
+fn id(copy: &Replica) -> InstanceId {
+    InstanceId::new(copy.id.as_str()).expect("the supervisor has chosen it")
+}
+
+/// Drained: when `hosts drain` succeeds, no balancer that has been in touch uses the host's copies.
+pub fn check_drained_host(site: &Site, host: Party, began: Instant) {
+    for copy in site.copies.borrow().iter().filter(|copy| copy.unit.party == host && copy.listens()) {
+        for proxy in site.proxies.iter().filter(|proxy| !proxy.faults.reaches(began)) {
+            if Rc::strong_count(&copy.requests[&proxy.party]) > 1 || can_pick(proxy, copy) {
+                site.checker.violated(format!(
+                    "Drained: its host can be stopped, but lb-{} uses {}",
+                    proxy.party.0, copy.id
+                ));
+            }
+        }
+    }
+}
+
+/// Settled: when the command of an undisturbed deploy returns, the version that has lost no longer runs.
+pub fn check_leftovers(site: &Site, service: &Rc<Service>, new: &str, began: Instant) {
+    let copies = site.copies.borrow();
+    let runs = |is_new: bool| {
+        copies.iter().any(|copy| Rc::ptr_eq(&copy.unit.service, service) && (copy.version == new) == is_new)
+    };
+    if runs(true) && runs(false) && site.is_undisturbed(began) {
+        site.checker.violated(format!(
+            "Settled: the deploy of {new} has ended, but both versions of {} still run",
+            service.name
+        ));
+    }
+}
+
+/// Promoted: without faults and orders, a deploy promotes a good version, and no broken one over a good one.
+pub fn check_verdict(site: &Site, service: &Service, deploy: &Deploy, began: Instant) {
+    if !site.is_undisturbed(began) || site.counts.borrow().contains_key("orders") {
+        return;
+    }
+    let Deploy { from_version: old, to_version: new, reason, .. } = deploy;
+    let is_promoted = deploy.outcome == Some(DeployOutcome::Promoted);
+    let is_worse = new.starts_with("crash")
+        || new.starts_with("broken") && old.starts_with("good") && !service.is_worker;
+    site.count("deploys judged");
+    if is_promoted && is_worse || !is_promoted && new.starts_with("good") {
+        site.checker.violated(format!(
+            "Promoted: the deploy from {old} to {new} has ended as {:?}: {reason}",
+            deploy.outcome
+        ));
+    }
+}
+
+/// Settled and Ordered: returns what still differs from a site at rest.
+pub fn unrest(site: &Site) -> Option<String> {
+    for unit in &site.units {
+        let (service, copies) = (&unit.service, site.copies_of(unit));
+        let version = service.version.borrow();
+        if copies.len() != unit.slots.len()
+            || copies.iter().any(|copy| copy.version != *version || !copy.listens())
+        {
+            let found = Vec::from_iter(copies.iter().map(|copy| &copy.version));
+            return Some(format!(
+                "Settled: {} runs {found:?} instead of {} {version}",
+                unit.party.address(),
+                service.name
+            ));
+        }
+        for copy in copies.iter().filter(|_| !service.is_worker) {
+            let order = copy.place().order.get();
+            match (order, own_status(site, copy)) {
+                (_, None) => return Some(format!("Settled: {} is not registered", copy.id)),
+                (Order::Up, Some(Status::Up)) => {
+                    if let Some(proxy) =
+                        site.proxies.iter().find(|proxy| !can_pick(proxy, copy) && !copy.is_broken())
+                    {
+                        return Some(format!("Settled: lb-{} cannot pick {}", proxy.party.0, copy.id));
+                    }
+                }
+                (Order::Unknown, _) => {}
+                (Order::Out(ordered), Some(status)) if ordered == status => {}
+                (_, Some(status)) => {
+                    return Some(format!("Ordered: {} is {status:?}, but the order is {order:?}", copy.id));
+                }
+            }
+        }
+    }
+    let holding = site
+        .proxies
+        .iter()
+        .find(|proxy| proxy.serving().is_none_or(|balancer| !balancer.table().pauses.is_empty()));
+    holding.map(|proxy| format!("Settled: lb-{} is closed or holds requests", proxy.party.0))
+}
