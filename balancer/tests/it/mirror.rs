@@ -37,7 +37,7 @@ async fn mirror_gets_the_same_request_and_its_response_is_discarded() {
         "workers: 1\nroutes: [{ service: web, mirror: { service: shadow }, rewrite: { host: inside } }]";
     let (registry, _backends, lb) = system(&["w web"], routes).await;
     let answer = b"HTTP/1.1 103 Early Hints\r\n\r\n\
-                   HTTP/1.1 500 Oops\r\ntransfer-encoding: chunked\r\n\r\n2\r\nno\r\n0\r\n\r\n";
+                   HTTP/1.1 502 Oops\r\ntransfer-encoding: chunked\r\n\r\n2\r\nno\r\n0\r\n\r\n";
     let shadow = RecordingBackend::start(answer).await;
     add(&registry, &lb, "shadow", &shadow.url()).await;
 

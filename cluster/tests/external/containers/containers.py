@@ -247,22 +247,22 @@ def foreign_volumes() -> None:
             host.logged("ready: confirmed")
         for host in allowed:
             host.stop()
-        start("second-writer", "written:/x").refused("the container writer is using the volume written")
+        start("second-writer", "written:/x", "--stop-first").refused("the container writer is using the volume written")
         assert "--overlap" not in (WORK / "second-writer.log").read_text()
         run("docker", "rm", "--force", "writer", "reader", "stopped")
 
 
 def moved_volumes() -> None:
     """The next major version of a database declares its volume at another path."""
-    for version, volume in [("17", "/db/data /db/empty"), ("18", "/db")]:
-        (WORK / "release/Dockerfile").write_text(f"FROM localhost/web:good1\nVOLUME {volume}\n")
+    for version, volume in [("good17", "/db/data /db/empty"), ("good18", "/db")]:
+        (WORK / "release/Dockerfile").write_text(f"FROM localhost/web:good1\nENV BUILT={version}\nVOLUME {volume}\n")
         run("docker", "build", "--network=none", "-t", f"localhost/web:{version}", str(WORK / "release"))
     with cluster("moved_volumes"):
-        flags = ["--follow", "--version", "17", "--state-dir", str(WORK / "database"), *RELEASE]
+        flags = ["--follow", "--version", "good17", "--state-dir", str(WORK / "database"), *RELEASE]
         host = Host("database", *flags).logged("ready: confirmed")
         first = container()
         run("docker", "exec", first, "sh", "-c", "echo kept >/db/data/row")
-        deploy = [REGISTRYCTL, "deploy", "web", "18", "--hold", "0s"]
+        deploy = [REGISTRYCTL, "deploy", "web", "good18", "--hold", "0s"]
         assert "--abandon-volume /db/data" in run(*deploy, code=7)
         reload = [REGISTRYCTL, "reload", str(host.process.pid), "--", "web", "--host", "127.0.0.1"]
         assert "--abandon-volume /db/data" in run(*reload, *flags, "--volume", "other:/db/data", code=1)
