@@ -72,7 +72,7 @@ fn twenty_seeds_use_every_command_and_flag() {
     }
     let all = "--abort-command --add --add-prefix --allow-public --allow-status-change --buffer-requests --check --deadline --detach --force --hold \
         --ignore-lost-balancers --internal --keep --manual --max-errors --max-hold --max-latency --max-requests \
-        --min-drain --min-ready --min-requests --min-unready --no-pin --only --policy --queue --replace --response-timeout --retry --revert --route \
+        --min-drain --min-ready --min-requests --min-unready --no-pin --only --policy --queue --replace --response-timeout --retry --revert --route --route-timeout \
         --skip-tokens --standby --start-timeout --steps --stop-first --tcp-port --tcp-tag --to --wait --yes backup deploy drain \
         hosts drain hosts resume maintenance \
         promote restart rollback service pause service resume service set service stop snapshot restore snapshot save";
