@@ -189,8 +189,7 @@ async fn break_links_of_hosts(site: Rc<Site>) {
 async fn break_links_of_balancers(site: Rc<Site>) {
     while site.pause(500..25_000).await {
         let (balancer, fault) = (site.pick(&site.proxies), draw_fault(&site));
-        let was_in_touch = balancer.serving().is_some() && !balancer.faults.reaches(Instant::now());
-        balancer.cut_since.set((fault != LinkFault::Slow && was_in_touch).then(Instant::now));
+        balancer.cut_since.set((fault != LinkFault::Slow && balancer.serving().is_some()).then(Instant::now));
         balancer.faults.during(break_link(&site, balancer.party, fault)).await;
         balancer.cut_since.take();
     }

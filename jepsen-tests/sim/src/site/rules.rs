@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flux_client::{Deploy, DeployOutcome, Status};
 use http::StatusCode;
-use registry_catalog::{InstanceId, ServiceName};
+use registry_catalog::{InstanceId, Phase, ServiceName};
 use tokio::time::Instant;
 
 use super::links::Party;
@@ -120,22 +120,33 @@ fn is_covered(site: &Site, proxy: &Proxy, copy: &Rc<Replica>) -> bool {
         return false;
     }
     // A balancer of no host leaves the roster when it stops, and may then start from its cache without the registry.
-    if !proxy.is_of_host && !is_listed(site, proxy) {
+    if !proxy.is_of_host && recorded_phases(site, proxy).is_empty() {
         return false;
     }
     if may_stop_first(&unit.service) {
         // Such a release is refused only if the balancer is already known to be lost.
         let release = unit.service.release.borrow().filter(|release| !release.ignores_lost);
-        return release.zip(proxy.cut_since.get()).is_some_and(|(release, cut)| {
-            cut + LOST_TIME < release.began && !site.registry_faults.reaches(cut) && !unit.faults.reaches(cut)
-        });
+        return recorded_phases(site, proxy).contains(&Phase::Lost)
+            && release.zip(proxy.cut_since.get()).is_some_and(|(release, cut)| {
+                cut + LOST_TIME < release.began
+                    && !site.registry_faults.reaches(cut)
+                    && !unit.faults.reaches(cut)
+            });
     }
     true
 }
 
-fn is_listed(site: &Site, proxy: &Proxy) -> bool {
+/// Returns the phase of each entry that the roster has for `proxy`.
+fn recorded_phases(site: &Site, proxy: &Proxy) -> Vec<Phase> {
     let name = format!("lb-{}", proxy.party.0);
-    site.committed(|catalog| catalog.roster().iter().any(|(_, participant)| participant.name == name))
+    site.committed(|catalog| {
+        catalog
+            .roster()
+            .iter()
+            .filter(|(_, entry)| entry.name == name)
+            .map(|(_, entry)| entry.phase())
+            .collect()
+    })
 }
 
 fn may_stop_first(service: &Service) -> bool {
