@@ -25,7 +25,7 @@ mod truncation;
 use truncation::Version;
 
 /// How to apply a key that a reload cannot. A plain restart makes new requests wait for the open ones, and then cuts those.
-pub const RESTART_REMEDY: &str = "to restart without delaying a request, send SIGUSR2, as with `systemctl kill --kill-whom=main \
+pub const RESTART_REMEDY: &str = "the balancer restarts gracefully on SIGUSR2: run `systemctl kill --kill-whom=main \
                                   --signal=USR2 flux-balancer`";
 
 /// How often the file is checked for changes.

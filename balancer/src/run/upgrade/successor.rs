@@ -27,7 +27,7 @@ const STOP_GRACE: Duration = Duration::from_secs(3);
 /// Maximum length of the ready message, which holds one number per listener.
 const MESSAGE_BYTES_MAX: u64 = 64 * 1024;
 
-/// How often the old process looks whether the new one still runs.
+/// How often the old process checks that the new one still runs. It polls, because Tokio's `wait` would reap the process.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A new process. Dropping the handle leaves it running.
