@@ -85,7 +85,7 @@ cpu_bound_steps() {
     if selected simulation; then
         step "simulation, 250 seeds" cargo sim --seeds 250
         # Orders on single copies meet the open faults in docs/internals/testing.md. The release suite gives them.
-        step "simulation, 40 sites" cargo sim --site --no-orders --seeds 40
+        step "simulation, 40 sites" cargo sim --site --seeds 40
     fi
 }
 

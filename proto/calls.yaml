@@ -214,9 +214,17 @@ Deploys.Drain:
   label: drain
   grant: register_or_operate
   limit: stream
-  sdk: { label: barrier, retry: safe, waitMs: drain_ms(self) }
+  sdk: { label: barrier, retry: safe, waitMs: drain_ms(self.deadline_ms()) }
   rest:
     POST /v1/instances/{id}/drain: { id: drain, summary: Drain an instance and wait, errors: [409] }
+
+Owners.Retire:
+  label: retire
+  grant: register
+  limit: stream
+  sdk: { label: barrier, retry: safe, waitMs: drain_ms(self.deadline_ms()) }
+  rest:
+    POST /v1/instances/{id}/retire: { id: retire, summary: Drain an instance for good and wait, errors: [409] }
 
 Deploys.WaitSettings:
   label: wait_settings

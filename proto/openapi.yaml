@@ -29,6 +29,7 @@ document:
     - { name: Rollouts, description: Deploys of a version. }
     - { name: DeployCommands, description: The commands that run before a deploy. }
     - { name: Placements, description: The hosts that should run each service. }
+    - { name: Owners, description: "What only the owner of an instance does." }
     - { name: Availability, description: "What depends on a host, and which balancers are absent." }
     - { name: Logs, description: The output of programs. }
     - { name: Pauses, description: Holding or refusing the requests of a service. }
@@ -138,6 +139,7 @@ fields:
   Obstacle.instance_id: *name
   WaitReadyRequest.id: *name
   DrainRequest.id: *name
+  RetireRequest.id: *name
   StartDeployRequest.service: *name
   StartDeployRequest.version: { minLength: 1, maxLength: 128, pattern: '^[A-Za-z0-9]\.?([A-Za-z0-9_-]\.?)*$', examples: [v2] }
   StartDeployRequest.steps: { maxItems: 10, uniqueItems: true, items: { minimum: 1, maximum: 100 }, examples: [[10, 50, 100]] }
@@ -220,6 +222,8 @@ fields:
   LeaveRequest.why: *short
   DrainRequest.by: *short
   DrainRequest.why: *short
+  RetireRequest.by: *short
+  RetireRequest.why: *short
   UpdateSettingsRequest.by: *short
   UpdateSettingsRequest.why: *short
   MoveLeaderRequest.by: *short
@@ -232,6 +236,7 @@ fields:
   RestoreRequest.instances: { maxItems: 1024 }
   WaitReadyRequest.deadline_ms: &deadline { maximum: 3600000 }
   DrainRequest.deadline_ms: *deadline
+  RetireRequest.deadline_ms: *deadline
   WaitSettingsRequest.deadline_ms: *deadline
   WaitTableRequest.deadline_ms: *deadline
   SetRoutesRequest.service: *name
@@ -268,9 +273,9 @@ fields:
   TrafficBatch.samples: { maxItems: 1000 }
   TrafficSample.service: *name
   TrafficSample.instance_id: *name
-  ReadRowsRequest.table: &table { enum: [routes, deploys, certificates, hosts, pauses, placements] }
+  ReadRowsRequest.table: &table { enum: [routes, deploys, certificates, hosts, pauses, placements, orders] }
   WriteRowsRequest.table: *table
-  RestoreRowsRequest.table: { enum: [routes, deploys, certificates, hosts, pauses, placements, keys] }
+  RestoreRowsRequest.table: { enum: [routes, deploys, certificates, hosts, pauses, placements, orders, keys] }
   WaitTableRequest.table: *table
   ListReportsRequest.table: *table
   UpdateSettingsRequest.min_ready: { maximum: 3000 }

@@ -220,11 +220,11 @@ impl Pools {
             let count = endpoints.matching(&whole).count();
             if count > 0 {
                 let deploy = self.deploys.get(&**service);
-                let standby = deploy.filter(|it| it.is_standby).map(|it| it.new.clone());
-                let previous = self.previous_traffic.get(&**service).filter(|_| standby.is_none());
-                let previous = previous.map_or(&[][..], Vec::as_slice);
+                let barred = deploy.filter(|deploy| deploy.is_standby).map(|deploy| deploy.new.as_str());
+                let previous = self.previous_traffic.get(&**service).map_or(&[][..], Vec::as_slice);
+                let rule = flux_client::rotation::VersionRule { shares, previous, barred };
                 let deploy = deploy.filter(|it| !it.is_standby).cloned();
-                let mut split = Split { deploy, standby, ..Split::new(shares, previous, count, pool_of) };
+                let mut split = Split { deploy, ..Split::new(rule, count, pool_of) };
                 if split.deploy.is_some() {
                     let paths = endpoints.matching(&whole).filter_map(|member| health_path(member, policy));
                     split.health_paths = paths.map(|path| path.trim_end_matches('/').to_owned()).collect();

@@ -142,6 +142,7 @@ struct SavedRoutes<Text: Ord> {
 pub struct Store {
     path: PathBuf,
     routes_path: PathBuf,
+    identity_path: PathBuf,
     closed: CancellationToken,
 }
 
@@ -152,6 +153,7 @@ impl Store {
         let store = Store {
             path: state_file(dir, "endpoints", name),
             routes_path: state_file(dir, "routes", name),
+            identity_path: state_file(dir, "identity", name),
             closed: CancellationToken::new(),
         };
         // Earlier releases left these readable by all users.
@@ -165,6 +167,19 @@ impl Store {
             }
         }
         Ok(store)
+    }
+
+    /// Returns the random number by which the registry recognises this balancer at another address. The first call stores it.
+    pub fn identity(&self) -> u32 {
+        let stored =
+            std::fs::read(&self.identity_path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        stored.unwrap_or_else(|| {
+            let identity = fastrand::u32(..);
+            if let Err(error) = self.replace(&self.identity_path, |file| writeln!(file, "{identity}")) {
+                tracing::warn!(%error, file = %self.identity_path.display(), "cannot store the balancer's identity");
+            }
+            identity
+        })
     }
 
     /// Makes all saves do nothing once `closed` is cancelled.

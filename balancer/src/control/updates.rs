@@ -86,7 +86,9 @@ impl Control {
 
     /// Passes the changes of a table of the registry to the feature that follows it.
     pub(super) fn apply_table(&mut self, update: flux_client::tables::TableUpdate, now: Instant) {
-        use flux_client::tables::Table::{Certificates, Claims, Deploys, Hosts, Pauses, Placements, Routes};
+        use flux_client::tables::Table::{
+            Certificates, Claims, Deploys, Hosts, Orders, Pauses, Placements, Routes,
+        };
         match update.position.table {
             Routes => self.apply_routes(update, now),
             Pauses => {
@@ -95,7 +97,7 @@ impl Control {
                     self.save_before_acknowledging(now);
                 }
             }
-            Certificates | Claims | Deploys | Hosts | Placements => {}
+            Certificates | Claims | Deploys | Hosts | Orders | Placements => {}
         }
     }
 }

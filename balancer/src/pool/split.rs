@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use flux_client::rotation::Shares;
-use flux_client::rotation::deciding_shares;
+use flux_client::rotation::VersionRule;
 
 use super::{Deploy, DeployPhase, Endpoint, HealthStatus, Pool};
 
@@ -42,19 +42,13 @@ pub struct Version {
 }
 
 impl Split {
-    /// Creates the split of a service with `endpoints`. `pool_of` returns the endpoints of a version. While no version
-    /// with a share is healthy, the first of the `previous` shares that has such a version decides.
-    pub fn new(
-        shares: &Shares,
-        previous: &[Shares],
-        endpoints: usize,
-        pool_of: impl Fn(&str) -> Pool,
-    ) -> Split {
+    /// Creates the split of a service with `endpoints`. `pool_of` returns the endpoints of a version.
+    pub fn new(rule: VersionRule<'_>, endpoints: usize, pool_of: impl Fn(&str) -> Pool) -> Split {
         let is_healthy = |pool: &Pool| pool.entries().iter().any(|entry| entry.health == HealthStatus::Up);
         let mut pools: BTreeMap<&str, Pool> = BTreeMap::new();
-        let deciding = deciding_shares(shares, previous, |name| {
-            is_healthy(pools.entry(name).or_insert_with(|| pool_of(name)))
-        });
+        let shares = rule.shares;
+        let deciding =
+            rule.deciding_shares(|name| is_healthy(pools.entry(name).or_insert_with(|| pool_of(name))));
         let deciding = deciding.unwrap_or(shares);
         let names: BTreeSet<&String> = shares.keys().chain(deciding.keys()).collect();
         let version = |name: &String| {
@@ -68,7 +62,7 @@ impl Split {
             endpoints,
             deploy: None,
             health_paths: BTreeSet::new(),
-            standby: None,
+            standby: rule.barred.map(str::to_owned),
         }
     }
 

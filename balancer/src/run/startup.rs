@@ -262,11 +262,16 @@ pub(super) fn build_control(
     let client =
         client.metrics(common.metrics.registry()).build().context("cannot set up the registry client")?;
     let store = config.state_dir.as_ref().map(|dir| Store::open(dir, &config.name)).transpose();
+    let store = store.context("cannot use the state directory")?;
     let control = Control::new(Parts {
         name: config.name.clone(),
         readiness: common.readiness.clone(),
         policy: config.health.clone(),
-        participant: client.participate(&config.name, None),
+        participant: flux_client::internal::participate(
+            &client,
+            &config.name,
+            store.as_ref().map(Store::identity),
+        ),
         settings: client.watch_settings(),
         client,
         reports,
@@ -274,9 +279,7 @@ pub(super) fn build_control(
         networks: config.upstream_networks.clone().without(common.internal.clone()),
         tls,
         prober,
-        store: store
-            .context("cannot use the state directory")?
-            .map(|it| it.until(common.stop_saving.clone())),
+        store: store.map(|it| it.until(common.stop_saving.clone())),
         table: common.table.clone(),
         routes,
         pending_queue: common.pending_queue.clone(),

@@ -55,6 +55,7 @@ pub struct Barrier {
 pub(crate) enum Subject {
     Ready { id: String },
     Drained { id: String, why: String },
+    Retired { id: String },
     Settings { revision: u64 },
 }
 
@@ -68,6 +69,11 @@ impl Barrier {
             force: false,
             reachable_only: false,
         }
+    }
+
+    /// Returns the same wait for another subject.
+    pub(crate) fn about(self, subject: Subject) -> Barrier {
+        Barrier { subject, ..self }
     }
 
     /// Sets how long to wait, at most one day. The default is [`DEADLINE_DEFAULT`].
@@ -151,7 +157,8 @@ impl Barrier {
                         progress(report);
                         sleep(POLL_WAIT).await;
                     } else if !error.is_retryable() || Instant::now() >= end.min(last_response + OUTAGE_MAX) {
-                        let changes_nothing = !matches!(self.subject, Subject::Drained { .. });
+                        let changes_nothing =
+                            !matches!(self.subject, Subject::Drained { .. } | Subject::Retired { .. });
                         return Err(final_error(error, changes_nothing, may_have_drained));
                     }
                 }
@@ -188,6 +195,12 @@ impl Barrier {
             }
             Subject::Drained { id, why } => {
                 self.call(wire::DrainRequest { id, reg_rev, deadline_ms, force, by, why }, left).await
+            }
+            Subject::Retired { id } => {
+                let mut request = self.dispatcher.retire(&id, reg_rev);
+                request.deadline_ms = deadline_ms;
+                request.force = force;
+                self.call(request, left).await
             }
             Subject::Settings { revision } => {
                 self.call(wire::WaitSettingsRequest { settings_revision: revision, deadline_ms, by }, left)

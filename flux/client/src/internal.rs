@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flux_records::deadline::DrainDeadline;
 use flux_records::drain::{MAINTENANCE_KEY, MaintenanceOwner};
+use flux_records::released_texts::OWN_DRAIN_REASON;
+use flux_records::slot::RETIRING_KEY;
 
 pub use crate::backoff::retry_pause;
 pub use crate::client::SLOW_CALL_TIMEOUT;
@@ -18,12 +21,14 @@ use crate::leader_hint::Node;
 pub use crate::leader_hint::is_loopback;
 pub use crate::participant::{Following, OtherClusters};
 pub use crate::positions::Feed;
-pub use crate::registration::own_drain::{OWN_DRAIN_REASON, is_operators_drain};
+use crate::registration::deadline::drain_within;
 pub use crate::transport::call::Call;
 pub use crate::transport::connector::resolve;
 pub use crate::transport::network::{Duplex, Network};
 pub use crate::withdrawn::withdrawn;
-use crate::{Answer, Builder, Client, Error, Instance, Status};
+use crate::{
+    Answer, BarrierReport, Builder, Client, Code, Error, Instance, Participant, Registration, Status,
+};
 
 /// Configures a client that makes one write at a time, and so can number its writes and repeat them. While a node is slow,
 /// its timeouts grow up to `slow_timeout`.
@@ -56,9 +61,49 @@ pub fn own_status(instance: &Instance) -> Status {
     if is_drained_with_host(instance) { Status::Up } else { instance.status }
 }
 
-/// Returns the longest response timeout of the requests at a draining instance of `service`, or zero if it is unknown.
-pub async fn response_timeout(client: &Client, service: &str) -> Duration {
-    Box::pin(crate::registration::deadline::response_timeout(&client.dispatcher, service)).await
+/// Returns whether the owner of `instance` is about to stop it.
+pub fn is_retiring(instance: &Instance) -> bool {
+    instance.status != Status::Up && instance.metadata.contains_key(RETIRING_KEY)
+}
+
+/// Returns a revision since which `instance`, which is not up, has not been up.
+pub fn out_of_rotation_since(instance: &Instance) -> u64 {
+    instance.metadata.get(RETIRING_KEY).and_then(|text| text.parse().ok()).unwrap_or(instance.mod_rev)
+}
+
+/// Like [`Registration::drain`] with the service's deadline, but for at most `limit`. With `force`, it ignores `min_ready`.
+/// Also returns the time that the drain was given.
+pub async fn retire(
+    client: &Client,
+    registration: &Registration,
+    (deadline, limit): (DrainDeadline, Duration),
+    force: bool,
+    progress: &dyn Fn(&BarrierReport),
+) -> (Result<BarrierReport, Error>, Duration) {
+    let given = std::cell::Cell::new(Duration::ZERO);
+    let drain = |time: Duration| {
+        let time = time.min(limit - given.get());
+        given.update(|sum| sum + time);
+        registration.retire(time, force, progress)
+    };
+    let result = drain_within(&client.dispatcher, &registration.instance().service, deadline, drain).await;
+    (result, given.get())
+}
+
+/// Retires `instance` for its owner, regardless of `min_ready` and without waiting.
+pub async fn retire_now(client: &Client, instance: &Instance) -> Result<(), Error> {
+    match call(client, client.dispatcher.retire(&instance.id, instance.reg_rev)).await {
+        Err(error) if error.code() == Code::Unimplemented => {
+            let client = client.because(OWN_DRAIN_REASON);
+            client.set_status(&instance.id, Status::Draining, Some(instance.reg_rev)).await.map(drop)
+        }
+        result => result.map(drop),
+    }
+}
+
+/// Joins the roster as the balancer `name`. `directory` identifies its state directory.
+pub fn participate(client: &Client, name: &str, directory: Option<u32>) -> Participant {
+    Participant::begin(Arc::clone(&client.dispatcher), name, "", directory)
 }
 
 /// Sends any call with failover, within the client's timeout.

@@ -34,8 +34,6 @@ mod protocol;
 mod registration;
 mod response;
 // The balancer shares this. It is not part of the stable API.
-#[doc(hidden)]
-pub mod rotation;
 mod routes;
 mod serve;
 mod settings;
@@ -68,6 +66,8 @@ pub use deploy_routing::{DeployPhase, DeployRouting};
 pub use discovery::{Changes, Discovery, Picked, Target};
 pub use error::{Code, Error, ErrorKind};
 pub use flux_records::follow::{Assignment, CopyReport, CopyState};
+#[doc(hidden)]
+pub use flux_records::rotation;
 pub use flux_records::{Placement, check_version};
 pub use follower::{FOLLOWER_KEY, Follower};
 pub use instance::{Instance, Status, TTL_DEFAULT, WEIGHT_DEFAULT};

@@ -89,10 +89,15 @@ enum Stage {
 }
 
 impl Participant {
-    pub(crate) fn begin(dispatcher: Arc<Dispatcher>, name: &str, service: &str) -> Participant {
+    pub(crate) fn begin(
+        dispatcher: Arc<Dispatcher>,
+        name: &str,
+        service: &str,
+        directory: Option<u32>,
+    ) -> Participant {
         dispatcher.start_member_refresh();
         let name = name[..name.floor_char_boundary(200)].to_owned();
-        let id = format!("{name}-{:012x}", fastrand::u64(..1 << 48));
+        let id = flux_records::participant::id(&name, fastrand::u64(..1 << 48), directory);
         let mut report = Report::default();
         report.positions = Arc::clone(&dispatcher.positions);
         let shared = Arc::new(Shared {

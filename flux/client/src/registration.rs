@@ -3,7 +3,9 @@
 mod barriers;
 pub(crate) mod deadline;
 mod lease;
-pub(crate) mod own_drain;
+mod level_9;
+mod renewal;
+mod retirement;
 mod task;
 
 use std::sync::Arc;
@@ -86,8 +88,10 @@ enum Command {
     Adopt(Status, u32, oneshot::Sender<Result<(), Error>>),
     /// Stop replacing a lost lease.
     Retire(oneshot::Sender<Result<(), Error>>),
-    /// Register as draining, if the registry has lost the record.
+    /// Register as retiring, if the registry has lost the record.
     Reinstate(oneshot::Sender<Result<(), Error>>),
+    /// Take the instance out of rotation for good, without waiting.
+    Announce(oneshot::Sender<Result<(), Error>>),
     Shutdown(ShutdownOptions),
     Deregister,
 }
@@ -120,7 +124,8 @@ impl Registration {
     }
 
     /// Sets the status and the weight of later re-registrations, as an operator has given them. These then also
-    /// keep the weight of a record that they replace. Writes nothing. It is not part of the stable API.
+    /// keep the weight of a record that they replace. Writes nothing, and has no effect on an instance with a slot. It is
+    /// not part of the stable API.
     #[doc(hidden)]
     pub async fn adopt(&self, status: Status, weight: u32) {
         let _ = self.request(|answer| Command::Adopt(status, weight, answer)).await; // fails after a shutdown

@@ -39,12 +39,10 @@ impl Search {
             Search::Registry(_) => {
                 here(bug, || guarded(seed, RunOptions::default())).violations.into_iter().next()
             }
-            Search::Site(rule) => {
-                site::run_one(Job { seed, gives_orders: rule == "Ordered", verbose: false }, bug)
-                    .violations
-                    .into_iter()
-                    .find(|text| text.starts_with(rule))
-            }
+            Search::Site(rule) => site::run_one(Job { seed, verbose: false }, bug)
+                .violations
+                .into_iter()
+                .find(|text| text.starts_with(rule)),
         }
     }
 }
@@ -72,6 +70,7 @@ fn search(bug: Bug) -> Option<Search> {
         Bug::LeavingCopyCounts => return Some(Search::Site("Served")),
         Bug::DeployEndsEarly | Bug::VersionOnlyInDeploy => return Some(Search::Site("Settled")),
         Bug::StopBeforeRecord | Bug::GoodReleaseRejected => return Some(Search::Site("Promoted")),
+        Bug::UpEndsRetiring => return Some(Search::Site("Drained")),
         Bug::OrderNotInherited => return Some(Search::Site("Ordered")),
         Bug::StopFirstForgotten => return Some(Search::Site("Alone")),
         // These bugs prove the rules of the site test.

@@ -73,8 +73,6 @@ struct Options {
     injected: bool,
     /// Whether the seeds are those of whole sites.
     site: bool,
-    /// Cleared by `--no-orders`.
-    gives_orders: bool,
     first: u64,
     seeds: u64,
     /// Whether to verify first that the checker detects injected faults. Set by `--seeds`.
@@ -101,8 +99,8 @@ fn main() -> ExitCode {
         }
     };
     if options.site {
-        let Options { first: seed, gives_orders, verbose, .. } = options;
-        return site::run_all(site::Job { seed, gives_orders, verbose }, options.seeds);
+        let Options { first: seed, verbose, .. } = options;
+        return site::run_all(site::Job { seed, verbose }, options.seeds);
     }
     if options.seeds == 1 {
         let report = guarded(options.first, RunOptions { verbose: options.verbose, ..RunOptions::default() });
@@ -158,15 +156,8 @@ fn run_injected_bugs(_: Option<failpoints::Bug>) -> ExitCode {
 /// Parses the arguments. Unknown flags are ignored, because `cargo test -- --nocapture` passes them to every test
 /// binary.
 fn options(arguments: &[String]) -> Option<Options> {
-    let mut options = Options {
-        injected: false,
-        site: false,
-        gives_orders: true,
-        first: 1,
-        seeds: SEEDS,
-        self_check: false,
-        verbose: false,
-    };
+    let mut options =
+        Options { injected: false, site: false, first: 1, seeds: SEEDS, self_check: false, verbose: false };
     let number = |at: usize| arguments.get(at + 1).and_then(|n| n.parse().ok());
     for (at, argument) in arguments.iter().enumerate() {
         match (argument.as_str(), number(at)) {
@@ -178,7 +169,6 @@ fn options(arguments: &[String]) -> Option<Options> {
                 std::process::exit(64);
             }
             ("--site", _) => options.site = true,
-            ("--no-orders", _) => options.gives_orders = false,
             ("-v", _) => options.verbose = true,
             ("--planted", _) => options.injected = true,
             ("--list", _) => return None,

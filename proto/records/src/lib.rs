@@ -14,10 +14,13 @@ pub mod level_5;
 mod lost;
 mod notice;
 pub mod observations;
+pub mod participant;
 mod pause;
 mod placement;
 mod release;
 pub mod released_texts;
+pub mod rotation;
+pub mod slot;
 mod table;
 #[cfg(test)]
 mod tests;

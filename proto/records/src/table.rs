@@ -25,6 +25,8 @@ pub enum Table {
     Claims,
     /// The hosts that should run each service. Needs feature level 5.
     Placements,
+    /// The operators' orders for the [slots](crate::slot) of supervisors. Needs feature level 10.
+    Orders,
 }
 
 /// The size limits of a table.
@@ -40,7 +42,7 @@ pub struct Limits {
 
 impl Table {
     /// All tables, in the order of the variants.
-    pub const ALL: [Table; 7] = [
+    pub const ALL: [Table; 8] = [
         Table::Routes,
         Table::Deploys,
         Table::Certificates,
@@ -48,6 +50,7 @@ impl Table {
         Table::Pauses,
         Table::Claims,
         Table::Placements,
+        Table::Orders,
     ];
 
     /// Returns the name in the API.
@@ -60,6 +63,7 @@ impl Table {
             Table::Pauses => "pauses",
             Table::Claims => "claims",
             Table::Placements => "placements",
+            Table::Orders => "orders",
         }
     }
 
@@ -73,13 +77,14 @@ impl Table {
             Table::Pauses => (10_000, 8, 8),
             Table::Claims => (500_000, 28, 64),
             Table::Placements => (100_000, 2, 32),
+            Table::Orders => (100_000, 1, 32),
         };
         Limits { rows, value_bytes: value_kib << 10, total_bytes: total_mib << 20 }
     }
 
     /// Returns whether each row belongs to a service, whose name starts its key.
     pub fn is_by_service(self) -> bool {
-        matches!(self, Table::Routes | Table::Deploys | Table::Pauses | Table::Placements)
+        matches!(self, Table::Routes | Table::Deploys | Table::Pauses | Table::Placements | Table::Orders)
     }
 
     /// Returns the service that owns the row `key`, if this table's rows have one.

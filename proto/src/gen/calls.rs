@@ -759,6 +759,17 @@ pub static OVERVIEW_MOVE_LEADER: Call = Call {
     compresses: false,
 };
 
+/// `Owners.Retire`.
+pub static OWNERS_RETIRE: Call = Call {
+    grpc: Some("/registry.v1.Owners/Retire"),
+    rest: &[Route { method: "POST", path: "/v1/instances/{id}/retire" }],
+    label: Some("retire"),
+    is_legacy: false,
+    grant: Grant::Register,
+    limit: Limit::Stream,
+    compresses: false,
+};
+
 /// `Pauses.SetPause`.
 pub static PAUSES_SET_PAUSE: Call = Call {
     grpc: Some("/registry.v1.Pauses/SetPause"),
@@ -1226,6 +1237,7 @@ pub static ALL: &[&Call] = &[
     &OVERVIEW_LIST_NODES,
     &OVERVIEW_LIST_ROTATION,
     &OVERVIEW_MOVE_LEADER,
+    &OWNERS_RETIRE,
     &PAUSES_SET_PAUSE,
     &PLACEMENTS_LIST_PLACEMENTS,
     &PLACEMENTS_LIST_UNSERVED_ROUTES,
@@ -1280,6 +1292,7 @@ pub static SERVICES: &[&str] = &[
     "registry.v1.Locks",
     "registry.v1.Logs",
     "registry.v1.Overview",
+    "registry.v1.Owners",
     "registry.v1.Pauses",
     "registry.v1.Placements",
     "registry.v1.Registry",

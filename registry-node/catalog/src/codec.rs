@@ -33,14 +33,14 @@ use super::{
 /// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1. Version 3
 /// adds those of level 2, and appends the identity to both and the guard to a proposal. Version 4 adds the
 /// variant of level 3, and appends the foreign part of the spec to both. Version 5 adds the variants of level 4, and
-/// versions 6 to 10 those of levels 5 to 9.
-const VERSION: u16 = 10;
+/// versions 6 to 11 those of levels 5 to 10.
+const VERSION: u16 = 11;
 
 /// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
 /// differently, needs the next level. It must not be replicated until
 /// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
 /// supports it.
-pub const FEATURE_LEVEL: u32 = 9;
+pub const FEATURE_LEVEL: u32 = 10;
 
 /// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
 pub const DEPLOYS_LEVEL: u32 = 1;
@@ -74,10 +74,14 @@ pub const LEVEL_8: u32 = 8;
 /// of hosts that leave the instances' own statuses alone.
 pub const LEVEL_9: u32 = 9;
 
+/// The feature level that adds retiring instances, and the orders for the slots of supervisors.
+pub const LEVEL_10: u32 = 10;
+
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
     let (identity, foreign) = (proposal.cause.identity.as_str(), proposal.command.foreign());
     let version = match proposal.command {
+        Command::Retire { .. } | Command::WriteRows { table: Table::Orders, .. } => 11,
         Command::JoinAt { .. } | Command::SetPhase { .. } => 10,
         Command::Keys(ref command) if matches!(**command, KeyCommand::SetRemaining { .. }) => 9,
         Command::Lineage(_) => 9,
@@ -345,6 +349,13 @@ pub enum CommandV1<'a> {
         id: Cow<'a, str>,
         version: u64,
         phase: Phase,
+    },
+    /// Since version 11.
+    Retire {
+        term: u64,
+        id: Cow<'a, str>,
+        reg_rev: u64,
+        ready: Option<Cow<'a, [u64]>>,
     },
 }
 

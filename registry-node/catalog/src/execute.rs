@@ -1,14 +1,14 @@
 //! The effect of each command on the catalog.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use failpoints::Bug;
 use flux_records::drain::HostDrain;
 
 use super::{
-    Catalog, Command, DEPLOYS_LEVEL, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, LEVEL_9,
-    Moment, Outcome, Participant, Phase, Place, Presence, Provenance, Record, Refusal, ServiceName, Spec,
-    Status, clip_output, hash::SpecHash, keys::KeyBatch, tables::Table,
+    Catalog, Command, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, LEVEL_9, LEVEL_10, Moment,
+    Outcome, Participant, Phase, Place, Presence, Provenance, Record, Refusal, ServiceName, Spec, Status,
+    clip_output, hash::SpecHash, keys::KeyBatch, tables::Table,
 };
 
 impl Catalog {
@@ -64,8 +64,11 @@ impl Catalog {
                 }
                 Err(refusal) => refused(refusal),
             },
-            Command::Drain { term, .. } if *term != entry_term => refused(Refusal::StaleTerm),
+            Command::Drain { term, .. } | Command::Retire { term, .. } if *term != entry_term => {
+                refused(Refusal::StaleTerm)
+            }
             Command::Drain { id, reg_rev, ready, .. } => self.drain(id, *reg_rev, ready.as_deref(), cause),
+            Command::Retire { id, reg_rev, ready, .. } => self.retire(id, *reg_rev, ready.as_deref(), cause),
             Command::CreateToken { token, restored } => match self.tokens.create(token, *restored) {
                 Ok(()) => (Outcome::TokenCreated, Vec::new()),
                 Err(refusal) => refused(refusal),
@@ -82,6 +85,7 @@ impl Catalog {
                 let has_host = writes.iter().any(|write| HostDrain::host_of(&write.key).is_some());
                 (outcome, if has_host { self.follow_host_drains(cause) } else { Vec::new() })
             }
+            Command::WriteRows { table: Table::Orders, writes } => self.write_orders(writes, cause),
             Command::WriteRows { table, writes } => (
                 self.write_rows(*table, writes).map_or_else(Outcome::Refused, Outcome::RowsWritten),
                 Vec::new(),
@@ -128,7 +132,12 @@ impl Catalog {
     /// Returns `spec` with the state that outlasts a registration: maintenance, the host's drain and the results of checks.
     fn merged(&self, spec: &Spec, in_maintenance: bool) -> Spec {
         let mut spec = spec.clone();
-        self.set_registered_status(&mut spec, in_maintenance);
+        let ordered = if in_maintenance { Status::Maintenance } else { self.requested_status(&spec) };
+        if self.has_retiring_key(&spec) {
+            let since = spec.registers_as_retiring().then_some(self.revision);
+            spec.set_retiring(since);
+        }
+        self.derive_status(&mut spec, ordered);
         if let Some(stored) = self.get(&spec.id) {
             spec.keep_results(&stored.spec);
         }
@@ -156,19 +165,23 @@ impl Catalog {
         let stored = self.get(&spec.id).cloned();
         // An instance usually registers again with the same spec, which the history then holds only once.
         let spec = stored.as_ref().map(|record| &record.spec).filter(|same| *same == spec).unwrap_or(spec);
-        let in_maintenance = self
-            .maintenance
-            .remove(&spec.id)
-            .or_else(|| stored.clone().filter(|record| self.stays_in_maintenance(record)));
+        let expired = self.expired.remove(&spec.id);
+        let earlier = expired.as_ref().or(stored.as_ref());
+        let in_maintenance = earlier.filter(|record| {
+            self.stays_in_maintenance(record) || (expired.is_some() && self.feature_level < LEVEL_10)
+        });
         let changed = match &in_maintenance {
             Some(stored) if spec.foreign.is_some() => stored.changed.clone(),
             _ => cause.clone(),
         };
-        let is_merged =
-            in_maintenance.is_some() || !spec.checks().is_empty() || self.drains_may_concern(spec);
-        let (spec, hash) = match is_merged {
-            true => (Arc::new(self.merged(spec, in_maintenance.is_some())), None),
-            false => (spec.clone(), hash),
+        let is_merged = in_maintenance.is_some()
+            || !spec.checks().is_empty()
+            || self.drains_may_concern(spec)
+            || self.has_retiring_key(spec);
+        let (spec, hash, neighbours) = match self.register_in_slot(spec, earlier) {
+            Some((spec, neighbours)) => (Arc::new(spec), None, neighbours),
+            None if is_merged => (Arc::new(self.merged(spec, in_maintenance.is_some())), None, Vec::new()),
+            None => (spec.clone(), hash, Vec::new()),
         };
         let record = Arc::new(Record { spec, reg_rev, mod_rev, changed });
         let previous = self.put(record.clone(), hash);
@@ -177,6 +190,7 @@ impl Catalog {
             events.push(self.event(EventKind::Delete, moved.clone(), cause));
         }
         events.push(Event { previous, ..self.event(EventKind::Put, record.clone(), cause) });
+        events.extend(self.store_at_revision(neighbours, caused_by(cause)));
         (Outcome::Registered(record), events)
     }
 
@@ -188,7 +202,8 @@ impl Catalog {
     ) -> (Outcome, Vec<Event>) {
         match self.incarnation(id, reg_rev) {
             Err(Refusal::NotFound) => {
-                let found = self.maintenance.remove_incarnation(id, reg_rev).is_some();
+                let found = self.expired_under_order(id, reg_rev).is_some();
+                self.expired.remove_incarnation(id, reg_rev);
                 (Outcome::Deregistered { found }, Vec::new())
             }
             Err(refusal) => refused(refusal),
@@ -198,33 +213,6 @@ impl Catalog {
                 (Outcome::Deregistered { found: true }, vec![self.event(EventKind::Delete, record, cause)])
             }
         }
-    }
-
-    fn set_status(
-        &mut self,
-        id: &InstanceId,
-        status: Status,
-        reg_rev: Option<u64>,
-        cause: &Arc<Provenance>,
-    ) -> (Outcome, Vec<Event>) {
-        let record = match self.incarnation(id, reg_rev) {
-            Err(Refusal::NotFound) if status == Status::Up => {
-                return self.end_maintenance(id, reg_rev, cause);
-            }
-            Err(refusal) => return refused(refusal),
-            // An instance sets itself to draining when it shuts down, which must not undo the operator's decision.
-            Ok(record) if status == Status::Draining && self.stays_in_maintenance(&record) => {
-                return (Outcome::StatusSet(record), Vec::new());
-            }
-            Ok(record) if self.own_status(&record.spec) == status => {
-                return (Outcome::StatusSet(record), Vec::new());
-            }
-            Ok(record) => record,
-        };
-        let mut changed = Record::clone(&record);
-        self.set_own_status(Arc::make_mut(&mut changed.spec), status);
-        changed.changed = cause.clone();
-        self.modify(changed, cause)
     }
 
     fn set_health(
@@ -254,7 +242,7 @@ impl Catalog {
     }
 
     /// Stores a changed record of the same incarnation at the next revision.
-    fn modify(&mut self, record: Record, cause: &Arc<Provenance>) -> (Outcome, Vec<Event>) {
+    pub(crate) fn modify(&mut self, record: Record, cause: &Arc<Provenance>) -> (Outcome, Vec<Event>) {
         self.revision += 1;
         let record = Arc::new(Record { mod_rev: self.revision, ..record });
         let previous = self.put(record.clone(), None);
@@ -270,70 +258,24 @@ impl Catalog {
         change: impl Fn(&mut Record) -> Arc<Provenance>,
     ) -> Vec<Event> {
         self.revision += u64::from(!records.is_empty());
+        self.store_at_revision(records, change)
+    }
+
+    /// Like [`Catalog::store_again`], for a command that has already created its revision.
+    pub(crate) fn store_at_revision(
+        &mut self,
+        records: Vec<Arc<Record>>,
+        change: impl Fn(&mut Record) -> Arc<Provenance>,
+    ) -> Vec<Event> {
         let revision = self.revision;
-        let store = |previous: Arc<Record>| {
-            let mut record = Record { mod_rev: revision, ..Record::clone(&previous) };
+        let store = |record: Arc<Record>| {
+            let mut record = Record { mod_rev: revision, ..Record::clone(&record) };
             let cause = change(&mut record);
             let record = Arc::new(record);
-            self.put(record.clone(), None);
-            Event { revision, kind: EventKind::Put, record, previous: Some(previous), cause }
+            let previous = self.put(record.clone(), None);
+            Event { revision, kind: EventKind::Put, record, previous, cause }
         };
         records.into_iter().map(store).collect()
-    }
-
-    /// Sets an instance that expired in maintenance to up. It stays unregistered, and the outcome has its last record.
-    fn end_maintenance(
-        &mut self,
-        id: &InstanceId,
-        reg_rev: Option<u64>,
-        cause: &Arc<Provenance>,
-    ) -> (Outcome, Vec<Event>) {
-        let Some(last) = self.maintenance.remove_incarnation(id, reg_rev) else {
-            return refused(Refusal::NotFound);
-        };
-        let spec = Arc::new(Spec { status: Status::Up, ..Spec::clone(&last.spec) });
-        let record = Record { spec, changed: cause.clone(), ..Record::clone(&last) };
-        (Outcome::StatusSet(Arc::new(record)), Vec::new())
-    }
-
-    fn stays_in_maintenance(&self, record: &Record) -> bool {
-        self.own_status(&record.spec) == Status::Maintenance && self.feature_level >= DEPLOYS_LEVEL
-    }
-
-    /// Drains an instance if enough of the `ready` records are unchanged. Counting here, in log order, keeps concurrent
-    /// drains from taking the same slot.
-    fn drain(
-        &mut self,
-        id: &InstanceId,
-        reg_rev: u64,
-        ready: Option<&[u64]>,
-        cause: &Arc<Provenance>,
-    ) -> (Outcome, Vec<Event>) {
-        let record = match self.incarnation(id, Some(reg_rev)) {
-            Err(refusal) => return refused(refusal),
-            Ok(record) if self.own_status(&record.spec) != Status::Up => {
-                return (Outcome::StatusSet(record), Vec::new());
-            }
-            Ok(record) => record,
-        };
-        // An instance that is critical or has no share receives no traffic, so draining it costs the service nothing.
-        if let Some(ready) = ready.filter(|_| record.spec.effective_status() == Status::Up)
-            && let counts = self.counts_for_budget(record.service())
-            && counts(&record)
-        {
-            let min_ready = self.settings.min_ready(record.service()) as usize;
-            let ready: BTreeSet<&u64> = ready.iter().collect();
-            let still_ready = self.members(record.service()).filter(|other| {
-                other.spec.effective_status() == Status::Up
-                    && other.spec.id != *id
-                    && counts(other)
-                    && ready.contains(&other.mod_rev)
-            });
-            if still_ready.take(min_ready).count() < min_ready {
-                return refused(Refusal::BudgetNotMet);
-            }
-        }
-        self.set_status(id, Status::Draining, Some(reg_rev), cause)
     }
 
     fn expire(&mut self, victims: &[(InstanceId, u64)], cause: &Arc<Provenance>) -> (Outcome, Vec<Event>) {
@@ -348,8 +290,11 @@ impl Catalog {
             self.revision += 1;
         }
         for record in &gone {
-            if self.stays_in_maintenance(record) {
-                self.maintenance.insert(self.revision, record.clone());
+            if self.stays_in_maintenance(record)
+                || self.slot_of(&record.spec).is_some()
+                || self.is_retiring(&record.spec)
+            {
+                self.expired.insert(self.revision, record.clone());
             }
         }
         let ids = gone.iter().map(|record| record.spec.id.clone()).collect();
@@ -371,6 +316,14 @@ impl Catalog {
     }
 }
 
-fn refused(refusal: Refusal) -> (Outcome, Vec<Event>) {
+/// Returns a change for [`Catalog::store_again`] that only records `cause`.
+pub(crate) fn caused_by(cause: &Arc<Provenance>) -> impl Fn(&mut Record) -> Arc<Provenance> {
+    move |record| {
+        record.changed = cause.clone();
+        cause.clone()
+    }
+}
+
+pub(crate) fn refused(refusal: Refusal) -> (Outcome, Vec<Event>) {
     (Outcome::Refused(refusal), Vec::new())
 }

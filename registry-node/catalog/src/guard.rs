@@ -26,6 +26,7 @@ impl Catalog {
             Command::Deregister { id, .. }
             | Command::SetStatus { id, .. }
             | Command::Drain { id, .. }
+            | Command::Retire { id, .. }
             | Command::SetHealth { id, .. } => may_change(id),
             Command::SetSettings { service, .. } => guard.allows(service),
             Command::Join { id, service: Some(service), .. } => guard.allows(service) && owns(id),

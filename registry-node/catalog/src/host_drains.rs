@@ -21,16 +21,7 @@ impl Spec {
         self.metadata.get(MAINTENANCE_KEY).and_then(MaintenanceOwner::from_label)
     }
 
-    /// Sets the own status, and marks the instance if it is up and one of `drains` covers it.
-    fn set_own_status(&mut self, status: Status, drains: &[HostDrain]) {
-        let is_marked = status == Status::Up && self.is_covered(drains);
-        self.status = if is_marked { Status::Maintenance } else { status };
-        let others = self.metadata.iter().filter(|(key, _)| *key != MAINTENANCE_KEY);
-        let mark = is_marked.then_some((MAINTENANCE_KEY, MaintenanceOwner::Host.label()));
-        self.metadata = others.chain(mark).collect();
-    }
-
-    fn is_covered(&self, drains: &[HostDrain]) -> bool {
+    pub(crate) fn is_covered(&self, drains: &[HostDrain]) -> bool {
         drains.iter().any(|drain| drain.is_drained() && drain.covers(self.service.as_str(), self.address()))
     }
 }
@@ -51,31 +42,19 @@ impl Catalog {
         if self.feature_level >= LEVEL_9 && spec.is_drained_with_host() { Status::Up } else { spec.status }
     }
 
-    /// Returns whether [`Catalog::set_registered_status`] may change a registration that is not in its own maintenance.
+    /// Returns whether the drains of hosts may change a registration that is not in its own maintenance.
     pub(crate) fn drains_may_concern(&self, spec: &Spec) -> bool {
         self.feature_level >= LEVEL_9
             && (spec.metadata.get(MAINTENANCE_KEY).is_some()
                 || self.table(Table::Pauses).with_prefix(KEY_PREFIX).next().is_some())
     }
 
-    /// Gives a registration the status to store. With `in_maintenance`, an operator has put its id in maintenance.
-    pub(crate) fn set_registered_status(&self, spec: &mut Spec, in_maintenance: bool) {
-        let status = if in_maintenance {
-            Status::Maintenance
-        } else if self.feature_level >= LEVEL_9 && level_8::repeats_drain(spec, self.host_drains()) {
+    /// Returns the own status that a registration asks for.
+    pub(crate) fn requested_status(&self, spec: &Spec) -> Status {
+        if self.feature_level >= LEVEL_9 && level_8::repeats_drain(spec, self.host_drains()) {
             Status::Up
         } else {
             self.own_status(spec)
-        };
-        self.set_own_status(spec, status);
-    }
-
-    /// Sets the own status of `spec`, and applies the drain of its host.
-    pub(crate) fn set_own_status(&self, spec: &mut Spec, status: Status) {
-        if self.feature_level >= LEVEL_9 {
-            spec.set_own_status(status, &Vec::from_iter(self.host_drains()));
-        } else {
-            spec.status = status;
         }
     }
 
@@ -99,7 +78,7 @@ impl Catalog {
         let drained = because("the host is drained");
         let resumed = because("the host is resumed");
         self.store_again(records, |record| {
-            Arc::make_mut(&mut record.spec).set_own_status(Status::Up, drains);
+            Arc::make_mut(&mut record.spec).derive_status(Status::Up, false, drains);
             record.changed =
                 if record.spec.is_drained_with_host() { drained.clone() } else { resumed.clone() };
             record.changed.clone()

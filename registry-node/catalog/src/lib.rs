@@ -6,14 +6,15 @@
 //!
 //! `types` and `metadata` define the data model, `codec` its frozen encoding, and `hash` the hashes over that encoding.
 //! `execute` runs commands, `sessions` deduplicates retries, `retired` prevents the reuse of removed node ids, and `snapshot` serializes the
-//! catalog. `maintenance`, `roster`, `settings`, `tokens` and [`tables`] hold state that changes without a revision, because
+//! catalog. `expired`, `roster`, `settings`, `tokens` and [`tables`] hold state that changes without a revision, because
 //! watchers do not see it. `grants` defines what a caller may do, and `guard` enforces it in log order, with
 //! `conflict` for the names that services share. [`routes`] decides which service owns a host. `revisions`
 //! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs. `cow_map`
 //! is the map that makes a catalog cheap to clone. [`keys`] is the store of keys, sessions and locks. [`lineage`] tells
 //! this catalog's history from one that a rollback has lost.
 //!
-//! [`deploys`] has the recorded versions of the services, and `host_drains` applies the drains of hosts.
+//! [`deploys`] has the recorded versions of the services. `status` derives an instance's status from the operator's order,
+//! which `orders` stores, from its retirement, and from the drain of its host, which `host_drains` follows.
 //!
 //! [`history`] (recent events) and [`lessor`] (lease deadlines) are pure too, but are not replicated.
 
@@ -22,6 +23,7 @@ mod conflict;
 mod cow_map;
 pub mod deploys;
 mod execute;
+mod expired;
 mod grants;
 mod guard;
 mod hash;
@@ -31,8 +33,8 @@ pub mod keys;
 pub mod lessor;
 pub mod lineage;
 mod lookup;
-mod maintenance;
 mod metadata;
+mod orders;
 mod placements;
 mod retired;
 mod revisions;
@@ -41,6 +43,7 @@ pub mod routes;
 mod sessions;
 mod settings;
 mod snapshot;
+mod status;
 pub mod tables;
 mod tokens;
 mod types;
@@ -52,18 +55,18 @@ use std::sync::Arc;
 
 pub use codec::{
     AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8,
-    LEVEL_9, decode_foreign, decode_outcome, decode_proposal, encode_foreign, encode_outcome,
+    LEVEL_9, LEVEL_10, decode_foreign, decode_outcome, decode_proposal, encode_foreign, encode_outcome,
     encode_proposal,
 };
 pub use conflict::{Conflict, EXTERNAL_ATTRIBUTE};
 use cow_map::CowMap;
+use expired::ExpiredRecords;
 use failpoints::Bug;
 pub use grants::{GRANTS_MAX, Grant, Grants, Guard, HostScope, Role, Scope};
 pub use hash::HASH_VERSION;
 use hash::SpecHash;
 pub use lookup::fold_name;
 use lookup::{ForeignIndex, Index};
-use maintenance::ExpiredInMaintenance;
 pub use metadata::Metadata;
 use retired::Retired;
 use revisions::ServiceRevisions;
@@ -99,7 +102,7 @@ pub struct Catalog {
     revisions: ServiceRevisions,
     sessions: Sessions,
     retired: Retired,
-    maintenance: ExpiredInMaintenance,
+    expired: ExpiredRecords,
     roster: Roster,
     settings: SettingsTable,
     tokens: TokenTable,
@@ -209,14 +212,15 @@ impl Catalog {
         &self.tokens
     }
 
-    /// Returns the service that holds `id`: that of its record, or of its last record if it expired in maintenance.
+    /// Returns the service that holds `id`: that of its record, or of its last record if an order keeps that out of rotation.
     pub fn service_of(&self, id: &InstanceId) -> Option<&ServiceName> {
-        self.get(id).or_else(|| self.maintenance.get(id)).map(|record| record.service())
+        self.get(id).or_else(|| self.expired_under_order(id, None)).map(|record| record.service())
     }
 
     /// Iterates in id order over the last records of the instances that expired in maintenance and have not returned.
     pub fn expired_in_maintenance(&self) -> impl Iterator<Item = &Arc<Record>> {
-        self.maintenance.iter().map(|(_, record)| record)
+        let records = self.expired.iter().map(|(_, record)| record);
+        records.filter(|record| self.slot_of(&record.spec).is_none() || self.stays_in_maintenance(record))
     }
 
     /// Returns the record of `id`.
@@ -308,7 +312,7 @@ impl Catalog {
             self.sessions.hash(),
             self.retired.hash(),
             // These are 0 at feature level 0, so nodes of all versions compute the same hash.
-            self.maintenance.hash(),
+            self.expired.hash(),
             self.roster.hash(),
             self.settings.hash(),
             self.tokens.hash(),

@@ -34,6 +34,14 @@ impl Metadata {
         self.iter().find(|(other, _)| *other == key).map(|(_, value)| value)
     }
 
+    /// Sets or removes the value of `key`.
+    pub(crate) fn set(&mut self, key: &str, value: Option<&str>) {
+        if self.get(key) != value {
+            let others = self.iter().filter(|(other, _)| *other != key);
+            *self = others.chain(value.map(|value| (key, value))).collect();
+        }
+    }
+
     /// Returns the number of pairs.
     pub fn len(&self) -> usize {
         self.pairs as usize

@@ -24,9 +24,9 @@ use super::{
 };
 
 /// The newest snapshot version. Version 2 adds removed nodes, and its hash covers the whole catalog. The hash of version
-/// 1 covers only the revision and records. Versions 3 to 11 add the items of feature levels 1 to 9.
+/// 1 covers only the revision and records. Versions 3 to 12 add the items of feature levels 1 to 10.
 /// A catalog is written with the lowest version from 2 that has all of its items.
-const VERSION: u16 = 11;
+const VERSION: u16 = 12;
 
 /// An error in restoring a catalog from snapshot chunks.
 #[derive(Debug, thiserror::Error)]
@@ -126,7 +126,7 @@ impl Restoring {
                 ItemV1::Retired { id, revision } => catalog.retired.note(id, revision),
                 ItemV1::ExpiredInMaintenance { revision, record } => {
                     catalog
-                        .maintenance
+                        .expired
                         .insert(revision, record.into_record(&identity, foreign).map_err(invalid)?);
                 }
                 ItemV1::Versions { roster, settings } => {

@@ -16,7 +16,7 @@ pub use crate::types::rows::{
     KEY_BYTES_MAX, KEY_SEPARATOR, Limits, RowChange, RowWrite, Table, WRITE_BYTES_MAX, WRITES_MAX, Written,
     validate,
 };
-use crate::{Catalog, LEVEL_5, Refusal};
+use crate::{Catalog, LEVEL_5, LEVEL_10, Refusal};
 
 /// The rows of all tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,11 @@ impl Tables {
     }
 
     pub(crate) fn skip_to(&mut self, revision: u64, level: u32) {
-        let known = Table::ALL.into_iter().filter(|table| *table != Table::Placements || level >= LEVEL_5);
+        let known = Table::ALL.into_iter().filter(|table| match table {
+            Table::Placements => level >= LEVEL_5,
+            Table::Orders => level >= LEVEL_10,
+            _ => true,
+        });
         known.for_each(|table| self.get_mut(table).skip_to(revision));
     }
 

@@ -351,7 +351,7 @@ fn hash_from_scratch(catalog: &Catalog) -> u64 {
     let mut add = |part: u64| sum = sum.wrapping_add(part);
     add(hash::chain(&[hash::tag::FEATURE_LEVEL, catalog.feature_level().into()]));
     catalog.records().for_each(|record| add(hash::record_hash(record, None)));
-    for (revision, record) in catalog.maintenance.iter() {
+    for (revision, record) in catalog.expired.iter() {
         add(hash::chain(&[hash::tag::EXPIRED_IN_MAINTENANCE, *revision, hash::record_hash(record, None)]));
     }
     for (client, session) in catalog.sessions.iter() {

@@ -13,7 +13,10 @@ pub(crate) mod rows;
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
-use flux_records::drain::MAINTENANCE_KEY;
+use flux_records::{
+    drain::MAINTENANCE_KEY,
+    slot::{ORDER_KEY, RETIRING_KEY, SLOT_KEY},
+};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -113,7 +116,8 @@ impl ServiceName {
 }
 
 /// Whether an instance accepts traffic.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Status {
     /// The instance accepts requests.
     #[default]
@@ -235,8 +239,9 @@ impl Spec {
         check_range("weight", self.weight, 1, WEIGHT_MAX.into())?;
         check_printable("zone", &self.zone)?;
         check_printable("version", &self.version)?;
-        // A client may send back a record with the key that the catalog has added.
-        let keys = self.metadata.len() - usize::from(self.metadata.get(MAINTENANCE_KEY).is_some());
+        // A client may send back a record with the keys that the catalog has added.
+        let added = [MAINTENANCE_KEY, SLOT_KEY, ORDER_KEY, RETIRING_KEY];
+        let keys = self.metadata.iter().filter(|(key, _)| !added.contains(key)).count();
         if keys > limits.metadata_keys_max {
             let why = format!("has {keys} keys; at most {} are allowed", limits.metadata_keys_max);
             return Err(Invalid::new("metadata", why));

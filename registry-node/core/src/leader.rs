@@ -27,8 +27,8 @@ use bytes::Bytes;
 use registry_catalog::Catalog;
 use registry_deploys::{
     barriers::{
-        Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, Extension, Failure, Goal, State,
-        Tracker,
+        Acknowledgement, Barrier, BarrierKind, BarrierLog, BarrierState, DrainKind, Extension, Failure, Goal,
+        State, Tracker,
     },
     engine::Engine,
     traffic::TrafficLog,
@@ -191,7 +191,21 @@ impl Coordinator {
                 inner.wait(term()?, barrier, listed, until(hold)).await?
             }
             Call::Drain { id, reg_rev, force, cause, hold } => {
-                inner.drain(term()?, (id, *reg_rev), *force, cause, until(hold)).await?
+                inner
+                    .drain(
+                        term()?,
+                        (id, *reg_rev),
+                        DrainKind::of_reason(&cause.why),
+                        *force,
+                        cause,
+                        until(hold),
+                    )
+                    .await?
+            }
+            Call::Retire { id, reg_rev, force, cause, hold } => {
+                inner
+                    .drain(term()?, (id, *reg_rev), DrainKind::Retirement, *force, cause, until(hold))
+                    .await?
             }
             Call::ListParticipants => {
                 Ok(Response::Participants(inner.read(|term, _, now| term.tracker.participants(now)).await?))

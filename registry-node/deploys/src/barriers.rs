@@ -172,6 +172,8 @@ impl Failure {
 pub struct Tracker {
     lost_after: Duration,
     entries: BTreeMap<String, Entry>,
+    /// The names of the balancers that are listed as stopped, which have no entry.
+    stopped: Vec<String>,
     roster_version: u64,
     ticked: Instant,
     /// Increases whenever the result of a barrier or drain may have changed for a reason other than the catalog.
@@ -229,6 +231,7 @@ impl Tracker {
         Tracker {
             lost_after,
             entries,
+            stopped: roster::stopped_names(catalog),
             roster_version: catalog.roster().version(),
             ticked: now,
             version: 0,
@@ -249,6 +252,7 @@ impl Tracker {
             return;
         }
         self.roster_version = roster.version();
+        self.stopped = roster::stopped_names(catalog);
         self.version += 1;
         let mut earlier = std::mem::take(&mut self.entries);
         for (id, joined) in roster.iter().filter(|(_, joined)| joined.phase() != Phase::Stopped) {

@@ -26,6 +26,7 @@ mod locks;
 mod logs;
 mod node;
 mod overview;
+mod owners;
 mod pauses;
 mod placements;
 mod registry;

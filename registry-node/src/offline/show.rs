@@ -236,6 +236,9 @@ fn command(command: &Command) -> Value {
         Command::Drain { term, id, reg_rev, ready } => {
             json!({ "do": "drain", "term": term, "id": id, "reg_rev": reg_rev, "ready_mod_revs": ready })
         }
+        Command::Retire { term, id, reg_rev, ready } => {
+            json!({ "do": "retire", "term": term, "id": id, "reg_rev": reg_rev, "ready_mod_revs": ready })
+        }
         Command::CreateToken { token: created, restored } => {
             json!({ "do": "create_token", "token": token(created), "restored": restored })
         }

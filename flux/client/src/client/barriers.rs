@@ -85,7 +85,7 @@ impl Client {
     ///
     /// If called outside a Tokio runtime.
     pub fn participate(&self, name: &str, service: Option<&str>) -> Participant {
-        Participant::begin(Arc::clone(&self.dispatcher), name, service.unwrap_or(""))
+        Participant::begin(Arc::clone(&self.dispatcher), name, service.unwrap_or(""), None)
     }
 
     /// Lists the balancers and other participants that barriers wait for.

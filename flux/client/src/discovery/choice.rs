@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::health::Verdict;
-use crate::rotation::{Shares, deciding_shares};
+use crate::rotation::{Shares, VersionRule};
 use crate::{DeployPhase, Instance, ServiceSettings};
 
 /// The callable instances by weight, in one group for each share.
@@ -44,7 +44,11 @@ impl Versions {
     }
 
     pub(super) fn bars(&self, instance: &Instance) -> bool {
-        self.barred.as_ref() == Some(&instance.version)
+        !self.rule().admits(None, &instance.version)
+    }
+
+    fn rule(&self) -> VersionRule<'_> {
+        VersionRule { shares: &self.shares, previous: &self.previous, barred: self.barred.as_deref() }
     }
 
     /// Returns the healthiest `candidates` of each version that has a share.
@@ -57,8 +61,7 @@ impl Versions {
         for candidate in &candidates {
             versions.entry(&candidate.0.version).or_default().push(*candidate);
         }
-        let previous = if self.shares.is_empty() { &[] } else { self.previous.as_slice() };
-        let groups = match deciding_shares(&self.shares, previous, |version| versions.contains_key(version)) {
+        let groups = match self.rule().deciding_shares(|version| versions.contains_key(version)) {
             Some(shares) => versions
                 .iter()
                 .filter_map(|(version, members)| Some((*shares.get(*version)?, healthiest(members))))

@@ -5,18 +5,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::own_drain::OWN_DRAIN_REASON;
-use super::{Command, DRAIN_MIN, Registration};
+use super::{Command, DRAIN_MIN, Registration, retirement};
 use crate::barrier::Subject;
 use crate::failover::cannot_serve;
 use crate::log::warn;
-use crate::{Barrier, BarrierOutcome, BarrierReport, Code, DEADLINE_DEFAULT, Error, Status};
+use crate::{Barrier, BarrierOutcome, BarrierReport, Code, DEADLINE_DEFAULT, Error};
 
 /// The pause before the ready barrier is tried again, while the instance is being registered again.
 const REREGISTRATION_PAUSE: Duration = Duration::from_millis(200);
-
-/// How often a drain is repeated because the instance is up again, or because the registry has lost its record.
-const REDRAINS_MAX: usize = 3;
 
 impl Registration {
     /// Waits up to 30 s until the instance is in rotation at every balancer that routes to it.
@@ -49,13 +45,13 @@ impl Registration {
     }
 
     /// Takes the instance out of rotation for good, and waits until no balancer has a request for it. Then stop the
-    /// server and call [`Registration::deregister`].
+    /// server and call [`Registration::deregister`]. From feature level 10, no change of its status puts it back.
     ///
     /// The drain first waits while it would leave fewer than the service's `min_ready` instances ready, and goes ahead
     /// if `deadline` passes. See [`Barrier::deadline`]. It always waits [`DRAIN_MIN`] for balancers that confirm nothing.
     /// It also lasts for the service's `min_drain`, even beyond `deadline`. `progress` is called about twice a second while the drain waits.
     ///
-    /// Heartbeats continue. If the registry has lost the record, the instance registers again as draining, because balancers
+    /// Heartbeats continue. If the registry has lost the record, the instance registers again as retiring, because balancers
     /// may keep an instance whose lease has expired.
     ///
     /// # Errors
@@ -64,12 +60,20 @@ impl Registration {
     pub async fn drain(
         &self,
         deadline: Duration,
+        progress: impl FnMut(&BarrierReport),
+    ) -> Result<BarrierReport, Error> {
+        self.retire(deadline, false, progress).await
+    }
+
+    /// Like [`Registration::drain`]. With `force`, it ignores `min_ready`.
+    pub(crate) async fn retire(
+        &self,
+        deadline: Duration,
+        force: bool,
         mut progress: impl FnMut(&BarrierReport),
     ) -> Result<BarrierReport, Error> {
         self.request(Command::Retire).await?;
         let id = self.instance().id.clone();
-        let subject = Subject::Drained { id: id.clone(), why: OWN_DRAIN_REASON.to_owned() };
-        let barrier = || self.barrier(subject.clone(), deadline);
         // The status changed no later than the first response that was not about the budget.
         let mut draining_since = None;
         let mut observe = |report: &BarrierReport| {
@@ -78,27 +82,31 @@ impl Registration {
             }
             progress(report);
         };
-        let mut result = barrier().wait_with_progress(&mut observe).await;
+        let mut result =
+            retirement::wait(&self.dispatcher, self.instance(), deadline, force, &mut observe).await;
         if let Ok(unmet @ BarrierReport { outcome: BarrierOutcome::BudgetNotMet, .. }) = &result {
             let warning = format!("drained regardless of minReady after {deadline:?} of {unmet}");
             warn!(id, "{warning}");
-            result = barrier().force().wait_with_progress(&mut observe).await;
+            result = retirement::wait(&self.dispatcher, self.instance(), deadline, true, &mut observe).await;
             result.iter_mut().for_each(|report| report.warnings.push(warning.clone()));
         }
-        for _ in 0..REDRAINS_MAX {
-            match result.as_ref().map_err(Error::code) {
-                // An operator may set the instance to up again, but the server is about to stop.
-                Err(Code::Precondition) => {}
-                Err(Code::NotFound | Code::Superseded) if self.request(Command::Reinstate).await.is_ok() => {}
-                _ => break,
-            }
-            result = barrier().force().wait_with_progress(&mut observe).await;
+        let is_lost =
+            result.as_ref().is_err_and(|error| matches!(error.code(), Code::NotFound | Code::Superseded));
+        if is_lost {
+            result = match self.request(Command::Reinstate).await {
+                Ok(()) => {
+                    retirement::wait(&self.dispatcher, self.instance(), deadline, true, &mut observe).await
+                }
+                // Another process has the id.
+                Err(error) if error.code() == Code::Precondition => result,
+                Err(error) => Err(error),
+            };
         }
         if let Err(error) = &result
             && !cannot_serve(error)
         {
             let unsupported = error.code() == Code::Unimplemented;
-            let fallback = self.set_status(Status::Draining).await;
+            let fallback = self.request(Command::Announce).await;
             if unsupported {
                 result = fallback.map(|()| BarrierReport::unsupported());
             }

@@ -7,21 +7,23 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flux_records::released_texts::OWN_DRAIN_REASON;
 use proto::registry::v1 as wire;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::lease::{Lease, REGISTER_RETRY, Step};
-use super::own_drain::OWN_DRAIN_REASON;
-use super::{Command, DRAIN_MIN, Registration, RegistrationState, ShutdownOptions, deadline, stopped};
+use super::{
+    Command, DRAIN_MIN, Registration, RegistrationState, ShutdownOptions, deadline, renewal, retirement,
+    stopped,
+};
 use crate::access_failures::AccessFailures;
 use crate::backoff::{retry_timeout, should_log};
-use crate::barrier::Subject;
 use crate::failover::{Dispatcher, final_error};
 use crate::log::{debug, info, warn};
 use crate::transport::call::Call;
-use crate::{Answer, Barrier, Code, Error, Instance, Status, WriteOptions};
+use crate::{Answer, Code, Error, Instance, Status, WriteOptions};
 
 /// The timeout for setting the status to draining during shutdown.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -168,6 +170,9 @@ impl RegistrationTask {
                 Event::Command(Some(Command::Reinstate(answer))) => {
                     let _ = answer.send(Box::pin(self.reinstate()).await);
                 }
+                Event::Command(Some(Command::Announce(answer))) => {
+                    let _ = answer.send(Box::pin(self.announce()).await);
+                }
                 Event::Command(Some(Command::Deregister)) => {
                     drop(inbox);
                     let result = match self.find_registration().await {
@@ -262,15 +267,16 @@ impl RegistrationTask {
         self.set_record(record);
     }
 
-    /// Registers the instance as draining, after an expiry or a rollback of the registry has lost its record. Balancers and
+    /// Registers the instance as retiring, after an expiry or a rollback of the registry has lost its record. Balancers and
     /// callers keep using such an instance, and only a record tells them to stop.
     async fn reinstate(&mut self) -> Result<(), Error> {
         let expected = match self.own_record().await? {
             Some(earlier) if earlier.reg_rev < self.record.reg_rev => earlier.mod_rev,
+            Some(of_operator) if renewal::share_slot(&of_operator, &self.record) => of_operator.mod_rev,
             // A later registration may be that of a successor at the same address, so it makes the write fail.
             Some(_) | None => 0,
         };
-        let instance = self.record.clone().status(Status::Draining);
+        let instance = renewal::as_retiring(self.record.clone());
         let sent_at = Instant::now();
         let record = register(&self.dispatcher, &instance, Some(expected), OWN_DRAIN_REASON, 0).await?;
         self.registered(record, sent_at);
@@ -280,7 +286,8 @@ impl RegistrationTask {
     /// Registers the instance again, unless another process has taken its id since the lease was lost.
     async fn reclaim_id(&self) -> Result<Instance, Error> {
         let take = async |expected, weight| {
-            let instance = self.record.clone().status(self.requested_status).weight(weight);
+            let instance =
+                renewal::as_owner(self.record.clone().status(self.requested_status).weight(weight));
             register(&self.dispatcher, &instance, Some(expected), "lease lost", self.failures).await
         };
         let refused = match take(0, self.record.weight).await {
@@ -344,28 +351,43 @@ impl RegistrationTask {
         Ok(())
     }
 
+    /// Retires the instance without waiting. A registry below feature level 10 can only set it to draining.
+    async fn announce(&mut self) -> Result<(), Error> {
+        let dispatcher = Arc::clone(&self.dispatcher);
+        let request = dispatcher.retire(&self.record.id, self.record.reg_rev);
+        match self.with_heartbeats(Box::pin(dispatcher.call_with_timeout(request, ANNOUNCE_TIMEOUT))).await {
+            Err(error) if error.code() == Code::Unimplemented => {
+                return self.set_status(Status::Draining, ANNOUNCE_TIMEOUT).await;
+            }
+            result => result?,
+        };
+        if self.record.status == Status::Up {
+            self.set_record(self.record.clone().status(Status::Draining));
+        }
+        Ok(())
+    }
+
     async fn shut_down(&mut self, options: ShutdownOptions) -> Result<(), Error> {
         if !self.find_registration().await? && Box::pin(self.reinstate()).await.is_err() {
             return Ok(());
         }
         let drain = options.drain.max(DRAIN_MIN);
         // The barrier also sets the status, but an old registry has no barriers.
-        let announced = match self.set_status(Status::Draining, ANNOUNCE_TIMEOUT).await {
+        let announced = match Box::pin(self.announce()).await {
             Err(error) if matches!(error.code(), Code::NotFound | Code::Superseded) => {
                 Box::pin(self.reinstate()).await
             }
             result => result,
         };
-        let Instance { id, service, reg_rev, .. } = self.record.clone();
+        let Instance { id, service, .. } = self.record.clone();
         if let Err(error) = announced {
             warn!(id, %error, "failed to set the status to draining");
         }
         let dispatcher = Arc::clone(&self.dispatcher);
         let deadline = deadline::of(&self.record);
-        let subject = Subject::Drained { id: id.clone(), why: OWN_DRAIN_REASON.to_owned() };
-        let barrier = Barrier::new(Arc::clone(&dispatcher), subject).reg_rev(reg_rev).force();
+        let record = Arc::new(self.record.clone());
         let confirmation = Box::pin(async {
-            let wait = |time| barrier.clone().deadline(time).wait();
+            let wait = |time| retirement::wait(&dispatcher, Arc::clone(&record), time, true, |_: &_| {});
             match deadline::drain_within(&dispatcher, &service, deadline, wait).await {
                 Ok(report) if report.is_confirmed() => {}
                 Ok(report) => warn!(id, "deregistering although the drain timed out: {report}"),

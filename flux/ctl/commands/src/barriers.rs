@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use clap::Args;
-use flux_client::internal::is_drained_with_host;
 use flux_client::{Barrier, BarrierOutcome, BarrierReport, Code, Status};
 use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use flux_records::released_texts::{LostObjection, NotReady};
@@ -73,19 +72,15 @@ pub(crate) async fn drain(session: &mut Session<'_>, what: &Drain) -> Result<(),
         return write::set_status(session, target, Status::Draining).await;
     }
     let client = target.reason.apply(&session.client);
-    let barrier = client.drain(&target.id).reg_rev(target.reg_rev.unwrap_or(0)).deadline(*deadline);
+    let mut reg_rev = target.reg_rev.unwrap_or(0);
+    // On a drained host, a forced barrier only waits, and gives no order.
+    if *force {
+        reg_rev = Box::pin(write::order(session, target, Status::Draining)).await?.value.reg_rev;
+    }
+    let barrier = client.drain(&target.id).reg_rev(reg_rev).deadline(*deadline);
     let report =
         Box::pin(follow_drain(session, &target.id, if *force { barrier.force() } else { barrier }, None))
             .await?;
-    // The registry leaves the instance's own status alone if a forced drain finds its host drained.
-    if *force
-        && let Ok(record) = Box::pin(client.get(&target.id)).await
-        && is_drained_with_host(&record.value)
-    {
-        let drained =
-            Box::pin(client.set_status(&target.id, Status::Draining, Some(record.value.reg_rev))).await;
-        drained.map_err(|error| CliError::call(format!("cannot drain {:?}", target.id), error))?;
-    }
     let has_lost = !ignore_lost_balancers && has_lost_balancer(session, &report).await;
     conclude(session, &target.id, "drained", *deadline, &report, has_lost)
 }

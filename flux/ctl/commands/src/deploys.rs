@@ -104,6 +104,9 @@ async fn complete(session: &mut Session<'_>, deploy: Deploy, detaches: bool) -> 
         return detach(session, &deploy);
     }
     let deploy = follow(session, deploy).await?;
+    if deploy.unchanged {
+        Box::pin(require_running(session, &deploy.service, &deploy.to_version)).await?;
+    }
     conclude(session, &deploy)
 }
 
@@ -239,15 +242,35 @@ fn detach(session: &mut Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
     session.print(&if session.output.json { line(&json!(deploy)) } else { format!("{}\n", printable(&text)) })
 }
 
+/// Returns whether a copy of the recorded `version` is up. Fails if none is, unless the service has yet to be installed.
+async fn require_running(session: &Session<'_>, service: &str, version: &str) -> Result<bool, CliError> {
+    let failed = |error| CliError::call(format!("cannot tell whether {service} runs {version}"), error);
+    let instances = Box::pin(session.client.list(Some(service))).await.map_err(failed)?.value;
+    if instances.iter().any(|instance| instance.status == Status::Up && instance.version == version) {
+        return Ok(true);
+    }
+    let placements = match Box::pin(crate::availability::reported_placements(session, Some(service))).await {
+        Err(error) if error.code() == Code::Unimplemented => Vec::new(),
+        result => result.map_err(failed)?,
+    };
+    let has_worker = placements.iter().any(|placement| placement.worker && placement.ready > 0);
+    if has_worker || (instances.is_empty() && placements.is_empty()) {
+        return Ok(has_worker);
+    }
+    Err(CliError::Refused {
+        what: format!("{service}: {version} is already recorded, but no copy of it is up"),
+        hint: format!(
+            "`registryctl doctor` names the cause, and `registryctl restart {service}` starts new copies"
+        ),
+    })
+}
+
 /// Reports that the service already has the version.
 async fn unchanged(session: &mut Session<'_>, service: &str, change: &DeployChange) -> Result<(), CliError> {
     let version = &change.current_version;
-    let listed = Box::pin(session.client.list(Some(service))).await;
-    let is_down = listed
-        .is_ok_and(|list| list.value.iter().all(|it| it.status != Status::Up || it.version != *version));
-    let text = match is_down {
-        true => format!("{service}: {version} is already recorded, but no instance of it is up"),
-        false => format!("{service}: already runs {version}"),
+    let text = match Box::pin(require_running(session, service, version)).await? {
+        false => format!("{service}: {version} is already recorded, but no instance of it is up"),
+        true => format!("{service}: already runs {version}"),
     };
     session.print(&match session.output.json {
         true => line(

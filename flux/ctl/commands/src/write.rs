@@ -170,17 +170,27 @@ pub(crate) async fn deregister(session: &mut Session<'_>, what: &Deregister) -> 
     session.print(&session.output.deregistered(id, &answer))
 }
 
+/// Gives the instance a status, and returns its record.
+pub(crate) async fn order(
+    session: &Session<'_>,
+    target: &Target,
+    status: Status,
+) -> Result<flux_client::Answer<Instance>, CliError> {
+    let Target { id, reg_rev, reason } = target;
+    let answer = reason.apply(&session.client).set_status(id, status, *reg_rev).await;
+    answer.map_err(|error| match error.code() {
+        Code::NotFound => not_registered(id),
+        _ => failed(format!("cannot set {id:?} to {}", status.as_str()), error),
+    })
+}
+
 pub(crate) async fn set_status(
     session: &mut Session<'_>,
     target: &Target,
     status: Status,
 ) -> Result<(), CliError> {
-    let Target { id, reg_rev, reason } = target;
-    let answer = reason.apply(&session.client).set_status(id, status, *reg_rev).await;
-    let answer = answer.map_err(|error| match error.code() {
-        Code::NotFound => not_registered(id),
-        _ => failed(format!("cannot set {id:?} to {}", status.as_str()), error),
-    })?;
+    let id = &target.id;
+    let answer = order(session, target, status).await?;
     if status == Status::Up {
         let (drained, instance) = (Box::pin(super::drains::drained(&session.client)).await, &answer.value);
         if let Some((host, _)) = drained.iter().find(|(_, drain)| super::drains::covers(drain, instance)) {
@@ -189,7 +199,9 @@ pub(crate) async fn set_status(
         }
     }
     session.print(&session.output.instance(&answer))?;
-    if answer.value.is_unhealthy() {
+    if status == Status::Up && flux_client::internal::is_retiring(&answer.value) {
+        session.log(&format!("{id} is being replaced or stopped, so it takes no more requests; any drain or maintenance of it has ended"));
+    } else if answer.value.is_unhealthy() {
         session.log(&format!("{id} is set to up, but takes no requests while one of its checks is critical"));
     }
     Ok(())

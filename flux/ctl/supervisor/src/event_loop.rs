@@ -119,7 +119,6 @@ pub(super) async fn run(
     let ((sender, mut events), (remembered, changes)) =
         (mpsc::unbounded_channel(), watch::channel(memory.stored.clone()));
     let saved = inheritance.as_ref().map_or(&memory.stored.slots, |it| &it.slots);
-    let saved = saved.iter().cloned().chain(std::iter::repeat_with(Default::default));
     let mut supervisor = Box::new(Supervisor {
         context: Context { session, family, machine, host: name, id: 0, events: sender },
         follower,
@@ -128,7 +127,7 @@ pub(super) async fn run(
         assignment: None,
         releases: BTreeMap::new(),
         copies: BTreeMap::new(),
-        slots: saved.take(COPIES_MAX as usize).map(|saved| Rc::new(Slot::new(saved))).collect(),
+        slots: Slot::all(saved, COPIES_MAX),
         tasks: FuturesUnordered::new(),
         reload: None,
         ignore_lost_asked: None,
@@ -259,11 +258,10 @@ impl Supervisor<'_, '_> {
     /// Passes the plan's state on to the registry, the slots, the state directory and systemd.
     fn publish(&mut self) {
         self.report();
-        self.slots.iter().for_each(|slot| slot.set_wanted(self.plan.wanted()));
+        self.slots.iter().for_each(|slot| slot.inference.set_wanted(self.plan.wanted()));
         for copy in self.wanted_copies() {
             if let Some(identity) = &copy.identity {
-                let mut saved = copy.slot.saved.borrow_mut();
-                (saved.version, saved.port) = (self.plan.version().to_owned(), Some(identity.port));
+                copy.slot.note_healthy(self.plan.version(), identity.port);
             }
         }
         self.remember();
@@ -298,7 +296,7 @@ impl Supervisor<'_, '_> {
 
     fn remember(&self) {
         let used = self.slots.iter().take(self.plan.profile().copies as usize);
-        let slots = used.map(|slot| slot.saved.borrow().clone()).collect();
+        let slots = used.map(|slot| slot.save()).collect();
         self.remembered.send_if_modified(|last| {
             let serving = self.plan.serving().filter(|_| self.launch.flags.follow);
             let next = Remembered { version: serving.unwrap_or(&last.version).to_owned(), slots };

@@ -130,6 +130,8 @@ bugs! {
     ReadyCopiesNotCounted = "ready-copies-not-counted",
     /// A copy does not inherit the status that an operator has given its predecessor.
     OrderNotInherited = "order-not-inherited",
+    /// An operator's `up` puts a retiring instance back into rotation.
+    UpEndsRetiring = "up-ends-retiring",
     /// A supervisor forgets `--stop-first` when it finds that a release has no volumes.
     StopFirstForgotten = "stop-first-forgotten",
 }

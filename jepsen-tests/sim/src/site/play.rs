@@ -30,8 +30,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub struct Job {
     pub seed: u64,
-    /// Whether the operator may change the status of single copies.
-    pub gives_orders: bool,
     pub verbose: bool,
 }
 
@@ -50,7 +48,7 @@ impl Report {
     }
 }
 
-pub async fn play(Job { seed, gives_orders, verbose }: Job) -> Report {
+pub async fn play(Job { seed, verbose }: Job) -> Report {
     let mut world = World::new(seed, RunOptions { verbose, is_site: true, ..RunOptions::default() });
     world.found_cluster().await;
     let site = Site::draw(&mut world);
@@ -65,7 +63,7 @@ pub async fn play(Job { seed, gives_orders, verbose }: Job) -> Report {
     if site.one_in(4) {
         actors.spawn_local(orders::drain_hosts(site.clone()));
     }
-    if site.one_in(2) && gives_orders {
+    if site.one_in(2) {
         actors.spawn_local(orders::give(site.clone()));
     }
     if site.one_in(2) {

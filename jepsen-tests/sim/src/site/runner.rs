@@ -64,7 +64,6 @@ pub fn run_one(job: Job, bug: Option<Bug>) -> Report {
 /// Runs `count` seeds from that of `first` on all cores, and prints the failures and a summary.
 pub fn run_all(first: Job, count: u64) -> ExitCode {
     let bug = failpoints::from_environment().expect("`main` has checked it");
-    let flags = if first.gives_orders { "--site" } else { "--site --no-orders" };
     let (seeds, totals) = (Mutex::new(first.seed..first.seed + count), Mutex::new(Totals::default()));
     let next = || {
         let may_continue = totals.lock().expect("mutex poisoned").failed < FAILURES_MAX;
@@ -85,7 +84,7 @@ pub fn run_all(first: Job, count: u64) -> ExitCode {
                     }
                     if let Some(violation) = report.violations.first() {
                         eprintln!(
-                            "seed {seed}: {violation}\n  repeat it with `cargo sim {flags} --seed {seed} -v`"
+                            "seed {seed}: {violation}\n  repeat it with `cargo sim --site --seed {seed} -v`"
                         );
                     }
                     totals.lock().expect("mutex poisoned").add(report, took);

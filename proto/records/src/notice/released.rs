@@ -122,7 +122,7 @@ impl<'a> Notice<'a> {
                 service: key.strip_suffix(RESPONSE_TIMEOUT)?,
                 timeout: Duration::from_millis(text.parse().ok()?),
             }),
-            Table::Pauses => None,
+            Table::Pauses | Table::Orders => None,
         }
     }
 }

@@ -94,6 +94,12 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
                 reg_rev: *reg_rev,
                 ready: ready.as_deref().map(Cow::Borrowed),
             },
+            Command::Retire { term, id, reg_rev, ready } => CommandV1::Retire {
+                term: *term,
+                id: id.as_str().into(),
+                reg_rev: *reg_rev,
+                ready: ready.as_deref().map(Cow::Borrowed),
+            },
             Command::CreateToken { token, restored } => {
                 CommandV1::CreateToken { token: Box::new(token.as_ref().into()), restored: *restored }
             }
@@ -172,6 +178,9 @@ impl CommandV1<'_> {
             }
             CommandV1::Drain { term, id, reg_rev, ready } => {
                 Command::Drain { term, id: InstanceId::new(id)?, reg_rev, ready: ready.map(Cow::into_owned) }
+            }
+            CommandV1::Retire { term, id, reg_rev, ready } => {
+                Command::Retire { term, id: InstanceId::new(id)?, reg_rev, ready: ready.map(Cow::into_owned) }
             }
             CommandV1::CreateToken { token, restored } => {
                 Command::CreateToken { token: Arc::new((*token).try_into()?), restored }

@@ -132,10 +132,13 @@ impl Catalog {
             {
                 self.set_deploy_shares(&service, &after);
             }
+            let reordered = self.promote_orders(&service);
             let differs = |record: &&Arc<Record>| {
                 before.hides(&record.spec.version) != after.hides(&record.spec.version)
+                    && reordered.iter().all(|other| other.spec.id != record.spec.id)
             };
             revealed.extend(self.members(&service).filter(differs).cloned());
+            revealed.extend(reordered);
         }
         (Outcome::RowsWritten(written), self.store_again(revealed, |_| cause.clone()))
     }

@@ -103,7 +103,18 @@ impl Versions {
         let beside_old =
             self.running.as_ref().filter(|routing| !routing.stop_first && !routing.old.is_empty());
         beside_old.is_some_and(|routing| routing.new == version && routing.phase != Phase::Finishing)
-            || self.orders.standby.as_ref().is_some_and(|standby| standby.version == version)
+            || self.has_withdrawn(version)
+    }
+
+    /// Returns whether `version` is on trial or on standby, or was rolled back.
+    pub(crate) fn sets_aside(&self, version: &str) -> bool {
+        let is_on_trial =
+            self.running.as_ref().is_some_and(|routing| routing.new == version && !routing.old.is_empty());
+        version != self.current && (is_on_trial || self.has_withdrawn(version))
+    }
+
+    fn has_withdrawn(&self, version: &str) -> bool {
+        self.orders.standby.as_ref().is_some_and(|standby| standby.version == version)
             || self
                 .losers
                 .iter()

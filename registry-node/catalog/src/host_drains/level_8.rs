@@ -29,7 +29,7 @@ impl Catalog {
             record.spec.status == Status::Maintenance && drains.iter().any(|drain| holds(drain, &record.spec))
         };
         for record in Vec::from_iter(self.expired_in_maintenance().filter(is_of_drain).cloned()) {
-            self.maintenance.remove(&record.spec.id);
+            self.expired.remove(&record.spec.id);
         }
         let is_missed = |record: &Record| record.spec.status == Status::Up && record.spec.is_covered(&drains);
         let records =

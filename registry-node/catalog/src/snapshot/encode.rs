@@ -9,8 +9,8 @@ use super::{
     items::{HeaderV1, ItemV1},
 };
 use crate::{
-    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, Participant,
-    Record,
+    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10,
+    Participant, Record,
     codec::{self, RecordV1},
     tables::Table,
 };
@@ -66,6 +66,9 @@ impl Catalog {
     /// Returns the lowest version from 2 that has all items that this catalog can have.
     fn snapshot_version(&self) -> u16 {
         // From level 3, the level decides, which saves a pass over the items. A recovered catalog has a lineage at any level.
+        if self.feature_level >= LEVEL_10 {
+            return 12;
+        }
         if self.feature_level >= LEVEL_9 {
             return 11;
         }
@@ -94,9 +97,8 @@ impl Catalog {
 
     fn items(&self) -> impl Iterator<Item = ItemV1<'_>> + Send {
         let (floor, retired) = self.retired.parts();
-        let has_level_1_items = self.expired_in_maintenance().next().is_some()
-            || self.roster.version() > 0
-            || self.settings.revision() > 0;
+        let has_level_1_items =
+            self.expired.iter().next().is_some() || self.roster.version() > 0 || self.settings.revision() > 0;
         once(ItemV1::Header(HeaderV1::of(self)))
             .chain(self.records().flat_map(|record| record_items(record, ItemV1::Record)))
             .chain(self.session_items())
@@ -140,7 +142,7 @@ impl Catalog {
     }
 
     fn level_1_items(&self) -> impl Iterator<Item = ItemV1<'_>> {
-        let expired = self.maintenance.iter().flat_map(|(revision, record)| {
+        let expired = self.expired.iter().flat_map(|(revision, record)| {
             let revision = *revision;
             record_items(record, move |record| ItemV1::ExpiredInMaintenance { revision, record })
         });

@@ -76,7 +76,7 @@ fn maintenance_lasts_from_level_1() {
 #[test]
 fn expired_records_are_bounded_by_count_and_size() {
     let large = 16 << 10;
-    for (tag_bytes, limit) in [(0, maintenance::RECORDS_MAX), (large, maintenance::BYTES_MAX / large)] {
+    for (tag_bytes, limit) in [(0, expired::RECORDS_MAX), (large, expired::BYTES_MAX / large)] {
         let mut catalog = at_level_1();
         for number in 0..=limit {
             let spec = spec("web", &number.to_string());

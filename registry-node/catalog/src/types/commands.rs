@@ -107,6 +107,9 @@ pub enum Command {
         /// At least `min_ready` of them must be unchanged. `None` skips the check.
         ready: Option<Vec<u64>>,
     },
+    /// Like [`Command::Drain`], but marks the incarnation as retiring instead of giving an order. Needs feature level 10.
+    #[expect(missing_docs, reason = "`Drain` describes the fields")]
+    Retire { term: u64, id: InstanceId, reg_rev: u64, ready: Option<Vec<u64>> },
     /// Adds a token. Needs feature level 2, like the command below.
     CreateToken {
         /// The token.

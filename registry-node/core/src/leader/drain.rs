@@ -29,6 +29,7 @@ impl Inner {
         &self,
         term: u64,
         (id, reg_rev): (&InstanceId, Option<u64>),
+        kind: DrainKind,
         force: bool,
         cause: &Cause,
         until: Instant,
@@ -37,13 +38,12 @@ impl Inner {
             reg_rev: record.reg_rev,
             service: record.service().clone(),
         };
-        let kind = DrainKind::of(force, &cause.why);
         let (mut wakeups, mut confirmed, mut logged) = (self.wakeups(), false, None);
         loop {
             let now = Instant::now();
             let (plan, budget) = self.look(term, |Term { tracker, log, .. }, catalog| {
                 let now = now.into_std();
-                let plan = tracker.plan_drain(catalog, id, reg_rev, kind, now);
+                let plan = tracker.plan_drain(catalog, id, reg_rev, kind, force, now);
                 let record = match &plan {
                     Ok(DrainPlan::Done(record) | DrainPlan::Propose(record, _) | DrainPlan::Wait(record)) => {
                         record
@@ -82,7 +82,14 @@ impl Inner {
                 (Ok(DrainPlan::Done(record)), _) => return Ok(Ok(draining(&record))),
                 (Ok(DrainPlan::Propose(record, ready)), _) => {
                     let _proposing = Proposing { inner: self, term, mod_rev: record.mod_rev };
-                    let command = Command::Drain { term, id: id.clone(), reg_rev: record.reg_rev, ready };
+                    let command = match kind {
+                        DrainKind::Retirement => {
+                            Command::Retire { term, id: id.clone(), reg_rev: record.reg_rev, ready }
+                        }
+                        DrainKind::Operator | DrainKind::OlderOwner => {
+                            Command::Drain { term, id: id.clone(), reg_rev: record.reg_rev, ready }
+                        }
+                    };
                     let proposal = Proposal::new(command, cause.now());
                     // A refusal means that the catalog has changed since the plan was made.
                     if let Outcome::StatusSet(record) = self.consensus.propose_here(proposal).await?.outcome {

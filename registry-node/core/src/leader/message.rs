@@ -77,6 +77,8 @@ pub enum Call {
     DetailedReport(Acknowledgement, Box<Extension>, Vec<(usize, Observations)>, Details),
     /// Returns [`Response::Losses`].
     Losses { service: Option<ServiceName>, hosts: BTreeSet<String> },
+    /// Like [`Call::Drain`], from the instance's owner. Needs feature level 10.
+    Retire { id: InstanceId, reg_rev: Option<u64>, force: bool, cause: Cause, hold: Duration },
 }
 
 /// A call to the leader's relay. A page is an encoded `LogPage`, which the leader does not read.

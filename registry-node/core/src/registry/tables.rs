@@ -161,11 +161,12 @@ impl Core {
 
     /// Like [`Core::require_level_5`], for level 9.
     pub(super) async fn require_level_9(&self, feature: &'static str) -> Result<(), Error> {
-        if self.has_level(LEVEL_9).await? {
-            Ok(())
-        } else {
-            Err(Error::NeedsLevel { level: LEVEL_9, feature })
-        }
+        self.require_feature(LEVEL_9, feature).await
+    }
+
+    /// Fails as unsupported unless the cluster is at the feature level `level`.
+    pub(super) async fn require_feature(&self, level: u32, feature: &'static str) -> Result<(), Error> {
+        if self.has_level(level).await? { Ok(()) } else { Err(Error::NeedsLevel { level, feature }) }
     }
 
     /// Runs a short query of the tables as a linearizable read.
@@ -211,7 +212,9 @@ impl Core {
 /// Returns what it takes to read any row of a table.
 fn to_read(table: Table) -> Need<'static> {
     match table {
-        Table::Routes | Table::Deploys | Table::Pauses | Table::Placements => Need::read(None),
+        Table::Routes | Table::Deploys | Table::Pauses | Table::Placements | Table::Orders => {
+            Need::read(None)
+        }
         Table::Certificates => Need::Certificates,
         Table::Hosts | Table::Claims => Need::Admin,
     }

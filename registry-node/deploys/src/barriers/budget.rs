@@ -4,6 +4,8 @@
 //! serves. An instance that is not ready, or that gets no requests, drains at once. While the leader cannot tell, the
 //! instance neither counts as ready nor drains at once.
 
+mod level_9;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -11,7 +13,6 @@ use std::{
 };
 
 use failpoints::Bug;
-use flux_records::{FOLLOWER_KEY, GENERATION_KEY, SUPERVISOR_KEY};
 use registry_catalog::{Catalog, InstanceId, Record, ServiceName, Status, tables::Table};
 use serde::{Deserialize, Serialize};
 
@@ -25,9 +26,9 @@ const UNUSED_AFTER: Duration = Duration::from_secs(30);
 /// The next step of a drain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DrainPlan {
-    /// The instance is already draining or in maintenance.
+    /// The drain would change nothing.
     Done(Arc<Record>),
-    /// Propose [`Command::Drain`](registry_catalog::Command::Drain) for this record with this list of ready instances.
+    /// Propose the drain or the retirement for this record with this list of ready instances.
     Propose(Arc<Record>, Option<Vec<u64>>),
     /// Draining this record now would leave too few instances ready.
     Wait(Arc<Record>),
@@ -77,65 +78,65 @@ impl ReadySets {
     }
 }
 
-/// Which instances a drain must not count as staying.
+/// Who asks for a drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrainKind {
-    /// It ignores `min_ready`.
-    Forced,
-    /// A registration drains its own instance, and only that leaves.
-    Own,
-    /// A supervisor passes an operator's drain on to the copies that are replacing the instance, so those leave too.
+    /// An operator, whose order also binds the other copies in the instance's slot.
     Operator,
+    /// The instance's owner, which is about to stop it.
+    Retirement,
+    /// An owner that cannot retire its instance, because it or the cluster is older than feature level 10.
+    OlderOwner,
 }
 
 impl DrainKind {
-    /// Reads a request. It has no field for its sender, but the SDK of every release gives this reason for its own drains.
-    pub fn of(force: bool, why: &str) -> DrainKind {
-        match why {
-            _ if force => DrainKind::Forced,
-            flux_records::released_texts::OWN_DRAIN_REASON => DrainKind::Own,
-            _ => DrainKind::Operator,
+    /// Returns the instances whose orders or retirement the drain of `record` changes.
+    fn changed(self, catalog: &Catalog, record: &Arc<Record>) -> Vec<Arc<Record>> {
+        match self {
+            DrainKind::Retirement if catalog.is_retiring(&record.spec) => Vec::new(),
+            DrainKind::Retirement => vec![record.clone()],
+            DrainKind::Operator | DrainKind::OlderOwner => catalog.drained_with(record),
         }
     }
 
     /// Returns a test for the instances that the drain of `record` takes out of rotation.
-    fn leaving<'a>(self, catalog: &Catalog, record: &'a Record) -> impl Fn(&Record) -> bool + use<'a> {
-        let metadata = &record.spec.metadata;
-        let is_passed_on = self == DrainKind::Operator
-            && metadata.get(SUPERVISOR_KEY).is_some()
-            && metadata.get(FOLLOWER_KEY).is_some()
-            && catalog.counts_for_budget(record.service())(record);
+    fn leaving<'a>(self, catalog: &Catalog, record: &'a Arc<Record>) -> impl Fn(&Record) -> bool + use<'a> {
+        let changed = self.changed(catalog, record);
+        let is_passed_on = self == DrainKind::Operator && level_9::passes_drains_on(catalog, record);
         move |other| {
-            let shares = |key| other.spec.metadata.get(key) == metadata.get(key);
-            let is_same_release = || other.spec.version == record.spec.version && shares(GENERATION_KEY);
-            other.spec.id == record.spec.id
-                || (is_passed_on
-                    && other.reg_rev > record.reg_rev
-                    && shares(FOLLOWER_KEY)
-                    && !is_same_release())
+            changed.iter().any(|record| record.spec.id == other.spec.id)
+                || (is_passed_on && level_9::may_replace(other, record))
         }
     }
 }
 
 impl Tracker {
-    /// Decides the next step of a drain.
+    /// Decides the next step of a drain. With `force`, it ignores `min_ready`.
     pub fn plan_drain(
         &mut self,
         catalog: &Catalog,
         id: &InstanceId,
         reg_rev: Option<u64>,
         kind: DrainKind,
+        force: bool,
         now: Instant,
     ) -> Result<DrainPlan, Failure> {
         let record = catalog.incarnation(id, reg_rev).map_err(|refusal| Failure::of(id, refusal))?;
-        let force = kind == DrainKind::Forced;
-        // `hosts drain` forces the drain of each instance in order to wait for it, which must not change its own status.
-        let status = if force { record.spec.status } else { catalog.own_status(&record.spec) };
-        if status != Status::Up {
+        let changed = kind.changed(catalog, &record);
+        // `hosts drain` forces the drain of each instance in order to wait for it, which must not give an order.
+        let only_waits = force
+            && kind != DrainKind::Retirement
+            && record.spec.status != Status::Up
+            && catalog.is_drained_address(record.spec.address());
+        if changed.is_empty() || only_waits {
             return Ok(DrainPlan::Done(record));
         }
-        let critical = record.spec.effective_status() != Status::Up;
-        if force || critical || failpoints::is(Bug::DrainIgnoresBudget) || self.is_known_not_ready(&record) {
+        // A retiring copy stands for its successor.
+        let is_needed = |record: &Arc<Record>| {
+            catalog.is_retiring(&record.spec)
+                || (record.spec.effective_status() == Status::Up && !self.is_known_not_ready(record))
+        };
+        if force || !changed.iter().any(is_needed) || failpoints::is(Bug::DrainIgnoresBudget) {
             return Ok(DrainPlan::Propose(record, None));
         }
         let min_ready = catalog.settings().min_ready(record.service()) as usize;
@@ -144,7 +145,7 @@ impl Tracker {
         }
         let set = self.ready_set(catalog, record.service(), now);
         let leaves = kind.leaving(catalog, &record);
-        if set.objection(catalog, &record, &leaves).is_some() {
+        if set.objection(catalog, record.service(), &leaves).is_some() {
             return Ok(DrainPlan::Wait(record.clone()));
         }
         let others = set.ready.iter().filter(|other| !leaves(other)).map(|other| other.mod_rev);
@@ -152,13 +153,19 @@ impl Tracker {
     }
 
     /// Explains a [`DrainPlan::Wait`].
-    pub fn budget(&mut self, catalog: &Catalog, record: &Record, kind: DrainKind, now: Instant) -> Budget {
+    pub fn budget(
+        &mut self,
+        catalog: &Catalog,
+        record: &Arc<Record>,
+        kind: DrainKind,
+        now: Instant,
+    ) -> Budget {
         let unreported = self.connected(record.service()).filter(|entry| catalog_report(entry).is_none());
         let unreported = unreported.map(|entry| entry.participant.name.clone()).collect();
         let set = self.ready_set(catalog, record.service(), now);
         let mut ready = Vec::new();
         let leaves = kind.leaving(catalog, record);
-        if set.objection(catalog, record, &leaves) != Some(Need::Route) {
+        if set.objection(catalog, record.service(), &leaves) != Some(Need::Route) {
             ready.extend(set.ready.iter().filter(|other| !leaves(other)).map(|other| other.spec.id.clone()));
         }
         Budget {
@@ -234,16 +241,19 @@ impl Tracker {
 }
 
 impl ReadySet {
-    /// Returns the need for which the drain of `record` must wait.
+    /// Returns the need for which a drain of the instances that `leaves` selects must wait.
     fn objection(
         &self,
         catalog: &Catalog,
-        record: &Record,
+        service: &ServiceName,
         leaves: impl Fn(&Record) -> bool,
     ) -> Option<Need> {
-        let shortages = self.supply.shortages(leaves, &[]);
+        let shortages = self.supply.shortages(&leaves, &[]);
+        let counts = catalog.counts_for_budget(service);
+        let is_missed =
+            |record: &Arc<Record>| leaves(record) && (counts(record) || catalog.is_retiring(&record.spec));
         let has = |wanted: fn(&Shortage) -> bool| shortages.iter().any(wanted);
-        if has(|it| it.need == Need::MinReady) && catalog.counts_for_budget(record.service())(record) {
+        if has(|it| it.need == Need::MinReady) && catalog.members(service).any(is_missed) {
             return Some(Need::MinReady);
         }
         has(|it| it.need == Need::Route && it.is_loss).then_some(Need::Route)

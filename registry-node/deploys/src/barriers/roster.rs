@@ -1,14 +1,15 @@
 //! Decides when an entry of the roster ends, and which phases of the balancers the leader records.
 //!
-//! A new process replaces a silent one at its place. One that has announced its end is removed when it falls silent, or
-//! listed as stopped if it is a host's. Any other silent balancer is lost, and is removed after a day.
+//! A new process replaces a silent one of its name that had its place or its state directory. One that has announced its end is
+//! removed when it falls silent, or listed as stopped if it is a host's. Any other silent balancer is lost, and is removed
+//! after a day.
 
 use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
 };
 
-use flux_records::drain::HostDrain;
+use flux_records::{drain::HostDrain, participant::directory};
 use registry_catalog::{Catalog, Command, Moment, PARTICIPANTS_MAX, Phase, tables::Table};
 
 use super::{Entry, REMOVE_AFTER, State, Tracker, UNREACHABLE_AFTER};
@@ -57,12 +58,28 @@ pub fn absent_balancers(catalog: &Catalog) -> Vec<AbsentBalancer> {
     absent
 }
 
+pub(super) fn stopped_names(catalog: &Catalog) -> Vec<String> {
+    let stopped = catalog.roster().iter().filter(|(_, participant)| participant.phase() == Phase::Stopped);
+    stopped.map(|(_, participant)| participant.name.clone()).collect()
+}
+
 impl Tracker {
+    /// Names the stopped balancers, which a barrier passes over. One may have started again without reaching the registry.
+    pub(super) fn stopped_warnings(&self) -> impl Iterator<Item = String> {
+        self.stopped.iter().map(|name| {
+            format!(
+                "the balancer {name} has stopped, and applies this only once it reaches the registry again"
+            )
+        })
+    }
+
     /// Returns the commands that bring the roster up to date, each with its reason. The removals are first.
     pub fn roster_changes(&self, now: Instant) -> Vec<(Command, &'static str)> {
-        let mut live = BTreeMap::<&str, Vec<&Entry>>::new();
-        for entry in self.entries.values().filter(|it| it.state == State::Connected && it.report.is_some()) {
-            live.entry(&entry.participant.name).or_default().push(entry);
+        let mut live = BTreeMap::<&str, Vec<(&String, &Entry)>>::new();
+        for (id, entry) in
+            self.entries.iter().filter(|(_, entry)| entry.state == State::Connected && entry.report.is_some())
+        {
+            live.entry(&entry.participant.name).or_default().push((id, entry));
         }
         let leave = |id: &String, why| (Command::Leave { id: id.clone() }, why);
         let mut removals =
@@ -70,7 +87,10 @@ impl Tracker {
         let mut phases = Vec::new();
         for (id, entry) in &self.entries {
             let mut namesakes = live.get(entry.participant.name.as_str()).into_iter().flatten();
-            if entry.state != State::Connected && namesakes.any(|other| other.replaces(entry)) {
+            let shares_directory = |other: &str| directory(id).is_some() && directory(id) == directory(other);
+            if entry.state != State::Connected
+                && namesakes.any(|(other_id, other)| other.replaces(entry, shares_directory(other_id)))
+            {
                 removals.insert(id, "a new process has replaced the balancer");
                 continue;
             }
@@ -110,10 +130,11 @@ impl Tracker {
 
 impl Entry {
     /// Returns whether this process takes over from `silent`. A host has one balancer. Elsewhere, two processes that have
-    /// served side by side are two balancers, which may share a name and an address behind NAT.
-    fn replaces(&self, silent: &Entry) -> bool {
+    /// served side by side are two balancers, which may share a name, an address behind NAT and a copied state directory.
+    fn replaces(&self, silent: &Entry, shares_directory: bool) -> bool {
         let is_later = self.participant.version > silent.participant.version
             && silent.heard <= self.joined + UNREACHABLE_AFTER;
-        self.participant.has_place_of(&silent.participant) && (self.participant.is_of_host() || is_later)
+        (shares_directory || self.participant.has_place_of(&silent.participant))
+            && (self.participant.is_of_host() || is_later)
     }
 }

@@ -343,6 +343,7 @@ impl Tracker {
                 _ => format!("no balancer takes {} from the registry, so none has confirmed", barrier.table),
             });
         }
+        verdict.warnings.extend(self.stopped_warnings());
         TableVerdict { verdict, failed }
     }
 

@@ -165,7 +165,7 @@ impl Barrier {
                     Ok(record) if record.spec.status == Status::Up => {
                         return Err(Failure::UpAgain(id.clone()));
                     }
-                    Ok(record) => record.mod_rev,
+                    Ok(record) => catalog.retiring_since(&record.spec).unwrap_or(record.mod_rev),
                     // The instance may have been up again just before its removal, so the drain's revision is too low.
                     Err(Refusal::NotFound) => *removed_at.get_or_insert(catalog.revision()),
                     Err(refusal) => return Err(Failure::of(id, refusal)),
@@ -281,6 +281,9 @@ impl Tracker {
         }
         let unattended = verdict.confirmed == 0 && verdict.unconfirmed.is_empty();
         verdict.warnings.extend(self.warning(goal, unattended, !verdict.lost.is_empty()).map(str::to_owned));
+        if goal.kind != BarrierKind::Ready {
+            verdict.warnings.extend(self.stopped_warnings());
+        }
         if let Some(reason) = goal.describe_min_drain() {
             verdict
                 .unconfirmed

@@ -2,7 +2,10 @@
 
 use proto::registry::v1 as pb;
 use registry_catalog::{InstanceId, check_label, check_name};
-use registry_core::{consensus, registry::Error};
+use registry_core::{
+    consensus,
+    registry::{Answer, Drained, Error},
+};
 use registry_deploys::barriers::Barrier;
 
 use super::{client::Client, settings};
@@ -61,6 +64,14 @@ pub async fn drain(request: pb::DrainRequest, client: Client) -> Result<pb::Barr
     let (id, timeout) = (InstanceId::new(request.id)?, convert::deadline(request.deadline_ms)?);
     let caller = client.caller(request.by, request.why)?;
     let drain = client.registry.drain(id, reg_rev(request.reg_rev), request.force, timeout, caller);
+    await_drain(&client, drain).await
+}
+
+/// Waits for `drain`, unless the node shuts down.
+pub(super) async fn await_drain(
+    client: &Client,
+    drain: impl Future<Output = Result<Answer<Drained>, Error>>,
+) -> Result<pb::BarrierResponse, Error> {
     let stopped = || {
         let why =
             "this node is shutting down; the instance may be draining, so repeat the call on another node";

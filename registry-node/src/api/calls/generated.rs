@@ -133,6 +133,8 @@ pub(super) fn bind(served: &mut Served) {
     served.rest::<v1::ListRotationRequest, v1::ListRotationResponse, _>(&calls::OVERVIEW_LIST_ROTATION, overview::list_rotation, Reads::All);
     served.grpc::<v1::MoveLeaderRequest, v1::MoveLeaderResponse, _>(&calls::OVERVIEW_MOVE_LEADER, overview::move_leader);
     served.rest::<v1::MoveLeaderRequest, v1::MoveLeaderResponse, _>(&calls::OVERVIEW_MOVE_LEADER, overview::move_leader, Reads::All);
+    served.grpc::<v1::RetireRequest, v1::BarrierResponse, _>(&calls::OWNERS_RETIRE, owners::retire);
+    served.rest::<v1::RetireRequest, v1::BarrierResponse, _>(&calls::OWNERS_RETIRE, owners::retire, Reads::All);
     served.grpc::<v1::SetPauseRequest, v1::SetPauseResponse, _>(&calls::PAUSES_SET_PAUSE, pauses::set_pause);
     served.rest::<v1::SetPauseRequest, v1::SetPauseResponse, _>(&calls::PAUSES_SET_PAUSE, pauses::set_pause, Reads::All);
     served.grpc::<v1::ListPlacementsRequest, v1::ListPlacementsResponse, _>(&calls::PLACEMENTS_LIST_PLACEMENTS, placements::list_placements);

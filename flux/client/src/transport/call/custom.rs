@@ -56,8 +56,8 @@ pub(super) fn add_learner_over_rest(request: &wire::AddLearnerRequest) -> Reques
 }
 
 /// The node waits once for the budget, and once for the participants.
-pub(super) fn drain_ms(request: &wire::DrainRequest) -> u32 {
-    request.deadline_ms().saturating_mul(2)
+pub(super) fn drain_ms(deadline_ms: u32) -> u32 {
+    deadline_ms.saturating_mul(2)
 }
 
 pub(super) fn follow_ms(request: &wire::FollowRequest) -> u32 {

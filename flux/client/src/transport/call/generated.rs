@@ -646,7 +646,7 @@ impl Request for wire::DrainRequest {
             is_idempotent: true,
             is_optional: true,
             configured_only: false,
-            wait_ms: drain_ms(self),
+            wait_ms: drain_ms(self.deadline_ms()),
         }
     }
     fn protobuf(&self) -> Vec<u8> {
@@ -1589,6 +1589,33 @@ impl Request for wire::ListRotationRequest {
     }
     fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
         body.decode(|reply: &wire::ListRotationResponse| &reply.header)
+    }
+}
+
+impl Call for wire::RetireRequest {
+    type Reply = wire::BarrierResponse;
+}
+
+impl Request for wire::RetireRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::OWNERS_RETIRE,
+            label: "barrier",
+            is_read_only: false,
+            is_idempotent: true,
+            is_optional: true,
+            configured_only: false,
+            wait_ms: drain_ms(self.deadline_ms()),
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::OWNERS_RETIRE, &[&self.id]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::BarrierResponse| &reply.header)
     }
 }
 

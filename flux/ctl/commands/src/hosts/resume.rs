@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use flux_client::internal::is_retiring;
 use flux_client::tables::{RowWrite, Table};
 use flux_client::{Code, ParticipantState, Status};
 use flux_records::drain::{DrainState, HostDrain};
@@ -140,7 +141,12 @@ async fn services(
     }
     Ok(Ok(instances
         .into_iter()
-        .filter(|it| it.status != Status::Up && !it.is_unhealthy())
+        // A supervisor's own drain needs no `up`.
+        .filter(|instance| {
+            instance.status == Status::Maintenance
+                || (instance.status == Status::Draining && !is_retiring(instance))
+        })
+        .filter(|instance| !instance.is_unhealthy())
         .map(|it| it.id)
         .collect()))
 }

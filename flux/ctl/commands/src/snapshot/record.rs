@@ -79,6 +79,7 @@ impl Record {
                 Some(name) => Record::new("host", name, Host::read(&row.value).address),
                 None => Record::new("cluster", &row.key, ""),
             },
+            Table::Orders => Record::new("order", name, id),
             Table::Placements => Record::new("placement", name, id),
             Table::Certificates => Record::new("certificate", &row.key, ""),
             Table::Claims => Record::new(

@@ -36,7 +36,7 @@ enum Stage {
 
 fn stage(table: Table) -> Stage {
     match table {
-        Table::Pauses | Table::Certificates | Table::Hosts => Stage::BeforeRoutes,
+        Table::Pauses | Table::Certificates | Table::Hosts | Table::Orders => Stage::BeforeRoutes,
         Table::Routes | Table::Claims => Stage::Routes,
         Table::Deploys | Table::Placements => Stage::AfterInstances,
     }

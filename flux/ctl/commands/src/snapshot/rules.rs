@@ -96,7 +96,7 @@ impl<'a> Rules<'a> {
             Table::Certificates => self.certificate(key),
             Table::Hosts => self.host(key),
             Table::Placements => self.placement(key),
-            Table::Claims => self.change(table, key).map(str::to_owned),
+            Table::Claims | Table::Orders => self.change(table, key).map(str::to_owned),
         };
         objection.map_or(if live.is_some() { Action::Overwrite } else { Action::Add }, Action::Skip)
     }

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
-use flux_client::internal::{OWN_DRAIN_REASON, own_status};
+use flux_client::internal::{is_retiring, own_status, retire_now};
 use flux_client::{Client, Code, FOLLOWER_KEY, Instance, Status};
 use flux_commands::pause;
 use flux_records::PauseOwner;
@@ -192,7 +192,9 @@ impl Restarts<'_> {
 
         let is_current_unit = service.supervisor().await.is_some_and(|it| !it.is_outdated());
         let is_kept = |status| status == Status::Up || status == Status::Maintenance && is_current_unit;
-        if let Some(Instance { id, status, .. }) = own.iter().find(|it| !is_kept(own_status(it))) {
+        if let Some(Instance { id, status, .. }) =
+            own.iter().find(|copy| !is_kept(own_status(copy)) && !is_retiring(copy))
+        {
             refuse(
                 format!("a restart would put {id} back into rotation; its status is {}", status.as_str()),
                 format!("run `registryctl up {id}`, stop {}, or give --force", service.unit),
@@ -299,10 +301,9 @@ impl Service<'_> {
         loop {
             sleep(POLL_INTERVAL).await;
             if !copies.is_empty() && self.property("ActiveState").await == "deactivating" {
-                let client = client.because(OWN_DRAIN_REASON);
                 for copy in copies {
                     // It fails if the copy is gone.
-                    let _ = Box::pin(client.set_status(&copy.id, Status::Draining, Some(copy.reg_rev))).await;
+                    let _ = Box::pin(retire_now(client, copy)).await;
                 }
                 return std::future::pending().await;
             }

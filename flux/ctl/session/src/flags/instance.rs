@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use flux_client::{Client, Instance, Status, WEIGHT_DEFAULT};
 use flux_records::SUPERVISOR_KEY;
+use flux_records::slot::METADATA_KEYS_MAX;
 use http::Uri;
 
 use crate::flags::health::HealthFlags;
@@ -28,9 +29,6 @@ impl Reason {
         client.because(self.why.as_str())
     }
 }
-
-/// The registry's limit on the metadata of an instance.
-const METADATA_KEYS_MAX: usize = 64;
 
 /// Adds [`SUPERVISOR_KEY`], if that leaves room for the key that the first health check may add.
 pub fn mark_supervised(instance: &mut Instance) {

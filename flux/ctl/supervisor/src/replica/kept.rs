@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use flux_client::internal::call;
+use flux_client::internal::{call, out_of_rotation_since};
 use flux_client::{Client, Code, Error, Status};
 use flux_records::LostBalancers;
 use proto::registry::v1::ListAbsentBalancersRequest;
@@ -14,9 +14,6 @@ use crate::registration::{CopyRegistration, Cut, Drain, Drained};
 
 /// How long a copy is kept. The registry forgets a lost balancer after the same time.
 const KEEP_MAX: Duration = Duration::from_hours(24);
-
-/// How often a copy is drained before it stops regardless of its status.
-const DRAINS_MAX: usize = 3;
 
 /// The pause between two readings of the roster.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,17 +28,7 @@ pub(super) async fn drain(
     drain: Drain,
     released: &CancellationToken,
 ) -> Option<Cut> {
-    // An operator may set the instance to up after its barrier has held.
-    for _ in 0..DRAINS_MAX {
-        let cut = Box::pin(drain_and_keep(entry, context, drain, released)).await;
-        if cut.is_some() || !entry.is_up().await {
-            return cut;
-        }
-    }
-    Some(Cut::Unknown(format!(
-        "may have cut requests at {}, because it was repeatedly set to up",
-        entry.instance.id
-    )))
+    entry.repeat_if_undone(async |entry| drain_and_keep(entry, context, drain, released).await).await
 }
 
 async fn drain_and_keep(
@@ -99,7 +86,7 @@ struct Wait<'c, 'a, 's> {
 enum Users {
     None,
     Some(String),
-    /// The instance is still up, so the drain must be repeated.
+    /// The retirement has not reached the registry, so it must be sent again.
     All,
 }
 
@@ -147,7 +134,7 @@ impl Wait<'_, '_, '_> {
         let roster = Box::pin(client.participants()).await?;
         if self.drained_at.is_none() {
             self.drained_at = Some(match Box::pin(client.get(&entry.instance.id)).await {
-                Ok(found) if found.value.status != Status::Up => found.value.mod_rev,
+                Ok(found) if found.value.status != Status::Up => out_of_rotation_since(&found.value),
                 Ok(found) if Some(found.value.reg_rev) == entry.reg_rev() => return Ok(Users::All),
                 Err(error) if error.code() != Code::NotFound => return Err(error),
                 _ => roster.revision,

@@ -217,7 +217,7 @@ impl<'a, 's> Server<'a, 's> {
                 Event::Waiting(reason)
             });
             sleep(RETRY_PAUSE).await;
-            Box::pin(entry.follow_slot()).await;
+            Box::pin(entry.infer_orders()).await;
         }
         Ok(())
     }

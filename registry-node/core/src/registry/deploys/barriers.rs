@@ -10,11 +10,11 @@ use futures_util::{
     future::{self, Either},
 };
 use registry_catalog::{
-    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, LEVEL_6, LEVEL_8, Outcome, Record, Refusal,
-    Role, SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange, Status,
+    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, LEVEL_6, LEVEL_8, LEVEL_10, Outcome,
+    Record, Refusal, Role, SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange, Status,
 };
 use registry_deploys::{
-    barriers::{Barrier, Budget, Failure, Unconfirmed, Verdict},
+    barriers::{Barrier, Budget, DrainKind, Failure, Unconfirmed, Verdict},
     engine::Versions,
 };
 use serde_json::json;
@@ -25,7 +25,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    access::{CHANGE_STATUS, Need},
+    access::{CHANGE_STATUS, Need, REGISTER},
     cause::Cause,
     config::Limits,
     consensus::{self, LeaderState, PeerServer},
@@ -140,21 +140,59 @@ impl Registry {
     ) -> Result<Answer<Drained>, Error> {
         let core = self.authorize("drain", Need::OneOf(CHANGE_STATUS, None))?;
         core.require_deploys().await?;
-        self.recall_expired(("drain", CHANGE_STATUS), &id, &mut reg_rev, Status::Draining, &caller).await?;
+        self.recall_expired(("drain", CHANGE_STATUS), &id, &mut reg_rev, Some(Status::Draining), &caller)
+            .await?;
+        self.drain_as(DrainKind::Operator, core, (id, reg_rev), force, timeout, caller).await
+    }
+
+    /// Like [`Registry::drain`], for the owner of an instance that is about to stop.
+    pub async fn retire(
+        &self,
+        id: InstanceId,
+        reg_rev: Option<u64>,
+        force: bool,
+        timeout: Duration,
+        caller: Caller,
+    ) -> Result<Answer<Drained>, Error> {
+        let core = self.authorize("retire", Need::OneOf(REGISTER, None))?;
+        core.require_feature(LEVEL_10, "retiring an instance").await?;
+        self.drain_as(DrainKind::Retirement, core, (id, reg_rev), force, timeout, caller).await
+    }
+
+    async fn drain_as(
+        &self,
+        kind: DrainKind,
+        core: &Core,
+        (id, mut reg_rev): (InstanceId, Option<u64>),
+        force: bool,
+        timeout: Duration,
+        caller: Caller,
+    ) -> Result<Answer<Drained>, Error> {
+        let retires = kind == DrainKind::Retirement;
+        let (operation, roles) = if retires { ("retire", REGISTER) } else { ("drain", CHANGE_STATUS) };
         // An incarnation never changes its service, so naming it keeps the drain within the caller's grants.
-        if let Some(record) = self.check_instance(core, "drain", CHANGE_STATUS, &id).await?
+        if let Some(record) = self.check_instance(core, operation, roles, &id).await?
             && *reg_rev.get_or_insert(record.reg_rev) != record.reg_rev
         {
             return Err(Error::Superseded { id: id.to_string(), current: record.reg_rev });
         }
-        let _permit = core.wait_permit(&core.deploys.barriers, "barriers waiting")?;
+        // An owner that cannot wait on a busy node must still be able to take its instance out.
+        let waits = !(retires && timeout.is_zero());
+        let _permit =
+            waits.then(|| core.wait_permit(&core.deploys.barriers, "barriers waiting")).transpose()?;
         let mut entry = self.audit(
-            "drain",
+            operation,
             || json!({ "instance": id.as_str(), "force": force, "by": caller.by, "why": caller.why }),
         );
         let cause = self.cause(caller.by, caller.why);
-        let call =
-            || Call::Drain { id: id.clone(), reg_rev, force, cause: cause.clone(), hold: Duration::ZERO };
+        let call = || match retires {
+            true => {
+                Call::Retire { id: id.clone(), reg_rev, force, cause: cause.clone(), hold: Duration::ZERO }
+            }
+            false => {
+                Call::Drain { id: id.clone(), reg_rev, force, cause: cause.clone(), hold: Duration::ZERO }
+            }
+        };
         let mut sent = false;
         let begun = self.while_valid(Box::pin(core.await_budget(call, timeout, &mut sent))).await;
         let (reg_rev, service) = match begun.map_err(|error| if sent { in_doubt(error) } else { error }) {
@@ -388,8 +426,10 @@ impl Core {
             self.consensus.check_serving()?;
             let began = Instant::now();
             let held = until.saturating_duration_since(began).min(HOLD_MAX);
-            if let Call::Wait { hold, .. } | Call::Drain { hold, .. } | Call::WaitTable { hold, .. } =
-                &mut call
+            if let Call::Wait { hold, .. }
+            | Call::Drain { hold, .. }
+            | Call::Retire { hold, .. }
+            | Call::WaitTable { hold, .. } = &mut call
             {
                 *hold = held;
             }

@@ -19,14 +19,14 @@ use crate::{
 const TTL: Duration = Duration::from_secs(35);
 
 impl Registry {
-    /// If balancers serve the expired instance `id`, registers it with `status` and changes a given `reg_rev` to the new
-    /// record's. The caller needs one of `roles` for its service.
+    /// If balancers serve the expired instance `id`, registers it with the status `order` and changes a given `reg_rev` to
+    /// the new record's. Without an order, the record is only for a deregistration. The caller needs one of `roles` for its service.
     pub(in crate::registry) async fn recall_expired(
         &self,
         (operation, roles): (&'static str, &'static [Role]),
         id: &InstanceId,
         reg_rev: &mut Option<u64>,
-        status: Status,
+        order: Option<Status>,
         caller: &Caller,
     ) -> Result<(), Error> {
         let core = self.authorize(operation, Need::OneOf(roles, None))?;
@@ -35,7 +35,7 @@ impl Registry {
                 && catalog.feature_level() >= LEVEL_8
                 && catalog.roster().iter().len() > 0
         });
-        if !may_be_served || status == Status::Up {
+        if !may_be_served || order == Some(Status::Up) {
             return Ok(());
         }
         let call = RolloutCall::Expired(id.clone());
@@ -49,7 +49,7 @@ impl Registry {
         };
         let service = ServiceName::new(&expired.service)?;
         self.require(operation, Need::OneOf(roles, Some(&service)))?;
-        let spec = spec_of(core, expired, status)?;
+        let spec = spec_of(core, expired, order)?;
         if let Some(new) = self.register_expired(core, operation, spec, caller).await? {
             // A retry finds no expired instance, and must still build the same command.
             *reg_rev = reg_rev.and(Some(new));
@@ -77,7 +77,7 @@ impl Registry {
         }
         for expired in due.into_values() {
             // One balancer's invalid report must not block the operation.
-            let Ok(spec) = spec_of(core, expired, Status::Draining) else { continue };
+            let Ok(spec) = spec_of(core, expired, None) else { continue };
             let id = spec.id.clone();
             if let Some(reg_rev) = self.register_expired(core, operation, spec, caller).await? {
                 let command = Command::Deregister { id, reg_rev: Some(reg_rev) };
@@ -106,14 +106,21 @@ impl Registry {
 }
 
 /// Returns the record that stands in for an expired instance.
-fn spec_of(core: &Core, expired: ExpiredInstance, status: Status) -> Result<Spec, Error> {
+fn spec_of(core: &Core, expired: ExpiredInstance, order: Option<Status>) -> Result<Spec, Error> {
     let limits = core.limits.spec();
-    let spec = Spec {
-        status,
-        ttl_ms: TTL.min(limits.ttl_max).max(limits.ttl_min).as_millis() as u32,
+    let reported = Spec {
         weight: expired.weight,
         version: expired.version.into(),
         ..Spec::new(InstanceId::new(&expired.id)?, ServiceName::new(&expired.service)?, expired.url)
+    };
+    // Only the catalog knows the slot that an order must reach.
+    let last = core.watchable.read(|catalog| catalog.expired_spec(&reported.id));
+    let last =
+        last.filter(|last| order.is_some() && last.service == reported.service && last.url == reported.url);
+    let spec = Spec {
+        status: order.unwrap_or(Status::Draining),
+        ttl_ms: TTL.min(limits.ttl_max).max(limits.ttl_min).as_millis() as u32,
+        ..last.unwrap_or(reported)
     };
     spec.validate(&limits)?;
     Ok(spec)

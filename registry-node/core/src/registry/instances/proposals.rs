@@ -258,6 +258,7 @@ fn operation(command: &Command) -> &'static str {
         Command::Leave { .. } => "leave",
         Command::SetSettings { .. } => "set_settings",
         Command::Drain { .. } => "drain",
+        Command::Retire { .. } => "retire",
         Command::CreateToken { restored: false, .. } => "create_token",
         Command::CreateToken { restored: true, .. } => "restore_token",
         Command::RevokeToken { .. } => "revoke_token",
@@ -277,7 +278,10 @@ fn describe(core: &Core, command: &Command) -> Value {
         Command::Register { spec, .. } => {
             json!({ "instance": spec.id.as_str(), "service": spec.service.as_str() })
         }
-        Command::Deregister { id, .. } | Command::Drain { id, .. } | Command::SetHealth { id, .. } => {
+        Command::Deregister { id, .. }
+        | Command::Drain { id, .. }
+        | Command::Retire { id, .. }
+        | Command::SetHealth { id, .. } => {
             json!({ "instance": id.as_str(), "service": service_of(id) })
         }
         Command::SetStatus { id, status, .. } => {

@@ -69,7 +69,7 @@ impl Registry {
         mut reg_rev: Option<u64>,
         caller: Caller,
     ) -> Result<Answer<bool>, Error> {
-        self.recall_expired(("deregister", REGISTER), &id, &mut reg_rev, Status::Draining, &caller).await?;
+        self.recall_expired(("deregister", REGISTER), &id, &mut reg_rev, None, &caller).await?;
         let (core, effect) =
             self.write_instance(Command::Deregister { id: id.clone(), reg_rev }, caller).await?;
         match effect {
@@ -88,7 +88,7 @@ impl Registry {
         mut reg_rev: Option<u64>,
         caller: Caller,
     ) -> Result<Answer<Arc<Record>>, Error> {
-        self.recall_expired(("set_status", CHANGE_STATUS), &id, &mut reg_rev, status, &caller).await?;
+        self.recall_expired(("set_status", CHANGE_STATUS), &id, &mut reg_rev, Some(status), &caller).await?;
         let (core, effect) =
             self.write_instance(Command::SetStatus { id: id.clone(), status, reg_rev }, caller).await?;
         match effect {

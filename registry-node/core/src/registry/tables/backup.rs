@@ -6,7 +6,7 @@ use flux_records::{DEPLOYS_JSON, PauseOwner, PlacementRow};
 use futures_util::future::join_all;
 use proto::backup::REMOVED_ROUTE;
 use registry_catalog::{
-    FEATURE_LEVEL, Invalid,
+    FEATURE_LEVEL, Invalid, LEVEL_10,
     deploys::{self, Versions},
     tables::{self, RowChange, RowWrite, Table},
 };
@@ -36,7 +36,7 @@ fn saved(table: Table, key: &str, value: &Arc<[u8]>) -> Option<Arc<[u8]>> {
 
         Table::Deploys => Some(registry_deploys::engine::for_backup(key, value)),
 
-        Table::Certificates => Some(value.clone()),
+        Table::Certificates | Table::Orders => Some(value.clone()),
 
         Table::Hosts if key.starts_with("invitation/") || key.starts_with("sealed/") => None,
         // Each host has the public key in its own backup, and reports its results again.
@@ -100,6 +100,9 @@ impl Registry {
         let is_json = |write: &RowWrite| matches!(&write.change, RowChange::Put(row) if row.starts_with(&[DEPLOYS_JSON]));
         if table == Table::Placements || (table == Table::Deploys && writes.iter().any(is_json)) {
             core.require_level_5("this backup").await?;
+        }
+        if table == Table::Orders {
+            core.require_feature(LEVEL_10, "this backup").await?;
         }
         let is_restored = |catalog: &registry_catalog::Catalog, write: &RowWrite| {
             let row = catalog.table(table).get(&write.key);

@@ -59,6 +59,9 @@ impl Registry {
         let RowsRequest { table, prefix, cursor, wait, with_deleted, history } = request;
         let core = self.authorize("read_rows", to_read(table))?;
         core.require_tables().await?;
+        if table == Table::Orders {
+            core.require_feature(registry_catalog::LEVEL_10, "the table of orders").await?;
+        }
         let (view, deadline) = (self.view(core, table, &prefix), Instant::now() + wait);
         let (mut at, position) = decode(&cursor, &view).unzip();
         let position = position.flatten().or(core.position_in(&history)?);

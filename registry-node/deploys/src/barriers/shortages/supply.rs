@@ -6,6 +6,7 @@ use std::{
 };
 
 use failpoints::Bug;
+use flux_records::rotation::VersionRule;
 use flux_routes::tags::{Format, Match, Tags};
 use registry_catalog::{Catalog, Health, InstanceId, Record, ServiceName, Status, Traffic};
 
@@ -135,6 +136,7 @@ pub(in crate::barriers) struct Supply {
     service: ServiceName,
     min_ready: u32,
     shares: Traffic,
+    previous_shares: Vec<Traffic>,
     /// The version that balancers bar, even if no other is ready.
     standby: Option<String>,
     demands: Demands,
@@ -151,13 +153,15 @@ impl Supply {
     ) -> Supply {
         let applied = opinions.applied(service);
         let member = |record: &Arc<Record>| (record.clone(), opinions.standing(record, applied));
-        let shares = catalog.settings().get(service).map(|it| it.traffic.clone()).unwrap_or_default();
+        let settings = catalog.settings().get(service);
+        let shares = settings.map(|settings| settings.traffic.clone()).unwrap_or_default();
         // The versions are slow to read, and a service without shares has no standby.
         let versions = (!shares.is_empty()).then(|| catalog.versions(service));
         Supply {
             service: service.clone(),
             min_ready: catalog.settings().min_ready(service),
             shares,
+            previous_shares: settings.map(|settings| settings.previous_traffic.clone()).unwrap_or_default(),
             standby: versions.and_then(|versions| versions.orders.standby().map(str::to_owned)),
             demands,
             members: catalog.members(service).map(member).collect(),
@@ -241,18 +245,19 @@ impl Supply {
         }
     }
 
-    /// Adds up the versions that get requests. As at a balancer, one without a share does so only if the others cannot.
+    /// Adds up the versions that get requests.
     fn with_shares<'a>(&self, counts: &Counts<'a>) -> Count<'a> {
-        let mut all = Count::default();
-        let mut shared = Count::default();
-        for (version, count) in counts.iter().filter(|(version, _)| self.standby.as_deref() != Some(version))
-        {
-            all.add(*count);
-            if self.shares.get(*version).is_some_and(|share| *share > 0) {
-                shared.add(*count);
-            }
+        let rule = VersionRule {
+            shares: &self.shares,
+            previous: &self.previous_shares,
+            barred: self.standby.as_deref(),
+        };
+        let deciding = rule.deciding_shares(|version| counts.get(version).is_some_and(Count::is_usable));
+        let mut sum = Count::default();
+        for (_, count) in counts.iter().filter(|(version, _)| rule.admits(deciding, version)) {
+            sum.add(*count);
         }
-        if shared.is_usable() { shared } else { all }
+        sum
     }
 
     /// Counts the instances of each route that their tags declare, and returns it with the first such tag.

@@ -358,8 +358,14 @@ fn min_ready_counts_only_versions_with_a_share() {
     let change = SettingsChange { min_ready: Some(1), ..SettingsChange::default() };
     world.apply(Command::SetSettings { service: web(), change });
     let may_drain = |world: &mut World, instance: &str| {
-        let plan =
-            world.tracker.plan_drain(&world.catalog, &id(instance), None, DrainKind::Operator, world.now);
+        let plan = world.tracker.plan_drain(
+            &world.catalog,
+            &id(instance),
+            None,
+            DrainKind::Operator,
+            false,
+            world.now,
+        );
         matches!(plan, Ok(DrainPlan::Propose(..)))
     };
     for (phase, share, expected) in [

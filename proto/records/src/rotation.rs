@@ -1,4 +1,4 @@
-//! The rules by which both the balancer and [`Discovery`](crate::Discovery) decide which instances get requests. Does no I/O.
+//! The rules by which the balancer, the SDK and the leader decide which instances get requests.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -35,15 +35,30 @@ pub struct Member<'a> {
     pub is_healthy: bool,
 }
 
-/// Returns the shares that apply: the first of `current` and `previous` that gives a share to a healthy version. With
-/// `None`, any version is better than an error.
-pub fn deciding_shares<'a>(
-    current: &'a Shares,
-    previous: &'a [Shares],
-    mut is_healthy: impl FnMut(&'a str) -> bool,
-) -> Option<&'a Shares> {
-    let mut candidates = std::iter::once(current).chain(previous);
-    candidates.find(|shares| shares.iter().any(|(version, percent)| *percent > 0 && is_healthy(version)))
+/// Decides which versions of a service get its requests.
+#[derive(Clone, Copy, Debug)]
+pub struct VersionRule<'a> {
+    /// The service's shares. Without any, all versions are equal.
+    pub shares: &'a Shares,
+    /// Its previous shares, newest first.
+    pub previous: &'a [Shares],
+    /// A version that gets no requests even if there is no other, such as one on standby.
+    pub barred: Option<&'a str>,
+}
+
+impl<'a> VersionRule<'a> {
+    /// Returns the shares that apply: the newest that give a share to a healthy version. With `None`, any version that is
+    /// not barred is better than an error.
+    pub fn deciding_shares(self, mut is_healthy: impl FnMut(&'a str) -> bool) -> Option<&'a Shares> {
+        let falls_back = !self.shares.is_empty() && self.barred.is_none();
+        let mut candidates = std::iter::once(self.shares).chain(self.previous.iter().filter(|_| falls_back));
+        candidates.find(|shares| shares.iter().any(|(version, percent)| *percent > 0 && is_healthy(version)))
+    }
+
+    /// Returns whether `version` gets requests, given the result of [`VersionRule::deciding_shares`].
+    pub fn admits(self, deciding: Option<&Shares>, version: &str) -> bool {
+        self.barred != Some(version) && deciding.is_none_or(|shares| has_share(shares, version))
+    }
 }
 
 /// Whether `version` has a share above 0.

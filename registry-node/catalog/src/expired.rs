@@ -1,5 +1,5 @@
-//! The records that were in maintenance when their leases expired. They keep an instance in maintenance when it
-//! registers again.
+//! The last records of the instances that were in maintenance, were retiring or had a slot when their leases expired. They
+//! keep an instance in maintenance when it registers again, and let an order for an expired copy reach its slot.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,9 +16,9 @@ pub const RECORDS_MAX: usize = 10_000;
 /// Maximum total size of the expired records, as counted by [`Spec::bytes`](super::Spec::bytes).
 pub const BYTES_MAX: usize = 16 << 20;
 
-/// Expired records in maintenance. At a limit, the record that expired first is evicted.
+/// Expired records. At a limit, the record that expired first is evicted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ExpiredInMaintenance {
+pub struct ExpiredRecords {
     /// Each record with the revision of its expiry.
     records: BTreeMap<InstanceId, (u64, Arc<Record>)>,
     /// The eviction order.
@@ -28,7 +28,7 @@ pub struct ExpiredInMaintenance {
     hash: u64,
 }
 
-impl ExpiredInMaintenance {
+impl ExpiredRecords {
     /// Adds a record that expired at `revision`.
     pub fn insert(&mut self, revision: u64, record: Arc<Record>) {
         let id = record.spec.id.clone();
