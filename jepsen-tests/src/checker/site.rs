@@ -43,8 +43,8 @@ mod verdicts;
 pub(crate) use diagnosed::unfounded_problems;
 pub(crate) use drains::{DEATH_NOTICED, has_min_ready};
 pub(crate) use settled::{differences, may_be_drained, may_be_paused};
-pub use verdicts::Excuse;
 use verdicts::Verdicts;
+pub use verdicts::{Excuse, Promotions};
 
 /// The counts of a site test.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -57,6 +57,8 @@ pub struct Tally {
     pub requests: u64,
     /// The failed requests that do not violate Served or Whole.
     pub excused: BTreeMap<Excuse, u64>,
+    /// The deploys that Promoted has judged.
+    pub promotions: Promotions,
     /// The seed, the site, and one line for each command and fault.
     pub story: Vec<String>,
 }
@@ -64,7 +66,12 @@ pub struct Tally {
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { commands, succeeded, requests, excused, .. } = self;
-        write!(f, "{commands} commands ({succeeded} succeeded), {requests} requests")?;
+        let Promotions { good, judged, judged_among_faults } = self.promotions;
+        write!(f, "{commands} commands ({succeeded} succeeded), ")?;
+        write!(
+            f,
+            "{judged} of {good} good deploys judged ({judged_among_faults} after the first fault), {requests} requests"
+        )?;
         if !excused.is_empty() {
             let percent = 100.0 * excused.values().sum::<u64>() as f64 / *requests as f64;
             write!(f, ", {percent:.1} % excused: {excused:?}")?;
@@ -75,7 +82,7 @@ impl fmt::Display for Tally {
 
 /// The history of such a run contains only faults.
 pub(crate) fn analyze(history: &History, log: &SiteLog) -> Report {
-    let Verdicts { findings, excused } = check(log);
+    let Verdicts { findings, excused, promotions } = check(log);
     let mut gates = coverage::missed(history, &[], 0, &CheckedCounts::default());
     gates.extend(missed(log));
     let tally = Tally {
@@ -83,6 +90,7 @@ pub(crate) fn analyze(history: &History, log: &SiteLog) -> Report {
         succeeded: log.commands.iter().filter(|command| command.has_succeeded()).count() as u64,
         requests: log.requests.len() as u64,
         excused,
+        promotions,
         story: story(history.header.seed, log),
     };
     Report { site: Some(tally), ..Report::of_faults(history, findings, gates) }

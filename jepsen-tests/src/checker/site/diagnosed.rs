@@ -119,18 +119,25 @@ fn failing_requests(log: &SiteLog, harmed: &[&Request], period: &Range<u64>) -> 
         .into_iter()
         .map(Role::Balancer)
         .flat_map(|balancer| Service::ALL.map(|service| (balancer, service)));
-    // The last slice shows that the failure outlasts the period. A fault that begins later cannot show that.
+    // Only a request that starts after the period shows that the failure outlasts it, unless another fault has begun.
     let next_fault = log.faults.iter().map(|it| it.during.start).filter(|start| *start >= period.end).min();
     let (balancer, service) = pairs.find(|(balancer, service)| {
-        (period.start..period.end).step_by(SLICE as usize).all(|start| {
-            let is_such = |it: &Request| {
-                (it.via, it.page.service()) == (*balancer, Some(*service))
-                    && it.client != Client::Outsider
-                    && (start..(start + SLICE).min(next_fault.unwrap_or(u64::MAX))).contains(&it.during.end)
-            };
-            let failed = harmed.iter().filter(|it| is_such(it)).count();
-            failed > 0 && failed * 4 >= log.requests.iter().filter(|it| is_such(it)).count()
-        })
+        let afterwards = period.end..(period.end + SLICE).min(next_fault.unwrap_or(u64::MAX));
+        let continues = harmed.iter().any(|request| {
+            (request.via, request.page.service()) == (*balancer, Some(*service))
+                && afterwards.contains(&request.during.start)
+        });
+        continues
+            && (period.start..period.end).step_by(SLICE as usize).all(|start| {
+                let is_such = |it: &Request| {
+                    (it.via, it.page.service()) == (*balancer, Some(*service))
+                        && it.client != Client::Outsider
+                        && (start..(start + SLICE).min(next_fault.unwrap_or(u64::MAX)))
+                            .contains(&it.during.end)
+                };
+                let failed = harmed.iter().filter(|it| is_such(it)).count();
+                failed > 0 && failed * 4 >= log.requests.iter().filter(|it| is_such(it)).count()
+            })
     })?;
     Some(format!("the requests for {service} at {balancer}"))
 }

@@ -119,8 +119,6 @@ pub(super) struct Ancestor {
     port: u16,
     /// The status passes on if it was set before this time.
     handover: u64,
-    /// Whether the supervisor has drained the copy before it started the next, which hides an operator's `drain`.
-    was_stopped_first: bool,
 }
 
 /// Returns the ancestors of each copy, as far back as the records leave no doubt.
@@ -164,19 +162,9 @@ fn parent(log: &SiteLog, earlier: &[Process], copy: &Process) -> Option<(usize, 
     if siblings().any(|(other, it)| other != index && is_rival(it)) || log.faults.iter().any(loses_state) {
         return None;
     }
-    // A supervisor reads the status before it starts a copy, which may then start slowly.
-    let mut handover = copy.started.saturating_sub(PROPAGATION + SLACK);
-    let mut was_stopped_first = false;
-    if !parent.runs_at(copy.started) {
-        match restartable(log, parent) {
-            Some(restartable) => handover = restartable.saturating_sub(SECOND),
-            None => was_stopped_first = true,
-        }
-    }
-    if was_on_trial(log, parent, copy.started) {
-        handover = 0;
-    }
-    Some((index, Ancestor { port: parent.port, handover, was_stopped_first }))
+    // The parent may be on standby later, and an order then binds only that copy.
+    let handover = if was_on_trial(log, parent, copy.started) { 0 } else { copy.started };
+    Some((index, Ancestor { port: parent.port, handover }))
 }
 
 /// Returns whether a replacement has started `copy`, and had promoted nothing by the time `until`. Such a copy passes on only
@@ -192,11 +180,7 @@ fn was_on_trial(log: &SiteLog, copy: &Process, until: u64) -> bool {
 pub(super) fn inherited<'a>(view: &View<'a>, copy: &Process, ancestors: &[Ancestor]) -> Possible<'a, bool> {
     let is_up = |command: &Command| {
         let Action::Set(service, Setting::Status { host, port, is_up }) = command.action else { return None };
-        let passes_on = |it: &Ancestor| {
-            it.port == port
-                && command.during.end < it.handover
-                && !(it.was_stopped_first && command.is("drain"))
-        };
+        let passes_on = |it: &Ancestor| it.port == port && command.during.end < it.handover;
         let counts =
             service == copy.service && host == copy.host && (is_up || ancestors.iter().any(passes_on));
         counts.then_some(is_up)

@@ -55,12 +55,11 @@ impl Failure<'_> {
             _ if self.log.faults.iter().any(|fault| self.has_picked_port_at_end_of_reuse(fault)) => {
                 Some(Excuse::PortReused)
             }
-            Some(copy) if self.has_timed_out_waiting_for(copy) => Some(Excuse::Ordered),
+            Some(copy) if self.has_timed_out_waiting_for(copy) => Some(self.excuse_for_hold()),
             Some(copy) => self.follows_crash_of(copy).then_some(Excuse::CopyCrashed),
             None if self.request.lasted() < PICK_TIMEOUT => None,
-            None if self.may_all_be_drained() || self.is_held_by_deploy(&self.request.during) => {
-                Some(Excuse::Ordered)
-            }
+            None if self.may_all_be_drained() => Some(Excuse::Ordered),
+            None if self.is_held_by_deploy(&self.request.during) => Some(self.excuse_for_hold()),
             None => self.follows_crash().then_some(Excuse::CopyCrashed),
         }
     }
@@ -158,6 +157,8 @@ impl Failure<'_> {
             Some(Excuse::BrokenRelease)
         } else if self.is_ordered() {
             Some(Excuse::Ordered)
+        } else if self.has_timed_out_in_hold() {
+            Some(self.excuse_for_hold())
         } else if self.log.faults.iter().any(|fault| self.follows_crash_of_balancer(fault)) {
             Some(Excuse::BalancerCrashed)
         } else if self.log.faults.iter().any(|fault| self.meets_closed_listener(fault)) {
@@ -197,6 +198,8 @@ impl Failure<'_> {
         } else if self.request.kind.is_tcp() && self.may_have_dropped(copy.host) {
             // The balancer closes the connections of an instance that no longer has the tag.
             Some(Excuse::LeaseExpired)
+        } else if self.request.ending == Ending::TimedOut && self.has_timed_out_in_hold() {
+            Some(self.excuse_for_hold())
         } else if self.request.ending == Ending::TimedOut && self.is_ordered() {
             Some(Excuse::Ordered)
         } else {
@@ -346,13 +349,26 @@ impl Failure<'_> {
         view.states().values.iter().any(is_refused_by)
             || got(404) && view.possible(has_no_route_at_first, lacks_route).values.contains(&true)
             || got(503) && self.may_all_be_drained()
-            || self.request.lasted() >= REQUEST_TIMEOUT && self.is_held_by_deploy(&self.request.during)
     }
 
     /// The period from the start of a replacement until the balancer must know its end.
     fn period_of(&self, command: &Command) -> Range<u64> {
         let end = concluded(self.log, self.service, command);
         command.during.start..caught_up(self.log, &[self.request.via], end, PROPAGATION)
+    }
+
+    /// Returns the excuse for a request that a deploy has held.
+    fn excuse_for_hold(&self) -> Excuse {
+        let mut holding =
+            self.log.commands.iter().filter(|command| stops_first(self.log, self.service, command));
+        match holding.any(|command| overlap(&self.period_of(command), &self.request.during)) {
+            true => Excuse::Ordered,
+            false => Excuse::HoldProlonged,
+        }
+    }
+
+    fn has_timed_out_in_hold(&self) -> bool {
+        self.request.lasted() >= REQUEST_TIMEOUT && self.is_held_by_deploy(&self.request.during)
     }
 
     /// If the service's only host loses the registry meanwhile, the hold lasts until that host can register its copy.

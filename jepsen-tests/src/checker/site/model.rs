@@ -245,9 +245,7 @@ impl<'a> View<'a> {
 
     /// The time from which the effect of a successful command must hold at the observer.
     fn applied(&self, command: &Command) -> u64 {
-        let is_confirmed = command.has("--wait")
-            && !command.named.contains(&self.observer)
-            && !absences(self.log, self.observer).any(|absence| overlap(&absence, &command.during));
+        let is_confirmed = command.has("--wait") && !command.named.contains(&self.observer);
         match is_confirmed || self.observer == Role::Operator {
             true => command.during.end,
             false => caught_up(self.log, &[self.observer], command.during.end, PROPAGATION),

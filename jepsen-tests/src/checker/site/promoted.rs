@@ -1,5 +1,7 @@
 //! Promoted: a deploy or restart of a good release succeeds, unless something disturbs it.
 
+use std::collections::BTreeSet;
+
 use super::model::{RECOVERY, View, concluded, known_stopped, overlap};
 use super::verdicts::Verdicts;
 use crate::site_log::{
@@ -10,21 +12,72 @@ pub(super) fn check(log: &SiteLog, verdicts: &mut Verdicts) {
     for command in &log.commands {
         let (Action::Deploy(service) | Action::Restart(service)) = command.action else { continue };
         let during = &command.during;
-        let outcome = match command.exit {
-            Some(0) => continue,
+        if !is_good(log, service, command) {
+            continue;
+        }
+        let failure = match command.exit {
+            Some(0) => None,
             // The operator has told the deploy to wait.
             Some(8) if command.has("--manual") || command.has("--min-requests") => continue,
             Some(6) if command.has("--standby") && log.layout.placement(service).stops_first => continue,
             // The plan has killed it.
             None if during.end - during.start < COMMAND_TIMEOUT => continue,
-            None => "had not ended".to_owned(),
-            Some(code) => format!("exited with {code}: {}", command.message),
+            None => Some("had not ended".to_owned()),
+            Some(code) => Some(format!("exited with {code}: {}", command.message)),
         };
-        if is_good(log, service, command) && !is_disturbed(log, service, command) {
-            let what = format!("nothing disturbed {command}, but at {} it {outcome}", At(during.end));
+        verdicts.promotions.good += 1;
+        if is_disturbed(log, service, command) {
+            continue;
+        }
+        verdicts.promotions.judged += 1;
+        verdicts.promotions.judged_among_faults +=
+            u64::from(log.faults.iter().any(|fault| fault.during.start < during.end));
+        if let Some(failure) = failure {
+            let what = format!("nothing disturbed {command}, but at {} it {failure}", At(during.end));
             verdicts.report("Promoted", command.exit.is_none().then(|| during.clone()), what);
         }
     }
+}
+
+/// Returns whether `fault` can keep a deploy of `service` from succeeding. `recent` has the faults of that time.
+fn can_disturb(log: &SiteLog, service: Service, fault: &Fault, recent: &[&Fault]) -> bool {
+    let nodes = BTreeSet::from_iter(
+        recent.iter().flat_map(|fault| fault.effect.roles()).filter(|role| role.is_node()),
+    );
+    let has_quorum = nodes.len() * 2 < usize::from(log.layout.nodes);
+    let is_needed = |role: &Role| match role {
+        Role::Node(_) => !has_quorum,
+        Role::Services(host) => log.copies.iter().any(|copy| copy.service == service && copy.host == *host),
+        role => !role.uses_sdk(),
+    };
+    match &fault.effect {
+        // An upgrade must go unnoticed, and a fatal request counts by the copies that it crashes.
+        Effect::Upgrade(_) | Effect::FatalRequest(..) => false,
+        Effect::KillCopies(killed, _) => *killed == service,
+        Effect::Links(_, links) => links.iter().any(|(from, to)| is_needed(from) && is_needed(to)),
+        // A quorum may have lost writes, or the members change.
+        Effect::Rewind { .. } | Effect::Leave { .. } | Effect::Join { .. } => true,
+        effect => effect.roles().iter().any(is_needed),
+    }
+}
+
+/// Returns the time by which the site must have recovered from `fault`. A successful deploy shows that it has.
+fn recovered(log: &SiteLog, service: Service, fault: &Fault) -> u64 {
+    let shows_recovery = |command: &&Command| {
+        command.replaces(service)
+            && command.during.start >= fault.during.end
+            && command.has_succeeded()
+            && command.named.is_empty()
+            && command
+                .deploy
+                .as_ref()
+                .is_some_and(|deploy| deploy.began >= fault.during.end && deploy.is_judged)
+    };
+    log.commands
+        .iter()
+        .filter(shows_recovery)
+        .map(|command| command.during.end)
+        .fold(fault.during.end + RECOVERY, u64::min)
 }
 
 fn is_good(log: &SiteLog, service: Service, command: &Command) -> bool {
@@ -39,13 +92,11 @@ fn is_disturbed(log: &SiteLog, service: Service, command: &Command) -> bool {
     let hosts = log.hosts_at(during.start);
     // A stopped balancer delays and refuses nothing, provided that another one is left.
     let is_harmless_stop = |it: &Fault| hosts.len() > 1 && known_stopped(log, it, during).is_some();
-    // An upgrade must go unnoticed, and a fatal request counts by the copies that it crashes.
-    let is_fault = |it: &Fault| {
-        !matches!(it.effect, Effect::Upgrade(_) | Effect::FatalRequest(..))
-            && !it.effect.is_of_sdk()
-            && !is_harmless_stop(it)
-            && overlap(&it.during, &recently)
-    };
+    let recent =
+        Vec::from_iter(log.faults.iter().filter(|fault| {
+            fault.during.start <= during.end && during.start < recovered(log, service, fault)
+        }));
+    let is_fault = |fault: &&Fault| can_disturb(log, service, fault, &recent) && !is_harmless_stop(fault);
     let crashes = |it: &Process| {
         it.service == service && it.has_crashed && it.ended.is_some_and(|ended| recently.contains(&ended))
     };
@@ -57,7 +108,7 @@ fn is_disturbed(log: &SiteLog, service: Service, command: &Command) -> bool {
             && concluded(log, service, it) > during.start
     };
     let view = View { log, service, observer: Role::Operator, during: during.clone() };
-    log.faults.iter().any(is_fault)
+    recent.iter().any(is_fault)
         || log.copies.iter().any(crashes)
         || log.commands.iter().any(is_in_the_way)
         || view.states().values.iter().any(|state| *state != State::Running)

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::drains::{Ancestor, ancestors, inherited};
-use super::model::{Possible, View, concluded, overlap, stops_first};
+use super::model::{Possible, View, overlap};
 use super::verdicts::Verdicts;
 use crate::site_log::{
     Access, Action, At, Client, Command, HostState, Page, Process, Request, Role, SECOND, Service, Setting,
@@ -94,16 +94,11 @@ fn contradiction<'a>(
     ancestors: &[Ancestor],
 ) -> Option<Contradiction<'a>> {
     let what = || format!("sent a request for {} to {copy}", request.page);
-    let status = |command: &Command| match command.action {
-        Action::Set(service, Setting::Status { host, port, is_up })
-            if (service, host, port) == (copy.service, copy.host, copy.port)
-                && !may_have_joined_own_drain(view.log, command, copy) =>
-        {
-            Some(is_up)
-        }
+    let status = |setting| match setting {
+        Setting::Status { host, port, is_up } if (host, port) == (copy.host, copy.port) => Some(is_up),
         _ => None,
     };
-    let drain = unless(view.written(|_| true, true, status), |is_up| *is_up, "True", what)
+    let drain = unless(view.possible(true, status), |is_up| *is_up, "True", what)
         .or_else(|| unless(inherited(view, copy, ancestors), |is_up| *is_up, "True", what))
         .or_else(|| unless(view.host_states(copy.host), |it| *it == HostState::InService, "True", what));
     // Only balancers apply routes, pauses and limits.
@@ -134,15 +129,6 @@ fn contradiction<'a>(
         unless(view.limits(), |limit| !is_calm || *limit == 0 || request.in_flight <= *limit, "True", what)
     };
     drain.or_else(route).or_else(state).or_else(limit)
-}
-
-/// Returns whether `command` may have only waited for the supervisor's drain of an earlier process on the port of `copy`.
-fn may_have_joined_own_drain(log: &SiteLog, command: &Command, copy: &Process) -> bool {
-    let is_replacing = |it: &Command| {
-        stops_first(log, copy.service, it)
-            && overlap(&(it.during.start..concluded(log, copy.service, it)), &command.during)
-    };
-    command.is("drain") && command.during.start < copy.started && log.commands.iter().any(is_replacing)
 }
 
 /// Checks True for a request that the balancer answered itself. Served covers those of the allowed clients.

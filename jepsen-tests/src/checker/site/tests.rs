@@ -586,7 +586,12 @@ fn good_release_is_promoted_unless_it_is_disturbed() {
     rolled_back().gives("Promoted");
     rolled_back().fault(32..33, Effect::Upgrade(1)).crash(PAY, 35).gives("Promoted");
     rolled_back().cut(1..5, Role::Services(1), Role::Node(1)).gives("Promoted");
-    rolled_back().cut(20..35, Role::Services(1), Role::Node(1)).gives("");
+    rolled_back().fault(30..35, Effect::KillCopies(Pay, 1)).gives("Promoted");
+    for (nodes, expected) in [(1, ""), (3, "Promoted")] {
+        let mut site = rolled_back().cut(20..35, Role::Services(1), Role::Node(1));
+        site.0.layout.nodes = nodes;
+        site.gives(expected);
+    }
     rolled_back().crash(WEB_1, 35).gives("");
     rolled_back().set(32, Web, Setting::State(State::Stopped)).gives("");
     rolled_back().command(20..21, Action::Deploy(Web), "deploy --detach").gives("");
@@ -686,13 +691,13 @@ fn exit_of_a_caller_disturbs_neither_a_deploy_nor_doctor() {
 }
 
 #[test]
-fn drain_during_the_supervisors_own_does_not_reach_the_next_copy_on_its_port() {
+fn drain_during_the_supervisors_own_reaches_the_next_copy_on_its_port() {
     let drained = Action::Set(Web, Setting::Status { host: 1, port: WEB_1 as u16, is_up: false });
-    for (at, expected) in [(20, "True"), (30, ""), (35, "True")] {
+    for at in [20, 30, 35] {
         let mut site =
             Site::new().command(at..at + 1, drained, "drain --wait").deployed("v2", "deploy --stop-first");
         site.0.copies[3].port = WEB_1 as u16;
-        site.served(50, 3).gives(expected);
+        site.served(50, 3).gives("True");
     }
 }
 

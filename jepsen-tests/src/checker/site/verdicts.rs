@@ -13,6 +13,8 @@ pub enum Excuse {
     /// The operator has stopped the service, removed its route, taken its last copy away with a command that has no
     /// guard, or held the request for longer than it can wait.
     Ordered,
+    /// A fault of the registry, or of the link to it, has made the hold of `--stop-first` outlast its deploy.
+    HoldProlonged,
     /// A broken release made the response.
     BrokenRelease,
     /// A copy crashed with a request that cannot be repeated, or the balancer or caller has no other copy and cannot
@@ -42,10 +44,22 @@ pub enum Excuse {
     PortReused,
 }
 
+/// Counts the deploys and restarts of good releases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Promotions {
+    /// Those whose command was left to end.
+    pub good: u64,
+    /// Those of them that Promoted has judged, because nothing disturbed them.
+    pub judged: u64,
+    /// Those of them that ended after the start of the first fault.
+    pub judged_among_faults: u64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
     pub findings: Findings,
     pub excused: BTreeMap<Excuse, u64>,
+    pub promotions: Promotions,
 }
 
 impl Verdicts {

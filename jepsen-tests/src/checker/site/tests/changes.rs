@@ -198,17 +198,19 @@ fn stopped_balancer_delays_nothing_and_fails_doctor() {
     killed().doctor(16, &[]).gives("");
     killed().doctor(30, &[]).gives("Diagnosed");
     let missed = stopped().cut(49..70, Role::Balancer(1), Role::Node(1));
-    let missed = missed.set(30, Web, Setting::State(State::Stopped));
+    let missed = missed.set(30, Web, Setting::State(State::Stopped)).naming_balancer();
     missed.clone().served(60, WEB_1).gives("");
     missed.served(95, WEB_1).gives("True");
 }
 
 #[test]
-fn restarted_balancer_counts_as_stopped_until_it_reaches_the_registry() {
+fn command_must_name_a_restarted_balancer_that_it_has_not_reached() {
     let restarted = || Site::new().fault(10..15, Effect::Restart(1));
     let stop = |site: Site| site.set(30, Web, Setting::State(State::Stopped));
     stop(restarted()).served(40, WEB_1).gives("True");
     let missed = stop(restarted().cut(12..70, Role::Balancer(1), Role::Node(1)));
+    missed.clone().served(40, WEB_1).gives("True");
+    let missed = missed.naming_balancer();
     missed.clone().served(40, WEB_1).gives("");
     missed.served(95, WEB_1).gives("True");
 }
