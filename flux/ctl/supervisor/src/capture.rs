@@ -24,10 +24,10 @@ use tokio::time::{Instant, sleep};
 
 use self::pump::Pump;
 pub use self::secrets::Secrets;
-pub(super) use self::store::Origin;
+pub(crate) use self::store::Origin;
 use self::store::{Store, Stream};
-use super::inheritance::{self, Inheritance, Pipes};
-use super::sys;
+use crate::state::inheritance::{self, Inheritance, Pipes};
+use crate::system::sys;
 
 /// How long the report of a failure waits for output that is still in a pipe.
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
@@ -35,20 +35,20 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(5);
 
 /// The output of all copies.
 #[derive(Default)]
-pub(super) struct Capture {
+pub(crate) struct Capture {
     store: Store,
     pumps: RefCell<Vec<Pump>>,
 }
 
 /// The output of one copy. Dropping it marks the copy as ended.
-pub(super) struct Output {
+pub(crate) struct Output {
     store: Store,
     id: u64,
     pumps: Vec<Pump>,
 }
 
 /// Leaves new output in the pipes until it is dropped.
-pub(super) struct Frozen(Vec<Pump>);
+pub(crate) struct Frozen(Vec<Pump>);
 
 impl Drop for Frozen {
     fn drop(&mut self) {

@@ -31,20 +31,21 @@ pub use self::conflicts::Conflict;
 pub use self::containers::Containers;
 use self::engine::CALL_TIMEOUT;
 use self::environment::Environment;
-pub(super) use self::environment::engine_variables;
-pub(super) use self::image::Image;
+pub(crate) use self::environment::engine_variables;
+pub(crate) use self::image::Image;
 pub use self::mounts::{SharedVolume, shared_volumes};
 use self::publish::Published;
 use self::volumes::USER_LABEL;
 pub use self::volumes::volume_prefix;
 pub use self::words::Words;
-use super::address::Claim;
-use super::flags::{Port, Pull, Run};
-use super::host_address::local_host;
-use super::launch::{Launch, VERSION_VARIABLE};
-use super::processes::{self, Process};
-use super::variables::Variables;
-use super::{inheritance, port};
+use crate::settings::flags::{Port, Pull, Run};
+use crate::settings::host_address::local_host;
+use crate::settings::launch::{Launch, VERSION_VARIABLE};
+use crate::settings::port;
+use crate::settings::variables::Variables;
+use crate::state::inheritance;
+use crate::system::address::Claim;
+use crate::system::processes::{self, Process};
 
 /// What to say of a container that [looks like a database](Run::expects_data), and has nowhere to keep its data.
 pub const NO_VOLUME_WARNING: &str = "the container has no volume, so each restart deletes what it has stored; name its data directory \
@@ -63,7 +64,7 @@ const ID_PAUSE: Duration = Duration::from_millis(100);
 
 /// What a container is started for.
 #[derive(Clone, Copy)]
-pub(super) enum Job<'a> {
+pub(crate) enum Job<'a> {
     /// The service's own command, for the copy in a slot. A worker has no instance.
     Service(u32, Option<&'a Instance>),
     /// A program and its arguments. It gets the volumes of the first copy.
@@ -72,7 +73,7 @@ pub(super) enum Job<'a> {
     Interactive(&'a [OsString]),
 }
 
-pub(super) struct Container {
+pub(crate) struct Container {
     image: Rc<Image>,
     name: String,
     id: OnceCell<String>,
@@ -292,7 +293,7 @@ pub fn engine_of(flags: &Run) -> OsString {
 }
 
 /// Adopts the anonymous volumes of the `containers` that a handover is about to pass on.
-pub(super) async fn adopt_volumes(image: &Image, containers: &[(&str, Option<u32>)]) -> Result<(), CliError> {
+pub(crate) async fn adopt_volumes(image: &Image, containers: &[(&str, Option<u32>)]) -> Result<(), CliError> {
     Box::pin(volumes::adopt(&image.engine, containers)).await.map(drop)
 }
 
@@ -301,7 +302,7 @@ fn claim(name: &str) -> io::Result<Claim> {
 }
 
 /// Checks the words for the engine, and warns of an open port, as the start of a container would.
-pub(super) async fn preview(
+pub(crate) async fn preview(
     session: &Session<'_>,
     flags: &Run,
     variables: &Variables,
@@ -339,7 +340,7 @@ fn passing_login(launch: &Launch) -> Option<String> {
 }
 
 /// Describes the flags that do not have the intended effect beside the words for the engine.
-pub(super) fn unused_flags(flags: &Run) -> Vec<&'static str> {
+pub(crate) fn unused_flags(flags: &Run) -> Vec<&'static str> {
     let Ok(words) = Words::of(flags, &flags.instance.version) else { return Vec::new() };
     let cases = [
         (

@@ -6,14 +6,14 @@ use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::mpsc;
 
-pub use super::child::Stopped;
-use super::control::Request;
-use super::event_loop::{self, Start};
-use super::flags::Run;
-pub use super::health::{Page, Prober};
-use super::inheritance::Process;
-pub use super::machine::{Machine, Program, Purpose, Reservation, Startable};
-use super::readiness::Readiness;
+pub use crate::copy::health::{Page, Prober};
+pub use crate::copy::machine::{Machine, Program, Purpose, Reservation, Startable};
+use crate::event_loop::control::Request;
+use crate::event_loop::readiness::Readiness;
+use crate::event_loop::{self, Start};
+pub use crate::process::child::Stopped;
+use crate::settings::flags::Run;
+use crate::state::inheritance::Process;
 
 /// Asks a supervisor for a reload, as SIGHUP does.
 pub struct Reloads(mpsc::Sender<Request>);

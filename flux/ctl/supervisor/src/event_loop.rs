@@ -2,8 +2,12 @@
 //! reload, carries out its actions, and publishes its state.
 
 mod actions;
+pub(crate) mod control;
+pub(crate) mod handover;
 mod handovers;
+pub(crate) mod readiness;
 mod reloads;
+pub(crate) mod startup;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -23,20 +27,20 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::actions::{Handle, Loaded};
+use self::control::{Kind, Request};
 use self::handovers::Handover;
+use self::readiness::{Readiness, UnitStatus};
 use self::reloads::Reload;
-use super::context::{Context, Event};
-use super::control::{Kind, Request};
-use super::family::Family;
-use super::flags::{COPIES_MAX, Run};
-use super::inheritance::{Inheritance, Process};
-use super::launch::Launch;
-use super::machine::Machine;
-use super::memory::{Memory, Remembered};
-use super::readiness::{Readiness, UnitStatus};
-use super::replica::Order;
-use super::slot::Slot;
-use super::startup::{first_version, refusal};
+use self::startup::{first_version, refusal};
+use crate::copy::context::{Context, Event};
+use crate::copy::machine::Machine;
+use crate::copy::replica::Order;
+use crate::process::family::Family;
+use crate::settings::flags::{COPIES_MAX, Run};
+use crate::settings::launch::Launch;
+use crate::state::files::{Memory, Remembered};
+use crate::state::inheritance::{Inheritance, Process};
+use crate::state::slot::Slot;
 
 /// The longest pause between two looks at the registry's errors and at the slots.
 const TICK: Duration = Duration::from_secs(1);
@@ -80,7 +84,7 @@ struct Supervisor<'a, 's> {
 }
 
 /// What the loop takes over from the start of the process.
-pub(super) struct Start {
+pub(crate) struct Start {
     pub machine: Rc<dyn Machine>,
     pub process: Process,
     pub inheritance: Option<Box<Inheritance>>,
@@ -91,7 +95,7 @@ pub(super) struct Start {
 /// Supervises the service until it is asked to stop or the plan gives up. `name` is that of this host.
 ///
 /// It adopts the copies of an `inheritance` before it first yields, or they would be reaped as orphans.
-pub(super) async fn run(
+pub(crate) async fn run(
     session: &Session<'_>,
     family: Rc<Family>,
     own: &Run,

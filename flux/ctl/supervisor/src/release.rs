@@ -1,5 +1,7 @@
 //! What is read once for a deploy, a restart or a reload. A copy that replaces a crashed one starts from the same.
 
+pub(crate) mod calls;
+
 use std::ffi::{OsStr, OsString};
 use std::rc::Rc;
 
@@ -10,16 +12,17 @@ use flux_session::registry::digests::{self, Setup};
 use flux_session::{CliError, Session};
 use nix::unistd::geteuid;
 
-use super::container::{self, Image, NO_VOLUME_WARNING};
-use super::family::Family;
-use super::flags::Run;
-use super::launch::{Launch, VERSION_VARIABLE};
-use super::oom::Rank;
-use super::variables::Variables;
-use super::{calls, fallback, inheritance};
+use crate::container::{self, Image, NO_VOLUME_WARNING};
+use crate::process::family::Family;
+use crate::process::oom::Rank;
+use crate::settings::flags::Run;
+use crate::settings::launch::{Launch, VERSION_VARIABLE};
+use crate::settings::variables::Variables;
+use crate::state::fallback;
+use crate::state::inheritance;
 
 #[derive(Clone)]
-pub(super) struct Release {
+pub(crate) struct Release {
     pub launch: Rc<Launch>,
     pub version: String,
     /// What the result of a deploy must say.
@@ -36,7 +39,7 @@ pub(super) struct Release {
 }
 
 /// The circumstances in which a release is loaded.
-pub(super) struct Occasion {
+pub(crate) struct Occasion {
     pub cause: Cause,
     /// Whether the host can keep its present release if this one is refused. That is not so for a boot, a rollback or a
     /// host that catches up.

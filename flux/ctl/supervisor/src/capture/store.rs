@@ -11,7 +11,7 @@ use proto::registry::v1::{LogEntry, LogPage};
 
 use super::excerpt::{SEARCHED_LINES, excerpt};
 use super::secrets::Secrets;
-use crate::inheritance;
+use crate::state::inheritance;
 
 /// The output that is kept of each copy. The second limit matters only if its writes average less than 32 bytes.
 pub(super) const KEPT_BYTES: usize = 256 << 10;

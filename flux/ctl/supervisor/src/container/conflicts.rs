@@ -6,7 +6,7 @@ use super::engine::{CALL_TIMEOUT, Engine};
 use super::inspect::Inspected;
 use super::mounts::{SharedVolume, normalised, shared_volumes};
 use super::words::Words;
-use crate::flags::Run;
+use crate::settings::flags::Run;
 
 /// A reason not to start a service's containers.
 pub enum Conflict {

@@ -16,10 +16,10 @@ use super::inspect::Inspected;
 use super::ledger::Ledger;
 use super::volumes::{self, USER_LABEL};
 use super::words::Words;
-use crate::family::Family;
-use crate::flags::Run;
-use crate::launch::Launch;
-use crate::memory;
+use crate::process::family::Family;
+use crate::settings::flags::Run;
+use crate::settings::launch::Launch;
+use crate::state::files;
 
 /// Access to a service's containers and volumes from outside its supervisor.
 pub struct Containers(Engine);
@@ -104,7 +104,7 @@ impl Containers {
     pub fn open_port(&self) -> LocalBoxFuture<'_, Result<Option<u16>, CliError>> {
         Box::pin(async move {
             let all = self.inspect().await?;
-            let mut ports = memory::last_ports(&self.0.launch).into_iter().flatten();
+            let mut ports = files::last_ports(&self.0.launch).into_iter().flatten();
             Ok(ports.find(|port| all.iter().any(|it| it.is_open_at(*port))))
         })
     }

@@ -10,8 +10,8 @@ use super::inspect::Inspected;
 use super::mounts::{Source, normalised, written};
 use super::volumes::{self, volume_prefix};
 use super::words::Words;
-use crate::flags::Run;
-use crate::launch::Launch;
+use crate::settings::flags::Run;
+use crate::settings::launch::Launch;
 
 /// Where the copies of one release keep their data.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

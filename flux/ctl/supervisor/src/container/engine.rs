@@ -11,8 +11,8 @@ use flux_session::CliError;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::family::Family;
-use crate::launch::Launch;
+use crate::process::family::Family;
+use crate::settings::launch::Launch;
 
 /// How long a call may take, apart from a pull and the grace period of a stop.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -10,8 +10,8 @@ use flux_input::file::{self, Streams};
 use tempfile::NamedTempFile;
 
 use super::words::Words;
-use crate::launch::Launch;
-use crate::variables::Variables;
+use crate::settings::launch::Launch;
+use crate::settings::variables::Variables;
 
 /// The engines fail on a line of 64 KiB.
 const LINE_BYTES_MAX: usize = 60_000;

@@ -20,10 +20,10 @@ use super::ledger::{Entry, Ledger};
 use super::mounts::{Mount, Source};
 use super::volumes;
 use super::words::Words;
-use crate::family::Family;
-use crate::flags::Pull;
-use crate::inheritance;
-use crate::launch::Launch;
+use crate::process::family::Family;
+use crate::settings::flags::Pull;
+use crate::settings::launch::Launch;
+use crate::state::inheritance;
 
 /// How long one attempt to pull may take.
 const PULL_TIMEOUT: Duration = Duration::from_mins(10);

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::data::Storage;
 use super::engine::Engine;
-use crate::launch::Launch;
-use crate::memory;
+use crate::settings::launch::Launch;
+use crate::state::files;
 
 /// How many versions keep their images.
 const VERSIONS_KEPT: usize = 3;
@@ -56,7 +56,7 @@ impl Ledger {
         launch: &Launch,
         change: impl FnOnce(&mut Ledger) + Send + 'static,
     ) -> Ledger {
-        let Some(path) = memory::path(launch, "images") else { return Ledger::default() };
+        let Some(path) = files::path(launch, "images") else { return Ledger::default() };
         let file = path.clone();
         let updated = tokio::task::spawn_blocking(move || update(&file, change)).await;
         updated.unwrap_or_else(|error| Err(error.into())).unwrap_or_else(|error| {
@@ -66,7 +66,7 @@ impl Ledger {
     }
 
     pub async fn read(launch: &Launch) -> Ledger {
-        let Some(path) = memory::path(launch, "images") else { return Ledger::default() };
+        let Some(path) = files::path(launch, "images") else { return Ledger::default() };
         tokio::task::spawn_blocking(move || read(&path)).await.unwrap_or_default()
     }
 

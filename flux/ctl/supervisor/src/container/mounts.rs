@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
 use super::words::Words;
-use crate::flags::Run;
+use crate::settings::flags::Run;
 
 const VOLUME: [&str; 2] = ["--volume", "-v"];
 const MOUNT: [&str; 1] = ["--mount"];

@@ -11,8 +11,8 @@ use http::Uri;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-use crate::flags::Run;
-use crate::host_address::{is_own, local_host};
+use crate::settings::flags::Run;
+use crate::settings::host_address::{is_own, local_host};
 
 /// The timeout for resolving one name. It lets the resolver try a second server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);

@@ -16,8 +16,8 @@ use super::engine::{CALL_TIMEOUT, Engine};
 use super::inspect::Inspected;
 use super::mounts::{Source, normalised};
 use super::words::Words;
-use crate::launch::Launch;
-use crate::memory;
+use crate::settings::launch::Launch;
+use crate::state::files;
 
 /// Marks the containers that mount the service's volumes, as `copy` or `command`.
 pub(super) const USER_LABEL: &str = "flux.volumes";
@@ -113,7 +113,7 @@ pub(super) async fn adopt(
     }
     let mut adopted = read(launch)?;
     for (slot, container) in
-        assign_slots(old, containers, &memory::last_ports(launch), &adopted, launch.flags.copies)
+        assign_slots(old, containers, &files::last_ports(launch), &adopted, launch.flags.copies)
     {
         Box::pin(keep(engine, &container)).await?;
         for mount in container.mounts {
@@ -192,7 +192,7 @@ pub(super) async fn delete(engine: &Engine) -> Result<Vec<String>, CliError> {
     for name in &names {
         engine.require(["volume", "rm", name]).await?;
     }
-    if let Some(path) = memory::path(&engine.launch, "volumes").filter(|_| !names.is_empty()) {
+    if let Some(path) = files::path(&engine.launch, "volumes").filter(|_| !names.is_empty()) {
         let _ = fs::remove_file(path); // most services have none
     }
     Ok(names)
@@ -200,7 +200,7 @@ pub(super) async fn delete(engine: &Engine) -> Result<Vec<String>, CliError> {
 
 /// A damaged file is an error, because the service would otherwise start with empty volumes.
 pub(super) fn read(launch: &Launch) -> Result<Vec<Adopted>, CliError> {
-    let Some(path) = memory::path(launch, "volumes") else { return Ok(Vec::new()) };
+    let Some(path) = files::path(launch, "volumes") else { return Ok(Vec::new()) };
     match file::read(&path, 1, Streams::Refuse).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         result => result.map_err(|error| {
@@ -214,7 +214,7 @@ pub(super) fn read(launch: &Launch) -> Result<Vec<Adopted>, CliError> {
 
 fn write(launch: &Launch, adopted: &[Adopted]) -> io::Result<()> {
     let path =
-        memory::path(launch, "volumes").ok_or_else(|| io::Error::other("there is no state directory"))?;
+        files::path(launch, "volumes").ok_or_else(|| io::Error::other("there is no state directory"))?;
     fs::create_dir_all(path.parent().unwrap_or(&path))?;
     Replacement::prepare(&path, 0o644)?.commit(&serde_json::to_vec(adopted)?)
 }

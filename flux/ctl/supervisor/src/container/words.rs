@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use clap::ValueEnum;
 use flux_session::CliError;
 
-use crate::flags::{Pull, Run};
-use crate::launch::with_version;
+use crate::settings::flags::{Pull, Run};
+use crate::settings::launch::with_version;
 
 /// The flags with which `run` would lose track of the container.
 const REFUSED: [&str; 4] = ["-d", "--detach", "--name", "--restart"];

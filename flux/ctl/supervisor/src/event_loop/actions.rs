@@ -12,13 +12,13 @@ use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Supervisor;
-use crate::checks::Old;
-use crate::context::{Context, Event, Identity};
-use crate::registration::Drain;
+use crate::copy::checks::Old;
+use crate::copy::context::{Context, Event, Identity};
+use crate::copy::registration::Drain;
+use crate::copy::replica::{Order, Replica};
+use crate::copy::work;
 use crate::release::{Occasion, Release};
-use crate::replica::{Order, Replica};
-use crate::slot::Slot;
-use crate::work;
+use crate::state::slot::Slot;
 
 /// What the supervisor has of one of the plan's releases.
 #[derive(Default)]

@@ -12,12 +12,12 @@ use prost::Message;
 
 use super::Supervisor;
 use super::actions::Handle;
-use crate::control::Reply;
-use crate::flags::Run;
-use crate::handover::{self, Prepared, Refusal};
-use crate::inheritance::{self, Inheritance, Process};
+use crate::copy::running::Running;
+use crate::event_loop::control::Reply;
+use crate::event_loop::handover::{self, Prepared, Refusal};
 use crate::release::Release;
-use crate::running::Running;
+use crate::settings::flags::Run;
+use crate::state::inheritance::{self, Inheritance, Process};
 
 /// The stages of a handover.
 pub(super) enum Handover<'a> {

@@ -7,8 +7,8 @@ use flux_runtime::systemd;
 
 use super::Supervisor;
 use super::actions::Loaded;
-use crate::control::{Outcome, Reply, Request, next_launch};
-use crate::launch::Launch;
+use crate::event_loop::control::{Outcome, Reply, Request, next_launch};
+use crate::settings::launch::Launch;
 
 /// A request to ignore lost balancers applies to a reload that arrives within this time. Its sender may have failed since.
 const IGNORE_LOST_FOR: Duration = Duration::from_secs(60);

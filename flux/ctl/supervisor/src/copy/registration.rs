@@ -1,0 +1,329 @@
+//! The record of one copy in the registry: its registration and its ready barrier.
+
+mod level_9;
+mod retirement;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use flux_client::internal::{own_status, within};
+use flux_client::{BarrierReport, Code, Error, ErrorKind, Instance, Registration, RegistrationState, Status};
+use flux_records::CHECKING_KEY;
+use flux_records::slot::SLOT_KEY;
+use flux_session::output::caveats;
+use flux_session::{CliError, Session};
+use proto::registry::v1 as wire;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+pub(crate) use self::retirement::{Cut, Drain, Drained};
+use crate::release::calls::internal_marks;
+use crate::settings::launch::Launch;
+use crate::state::slot::Slot;
+
+/// How long a registration may take before progress is shown.
+const QUIET_TIME: Duration = Duration::from_secs(1);
+
+/// The additional pause after an access error, which only a change of the credentials can fix.
+const ACCESS_PAUSE: Duration = Duration::from_secs(1);
+
+/// A ready copy's [`CopyRegistration::instance`] with its latest `reg_rev`, for a handover.
+pub(crate) type Record = Rc<RefCell<wire::Instance>>;
+
+pub(crate) struct CopyRegistration<'a, 's> {
+    /// What the flags describe. A change has no effect after [`CopyRegistration::register`].
+    pub instance: Instance,
+    pub record: Record,
+    session: &'a Session<'s>,
+    launch: Rc<Launch>,
+    slot: Rc<Slot>,
+    release: u64,
+    /// The first revision at which a balancer can have learned its address. It is 0 if an earlier process had that address.
+    known_since: u64,
+    /// The status and the weight that it has last taken over from an operator's order.
+    inherited: (Status, u32),
+    relation: Relation,
+    /// The registration in progress.
+    pending: Option<AbortOnDropHandle<Result<Registration, Error>>>,
+}
+
+/// The record under which balancers may reach a copy.
+enum Relation {
+    /// There is none.
+    None,
+    /// The copy has the port of its predecessor, whose record may remain.
+    Predecessor,
+    /// The copy has its own. The SDK renews it, and replaces it after an expiry.
+    Own(Registration),
+    /// Its own is no longer renewed, because it is registering anew.
+    Lapsed,
+}
+
+impl<'a, 's> CopyRegistration<'a, 's> {
+    pub fn new(
+        session: &'a Session<'s>,
+        launch: Rc<Launch>,
+        instance: Instance,
+        slot: Rc<Slot>,
+        release: u64,
+    ) -> CopyRegistration<'a, 's> {
+        let inherited = (instance.status, instance.weight);
+        let known_since = if slot.had_port(instance.port) { 0 } else { u64::MAX };
+        CopyRegistration {
+            instance,
+            record: Record::default(),
+            session,
+            launch,
+            slot,
+            release,
+            known_since,
+            inherited,
+            relation: Relation::None,
+            pending: None,
+        }
+    }
+
+    /// Continues the registration that the instance's `reg_rev` names. It writes nothing.
+    pub fn adopt(&mut self) {
+        self.known_since = 0;
+        self.inherited = self.slot.inference.inherited(&self.instance);
+        let record = self.instance.clone().status(self.inherited.0).weight(self.inherited.1);
+        self.instance.metadata.remove(SLOT_KEY);
+        self.own(self.session.client.resume_registration(record));
+    }
+
+    fn registration(&self) -> Option<&Registration> {
+        match &self.relation {
+            Relation::Own(registration) => Some(registration),
+            Relation::None | Relation::Predecessor | Relation::Lapsed => None,
+        }
+    }
+
+    pub fn reg_rev(&self) -> Option<u64> {
+        self.registration().map(Registration::reg_rev)
+    }
+
+    /// Returns the label of the copy's slot, if the registry keeps its orders.
+    fn stored_slot(&self) -> Option<String> {
+        self.registration()?.instance().metadata.get(SLOT_KEY).cloned()
+    }
+
+    fn own(&mut self, registration: Registration) {
+        self.known_since = self.known_since.min(registration.reg_rev());
+        self.relation = Relation::Own(registration);
+        self.slot.note_registered();
+        self.update_inference();
+    }
+
+    /// Returns whether a balancer that has been absent since `revision` may know the copy.
+    pub fn was_known_at(&self, revision: u64) -> bool {
+        // A registry that has lost writes uses their revisions again.
+        self.known_since.min(self.reg_rev().unwrap_or(u64::MAX)) <= revision
+    }
+
+    pub fn log(&self, text: &str) {
+        self.session.log(&format!("{}: {text}", self.instance.id));
+    }
+
+    pub fn progress(&self, text: &str) {
+        self.session.console.progress(&format!("{}: {text}", self.instance.id));
+    }
+
+    /// Registers the instance, retrying without a limit. It is cancel-safe, because the calls run in a task.
+    pub async fn register(&mut self) -> Result<(), CliError> {
+        if self.registration().is_none() && self.pending.is_none() {
+            if self.launch.flags.internal {
+                Box::pin(self.become_internal()).await?;
+            }
+            while let Err(error) =
+                Box::pin(self.slot.inference.recall(&self.session.client, &self.instance)).await
+            {
+                if !error.is_retryable() {
+                    return Err(CliError::call(format!("cannot register {:?}", self.instance.id), error));
+                }
+                self.progress(&format!("not registered yet, retrying: {error}"));
+                sleep(QUIET_TIME).await;
+            }
+            self.begin_registration();
+        }
+        while let Some(task) = &mut self.pending {
+            let Ok(result) = timeout(QUIET_TIME, task).await else {
+                self.progress(&format!(
+                    "not registered yet, retrying at {}",
+                    self.session.endpoints.join(", ")
+                ));
+                continue;
+            };
+            self.pending = None;
+            let result =
+                result.map_err(|error| CliError::Other(format!("the registration failed: {error}")))?;
+            let failed = |error| CliError::call(format!("cannot register {:?}", self.instance.id), error);
+            let registration = result.map_err(failed)?;
+            let record = registration.instance();
+            self.own(registration);
+            if self.stored_slot().is_some() {
+                self.note_inherited(own_status(&record), record.weight);
+            }
+            self.log("healthy and registered");
+        }
+        Ok(())
+    }
+
+    /// Like [`CopyRegistration::register`], but the successor of a registered copy also outlasts access errors, as that copy
+    /// would have. It has the same port, so it may already be serving under the old record.
+    pub async fn register_as_successor(&mut self) -> Result<(), CliError> {
+        if self.known_since == 0 && self.slot.was_registered() && matches!(self.relation, Relation::None) {
+            self.relation = Relation::Predecessor;
+        }
+        loop {
+            match Box::pin(self.register()).await {
+                Err(CliError::Call { error, .. })
+                    if error.is_access_error() && self.slot.was_registered() =>
+                {
+                    self.progress(&format!("not registered yet, retrying: {error}"));
+                    sleep(ACCESS_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Registers a copy whose checks have not ended. While a deploy pauses the service, the balancers send it internal calls.
+    pub async fn register_for_checks(&mut self) -> Result<(), CliError> {
+        self.log("a check is waiting; letting internal calls pass the pause, in case the page calls its own service");
+        self.instance.metadata.insert(CHECKING_KEY.to_owned(), "true".to_owned());
+        self.register().await
+    }
+
+    /// Undoes [`CopyRegistration::register_for_checks`], if that was called.
+    pub fn end_checks(&mut self) {
+        if self.instance.metadata.remove(CHECKING_KEY).is_some()
+            && (self.registration().is_some() || self.pending.is_some())
+        {
+            self.begin_registration();
+        }
+    }
+
+    /// Stores the setting, which must precede the registration. The mark keeps the instance private if it registers again
+    /// at a registry that has lost its data.
+    async fn become_internal(&mut self) -> Result<(), CliError> {
+        loop {
+            match internal_marks(&self.session.client, &self.launch).await {
+                Ok(marks) => {
+                    self.instance.metadata.extend(marks);
+                    return Ok(());
+                }
+                Err(error)
+                    if error.is_retryable() || matches!(error.code(), Code::Unavailable | Code::Timeout) =>
+                {
+                    self.progress(&format!("not registered yet, retrying: {error}"));
+                    sleep(QUIET_TIME).await;
+                }
+                Err(error) => return Err(CliError::call("cannot use --internal", error)),
+            }
+        }
+    }
+
+    /// Ends a retirement. The new registration replaces the record, and fences off the calls about the old one.
+    pub async fn resume(&mut self) {
+        self.log("serving again");
+        self.slot.inference.refresh(&self.session.client).await;
+        self.begin_registration();
+    }
+
+    fn begin_registration(&mut self) {
+        let client = self.launch.flags.instance.reason.apply(&self.session.client);
+        let instance = self.slot.registration(&self.instance);
+        let (renewed, weight) = self.inherit_inferred();
+        let task = tokio::spawn(async move {
+            let registration = client.register(instance).await?;
+            if !registration.instance().metadata.contains_key(SLOT_KEY) {
+                registration.adopt(renewed, weight).await;
+            }
+            Ok(registration)
+        });
+        self.pending = Some(AbortOnDropHandle::new(task));
+        if self.registration().is_some() {
+            self.relation = Relation::Lapsed;
+        }
+    }
+
+    fn note_inherited(&mut self, status: Status, weight: u32) {
+        if std::mem::replace(&mut self.inherited, (status, weight)) != (status, weight) {
+            self.log(&format!(
+                "keeping what an operator has set: status {}, weight {weight}",
+                status.as_str()
+            ));
+        }
+    }
+
+    /// Waits for the ready barrier, and describes why it does not hold. Without balancers that confirm, it waits for the
+    /// minimum drain time instead.
+    pub async fn pass_ready_barrier(&self, deadline: Duration, reachable_only: bool) -> Result<(), String> {
+        let Some(registration) = self.registration() else { return Err("not registered".to_owned()) };
+        // An operator or the drain of the host may have changed the status since the registration.
+        let client = &self.session.client;
+        let status = match within(client, QUIET_TIME, Box::pin(client.get(&self.instance.id))).await {
+            Some(Ok(record)) => record.value.status,
+            _ => registration.instance().status,
+        };
+        // A replacement may be out of rotation only because its predecessor is, and not because of its own --status.
+        if status != Status::Up && (!reachable_only || status != self.instance.status) {
+            self.log(&format!("out of rotation, because its status is {}", status.as_str()));
+            return Ok(());
+        }
+        let barrier = self.session.client.ready_barrier(&self.instance.id);
+        let barrier = barrier.reg_rev(registration.reg_rev()).deadline(deadline);
+        let barrier = if reachable_only { barrier.reachable_only() } else { barrier };
+        let minimum = sleep(if reachable_only { self.launch.flags.drain } else { Duration::ZERO });
+        let wait = barrier.wait_with_progress(|report| self.progress(&report.to_string()));
+        let report = match tokio::join!(wait, minimum).0 {
+            Ok(report) if report.is_confirmed() => report,
+            Ok(report) => return Err(report.to_string()),
+            Err(error) if error.code() == Code::Unimplemented => BarrierReport::unsupported(),
+            Err(error) => {
+                if error.kind() != ErrorKind::Other {
+                    sleep(ACCESS_PAUSE).await;
+                }
+                return Err(error.to_string());
+            }
+        };
+        caveats(&report).for_each(|caveat| self.log(&caveat));
+        self.log(&format!("ready: {report}"));
+        if let Some(addresses) =
+            crate::settings::routes::addresses(self.session, &self.instance.service).await
+        {
+            self.log(&format!("serving at {addresses}"));
+        }
+        Ok(())
+    }
+
+    /// Keeps the record for a handover, and logs lost leases.
+    pub async fn keep(&mut self) -> std::convert::Infallible {
+        let mut last = None;
+        while let Some(registration) = self.registration() {
+            let mut record = wire::Instance { reg_rev: registration.reg_rev(), ..(&self.instance).into() };
+            record.metadata.extend(self.stored_slot().map(|label| (SLOT_KEY.to_owned(), label)));
+            self.record.replace(record);
+            let mut states = registration.state();
+            let state = states.borrow_and_update().clone();
+            if last.replace(state.clone()).is_some_and(|last| last != state) {
+                match state {
+                    RegistrationState::Lost { reason } => {
+                        self.progress(&format!("not registered, retrying: {reason}"))
+                    }
+                    RegistrationState::Registered { .. } => self.log("registered"),
+                    RegistrationState::Draining | RegistrationState::Stopped => {}
+                }
+            }
+            tokio::select! {
+                biased;
+                Ok(()) = states.changed() => self.update_inference(),
+                () = self.slot.inference.tick(), if self.stored_slot().is_none() => Box::pin(self.infer_orders()).await,
+                else => break,
+            }
+        }
+        std::future::pending().await
+    }
+}

@@ -1,0 +1,246 @@
+//! Brings up a copy that has a port: its health check, the deploy's checks, its registration and the ready barrier.
+
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+
+use flux_client::Instance;
+use flux_plan::Role;
+use flux_records::GENERATION_KEY;
+use flux_session::CliError;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Replica;
+use super::instance::next_instance;
+use crate::copy::checks;
+use crate::copy::context::{Event, Identity};
+use crate::copy::health::Check;
+use crate::copy::machine::{Program, Reservation};
+use crate::copy::registration::CopyRegistration;
+use crate::system::address::claim_port;
+
+/// The pause between health checks of a starting copy. It grows to ten times this.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a copy may take to become healthy before progress is shown.
+const QUIET_TIME: Duration = Duration::from_secs(1);
+
+const PAUSE_HINT: &str =
+    "if the page calls its own public address, which is paused, give --check another path";
+
+/// The pause before a ready barrier that failed is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+pub(super) struct Server<'a, 's> {
+    pub entry: CopyRegistration<'a, 's>,
+    /// Shared once the copy is healthy.
+    check: Rc<Check>,
+    was_healthy: bool,
+    /// Whether it has come from a handover, and has not been checked since.
+    is_adopted: bool,
+    _claim: Option<Reservation>,
+}
+
+impl<'a, 's> Server<'a, 's> {
+    /// Chooses the address.
+    pub async fn new(replica: &Replica<'a, 's>, version: String) -> Result<Server<'a, 's>, CliError> {
+        let Replica { context, release, start, slot, .. } = replica;
+        let (mut instance, claim) =
+            next_instance(context, &release.launch, version, slot.port(&start.version)).await?;
+        if start.generation > 0 {
+            instance.metadata.insert(GENERATION_KEY.to_owned(), start.generation.to_string());
+        }
+        Server::at(replica, instance, claim)
+    }
+
+    /// Continues with an instance that is registered.
+    pub fn adopt(replica: &Replica<'a, 's>, instance: Instance) -> Result<Server<'a, 's>, CliError> {
+        let claim = Box::new(claim_port(instance.port).ok());
+        let mut server = Server::at(replica, instance, Some(claim))?;
+        server.entry.adopt();
+        Ok(Server { was_healthy: true, is_adopted: true, ..server })
+    }
+
+    fn at(
+        replica: &Replica<'a, 's>,
+        instance: Instance,
+        claim: Option<Reservation>,
+    ) -> Result<Server<'a, 's>, CliError> {
+        let Replica { context, release, start, slot, .. } = replica;
+        let (session, launch) = (context.session, &release.launch);
+        let routes = launch.flags.routes.parse(&instance.service).unwrap_or_default();
+        let check =
+            Rc::new(Check::new(&session.client, &instance, routes, |host| context.machine.prober(host))?);
+        let entry = CopyRegistration::new(session, launch.clone(), instance, slot.clone(), start.release);
+        Ok(Server { entry, check, was_healthy: false, is_adopted: false, _claim: claim })
+    }
+
+    pub fn was_healthy(&self) -> bool {
+        self.was_healthy
+    }
+
+    /// Makes the copy ready and keeps its record. It is called again for a copy whose drain was cancelled.
+    pub async fn serve(
+        &mut self,
+        replica: &Replica<'_, '_>,
+        running: &Rc<dyn Program>,
+    ) -> Result<Infallible, CliError> {
+        let (context, flags) = (&replica.context, &replica.release.launch.flags);
+        let role = if self.was_healthy { Role::First } else { replica.start.role };
+        let limit =
+            if role == Role::Reload { flags.replacement_timeout() } else { flags.first_start_timeout() };
+        let mut end = Instant::now() + limit;
+        if !self.was_healthy {
+            Box::pin(self.become_healthy(replica, &**running, limit)).await?;
+            self.was_healthy = true;
+            let began = Instant::now();
+            Box::pin(self.compare(replica)).await?;
+            // The checks have their own limit.
+            end += began.elapsed();
+            context.send(Event::Waiting(String::new()));
+        }
+        let is_ready = std::mem::take(&mut self.is_adopted) && Box::pin(self.recall()).await;
+        let (name, port) = (self.entry.instance.id.clone(), self.entry.instance.port);
+        let (check, record) = (Some(self.check.clone()), Some(self.entry.record.clone()));
+        let identity = Identity { name, port, check, record, running: Rc::downgrade(running) };
+        context.send(Event::Healthy(Rc::new(identity)));
+        match role {
+            _ if is_ready => {}
+            Role::First => Box::pin(self.become_ready(replica)).await?,
+            Role::Replacement | Role::Reload => Box::pin(self.become_ready_by(end, limit)).await?,
+        }
+        context.send(Event::Ready);
+        Ok(Box::pin(self.entry.keep()).await)
+    }
+
+    /// Learns again how an adopted copy takes requests, which a deploy's checks need. Only the balancers judge its health.
+    /// Returns whether it still has its registration.
+    async fn recall(&mut self) -> bool {
+        let check = Rc::get_mut(&mut self.check).expect("it is not shared yet");
+        let _ = check.run(Instant::now()).await;
+        check.finish();
+        self.entry.confirm_adoption().await
+    }
+
+    /// Waits until the program's own listener passes the health check.
+    async fn become_healthy(
+        &mut self,
+        replica: &Replica<'_, '_>,
+        running: &dyn Program,
+        limit: Duration,
+    ) -> Result<(), CliError> {
+        let (entry, started) = (&mut self.entry, Instant::now());
+        let check = Rc::get_mut(&mut self.check).expect("only a healthy copy shares its check");
+        loop {
+            let reason = match check.run(started + limit).await {
+                Ok(healthy) => match running.confirm(Some(&entry.instance)).await {
+                    Err(reason) => reason,
+                    Ok(()) => {
+                        if let Some(note) = healthy.record_in(&mut entry.instance) {
+                            entry.log(&note);
+                        }
+                        check.finish();
+                        return Ok(());
+                    }
+                },
+                Err(reason) if running.is_only_on_loopback(&entry.instance) => {
+                    format!("{reason}; the program listens only on loopback, so give it the address 0.0.0.0")
+                }
+                Err(reason) => reason,
+            };
+            if started.elapsed() >= limit {
+                return Err(too_slow(entry, limit, &reason));
+            }
+            if started.elapsed() >= QUIET_TIME {
+                let hint = if check.is_not_found {
+                    "; if the program has no such page, name one with --health-path"
+                } else {
+                    ""
+                };
+                entry.progress(&format!("waiting for the health check: {reason}{hint}"));
+                replica.context.send(Event::Waiting(reason));
+            }
+            sleep((started.elapsed() / 20).clamp(CHECK_INTERVAL, CHECK_INTERVAL * 10)).await;
+        }
+    }
+
+    async fn compare(&mut self, replica: &Replica<'_, '_>) -> Result<(), CliError> {
+        let (context, Some(comparison)) = (&replica.context, &replica.start.comparison) else {
+            return Ok(());
+        };
+        context.send(Event::Waiting("running the checks".to_owned()));
+        let (began, has_calls) = (Instant::now(), !replica.release.launch.flags.uses.is_empty());
+        let (check, entry) = (self.check.clone(), &mut self.entry);
+        let stalled = Notify::new();
+        let pass_calls = async {
+            stalled.notified().await;
+            entry.register_for_checks().await?;
+            std::future::pending::<Result<Infallible, CliError>>().await
+        };
+        let stall = (comparison.is_paused && has_calls).then_some(&stalled);
+        let result = tokio::select! {
+            biased;
+            result = Box::pin(checks::compare(&context.session.client, &check, &replica.old, comparison, stall)) => result,
+            Err(error) = Box::pin(pass_calls) => return Err(error),
+        };
+        let notes = result.map_err(|why| {
+            let is_late = comparison.is_paused && began.elapsed() >= checks::PAGE_TIMEOUT;
+            CliError::Other(if is_late { format!("{why}; {PAUSE_HINT}") } else { why })
+        })?;
+        self.entry.end_checks();
+        for note in notes {
+            self.entry.log(&note);
+            context.send(Event::Note(note));
+        }
+        Ok(())
+    }
+
+    /// Waits without a limit, because nothing would be gained by stopping a healthy copy that has no substitute.
+    async fn become_ready(&mut self, replica: &Replica<'_, '_>) -> Result<(), CliError> {
+        let (entry, deadline) = (&mut self.entry, replica.release.launch.flags.deadline().duration());
+        let end = Instant::now() + deadline;
+        if let Ok(registered) = timeout(deadline, entry.register_as_successor()).await {
+            registered?;
+        } else {
+            let reason =
+                "running without a registration, because the registry is unavailable or denies access";
+            entry.log(&format!("warning: {reason}"));
+            replica.context.send(Event::Overdue(reason.to_owned()));
+            entry.register_as_successor().await?;
+        }
+        while let Err(reason) = entry.pass_ready_barrier(deadline, false).await {
+            entry.progress(&format!("not ready yet: {reason}"));
+            replica.context.send(if Instant::now() >= end {
+                Event::Overdue(reason)
+            } else {
+                Event::Waiting(reason)
+            });
+            sleep(RETRY_PAUSE).await;
+            Box::pin(entry.infer_orders()).await;
+        }
+        Ok(())
+    }
+
+    async fn become_ready_by(&mut self, end: Instant, limit: Duration) -> Result<(), CliError> {
+        let (entry, left) = (&mut self.entry, || end.saturating_duration_since(Instant::now()));
+        let registered = timeout(left(), entry.register()).await;
+        registered.map_err(|_| too_slow(entry, limit, "the registry is unavailable"))??;
+        loop {
+            match entry.pass_ready_barrier(left(), true).await {
+                Ok(()) => return Ok(()),
+                Err(reason) if left().is_zero() => return Err(too_slow(entry, limit, &reason)),
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+}
+
+fn too_slow(entry: &CopyRegistration<'_, '_>, limit: Duration, reason: &str) -> CliError {
+    CliError::TimedOut {
+        what: format!("{} is not ready after {}: {reason}", entry.instance.id, humantime::format_duration(limit)),
+        hint: "the program must listen on $PORT; see --health-path, --health-check, --health-statuses, \
+               --health-timeout, --meta health-check-host=NAME and --start-timeout, or --port none for a worker"
+            .to_owned(),
+    }
+}

@@ -1,0 +1,8 @@
+//! The processes of a copy, and which of them get a signal.
+
+pub(crate) mod child;
+pub(crate) mod family;
+pub(crate) mod listener;
+pub(crate) mod oom;
+pub(crate) mod stop;
+pub(crate) mod terminal;

@@ -1,0 +1,9 @@
+//! What to start: the flags, and the directory, variables, address and routes that follow from them.
+
+pub(crate) mod flags;
+pub(crate) mod host_address;
+pub(crate) mod launch;
+pub(crate) mod port;
+pub mod prepare;
+pub(crate) mod routes;
+pub(crate) mod variables;

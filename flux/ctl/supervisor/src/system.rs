@@ -1,0 +1,5 @@
+//! What the supervisor asks of Linux.
+
+pub(crate) mod address;
+pub(crate) mod processes;
+pub(crate) mod sys;
