@@ -367,6 +367,12 @@ impl HostPlan {
         old.min_by_key(|copy| Some(copy.release) != self.wanted).map(|copy| copy.id)
     }
 
+    /// Returns whether the copy `id` has only been tried, and no reload waits for its end.
+    pub fn is_rolled_back(&self, id: u64) -> bool {
+        !self.is_reloading()
+            && self.copies.iter().any(|copy| copy.id == id && copy.is_on_trial && !copy.is_live())
+    }
+
     /// Returns whether a release is still needed. Otherwise it can be forgotten, and its work cancelled.
     pub fn uses(&self, release: u64) -> bool {
         self.releases.contains_key(&release)

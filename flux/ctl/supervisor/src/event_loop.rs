@@ -212,8 +212,8 @@ impl Supervisor<'_, '_> {
         }
         self.handover = None;
         self.exiting.cancel();
-        for copy in self.copies.values() {
-            copy.order(self.stop_order(false));
+        for (id, copy) in &self.copies {
+            copy.order(self.stop_order(*id, false));
             copy.order(Order::Release);
         }
         let is_unknown =

@@ -32,9 +32,16 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
     let deploy = rows.running().filter(|it| {
         fleet.takes_part(&versions, it, follower) && (it.kind == DeployKind::Version || !has_first_start)
     });
+    // A host that has missed a deploy with `--stop-first` catches up before it takes part in the next.
+    let trial = versions.running.as_ref().map(|running| running.new.as_str());
+    let catches_up = follows
+        && !orders.stops_old
+        && follower.report.profile.is_some()
+        && has_missed_stop(fleet, follower, &versions.current, trial);
+    let deploy = deploy.filter(|deploy| !catches_up || deploy.outcome == Some(DeployOutcome::Promoted));
     let is_reached =
         orders.first.as_ref().is_none_or(|first| first == id) || Some(follower.turn()) <= orders.turn;
-    let has_candidate = versions.has_candidate && is_reached;
+    let has_candidate = versions.has_candidate && is_reached && !catches_up;
     assignment.deploy_id = deploy.map_or(0, |it| it.id);
     if let Some(running) = versions.running.as_ref().filter(|_| follows) {
         if (running.phase, running.share) == (Phase::Steps, 100) && failpoints::is(Bug::StopBeforeRecord) {
@@ -47,15 +54,12 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
         return assignment;
     }
     let assigned = assigned.filter(|it| it.follower.as_ref().map_or(deploy.is_some(), |holder| holder == id));
+    let assigned = assigned.filter(|assigned| !catches_up || assigned.deploy_id == 0);
     let is_held = || orders.paused && fleet.awaited_pause(now).is_none();
     let mut own = Orders {
         task: assigned.map(|assigned| assigned.task.clone()),
         delays_start: fleet.unprepared(&versions, follower).is_some(),
-        // A promoted deploy gives no further order to stop, although it may still wait for a host.
-        stops_old: match deploy.filter(|deploy| deploy.outcome != Some(DeployOutcome::Promoted)) {
-            Some(_) => orders.stops_old,
-            None => follows && has_missed_stop(fleet, follower, &assignment.version),
-        },
+        stops_old: catches_up || (orders.stops_old && deploy.is_some()),
         may_stop: follower.report.state.wants_pause && (!fleet.needs_pause() || is_held()),
         standby: orders.standby().filter(is_label).map(str::to_owned),
         keeps_copies: fleet.keeps_copies() && !failpoints::is(Bug::KeptCopyStopped),
@@ -87,11 +91,13 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
     assignment
 }
 
-/// Returns whether `follower` was away during the `deploy --stop-first` of `version`, and still runs another. One with that
-/// flag stops it without an order.
-fn has_missed_stop(fleet: Fleet<'_>, follower: &Follower, version: &str) -> bool {
+/// Returns whether `follower` was away during the `deploy --stop-first` of `version`, and still runs another that is not
+/// on `trial`. One with that flag stops it without an order.
+fn has_missed_stop(fleet: Fleet<'_>, follower: &Follower, version: &str, trial: Option<&str>) -> bool {
     let copies = &follower.report.copies;
-    let runs_other = copies.iter().any(|it| it.version != version && it.state != CopyState::Failed);
+    let runs_other = copies.iter().any(|copy| {
+        copy.version != version && Some(copy.version.as_str()) != trial && copy.state != CopyState::Failed
+    });
     if !runs_other
         || follower.copy(version, CopyState::Ready).is_some()
         || follower.has(|profile| profile.stop_first)

@@ -60,16 +60,14 @@ impl Handle {
 }
 
 impl<'a, 's> Supervisor<'a, 's> {
-    pub(super) fn stop_order(&self, force: bool) -> Order {
+    pub(super) fn stop_order(&self, id: u64, force: bool) -> Order {
         let orders = self.assignment.as_ref().and_then(|it| it.orders.as_ref());
         let holds_requests = orders.is_some_and(|it| it.is_paused);
         // A deploy cannot continue without the registry, so making room meanwhile would only fail requests.
         let is_in_deploy = self.assignment.as_ref().is_some_and(|it| it.deploy_id > 0);
-        Order::Stop(Drain {
-            force,
-            holds_requests,
-            awaits_registry: force && is_in_deploy && !holds_requests,
-        })
+        // The plan keeps no rolled-back copy for a lost balancer, but the others may still have requests there.
+        let awaits_registry = if force { is_in_deploy } else { self.plan.is_rolled_back(id) };
+        Order::Stop(Drain { force, holds_requests, awaits_registry: awaits_registry && !holds_requests })
     }
 
     /// Carries out the plan's actions. Breaks if `run` must exit.
@@ -85,7 +83,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                     let (replica, orders) = self.add_copy(start);
                     self.tasks.push(Box::pin(replica.run(orders)));
                 }
-                Action::Stop { id, force } => self.copies[&id].order(self.stop_order(force)),
+                Action::Stop { id, force } => self.copies[&id].order(self.stop_order(id, force)),
                 Action::Resume(id) => self.copies[&id].order(Order::Resume),
                 Action::Release(id) => self.copies[&id].order(Order::Release),
                 Action::AbortCommand => self.abort_command.cancel(),

@@ -266,6 +266,21 @@ fn host_that_returns_while_a_deploy_finishes_also_stops_first() {
 }
 
 #[test]
+fn host_that_has_missed_a_stop_catches_up_before_it_joins_the_next_deploy() {
+    let mut world = World::supervised(&["a", "b"], &profile());
+    world.host("b").is_silent = true;
+    world.pass(10 * SECOND);
+    world.request(deploy("v2", DeployPlan { stop_first: true, ..plan() })).unwrap();
+    world.reach(Phase::Done, 100);
+    world.request(deploy("v3", plan())).unwrap();
+    world.events.clear();
+    world.host("b").is_silent = false;
+    world.pass(3 * SECOND);
+    world.events.retain(|event| event.starts_with("b "));
+    assert_eq!(world.events[..3], ["b stop v1", "b start v2", "b start v3"]);
+}
+
+#[test]
 fn stop_first_holds_the_requests_while_no_copy_runs() {
     let mut world = World::supervised(&["a", "b"], &profile());
     let stop_first = |version| deploy(version, DeployPlan { stop_first: true, ..plan() });
