@@ -37,6 +37,8 @@ pub struct PauseTracker {
     rows: Rows,
     /// The key of the row that drains this balancer's host.
     drain_key: String,
+    /// The addresses of every drained host, by the key of its row.
+    drained_hosts: BTreeMap<String, BTreeSet<String>>,
     readiness: Arc<Readiness>,
     /// The services that may still have requests from before their last change.
     busy: BTreeSet<String>,
@@ -50,8 +52,16 @@ pub struct PauseTracker {
 impl PauseTracker {
     /// Creates an empty copy for the balancer `name`.
     pub fn new(name: &str, readiness: Arc<Readiness>) -> PauseTracker {
-        let (rows, busy, lost) = Default::default();
-        PauseTracker { rows, drain_key: HostDrain::key(name), readiness, busy, lost, has_arrived: false }
+        let (rows, drained_hosts, busy, lost) = Default::default();
+        PauseTracker {
+            rows,
+            drain_key: HostDrain::key(name),
+            drained_hosts,
+            readiness,
+            busy,
+            lost,
+            has_arrived: false,
+        }
     }
 
     /// Returns the rows, for the cache on disk.
@@ -81,13 +91,16 @@ impl PauseTracker {
         self.has_arrived = true;
         let mut changes = update.rows;
         if update.reset {
-            for service in self.rows.keys() {
+            for service in self.rows.keys().chain(self.drained_hosts.keys()) {
                 changes.entry(service.clone()).or_default();
             }
         }
         let mut has_changed = false;
         for (service, row) in changes {
             let row = row.map(|row| String::from_utf8_lossy(&row.value).into_owned());
+            if HostDrain::host_of(&service).is_some() {
+                self.note_host(&service, row.as_ref(), tables);
+            }
             if row.as_ref() == self.rows.get(&service) {
                 continue;
             }
@@ -124,6 +137,14 @@ impl PauseTracker {
             }
         }
         has_changed
+    }
+
+    fn note_host(&mut self, key: &str, row: Option<&String>, tables: &mut Tables) {
+        if let Some(drain) = row.map(|row| HostDrain::decode(row.as_bytes())).filter(HostDrain::is_drained) {
+            self.drained_hosts.insert(key.to_owned(), drain.addresses);
+        } else if self.drained_hosts.remove(key).is_some() {
+            tables.set_problem(Table::Pauses, key, None);
+        }
     }
 
     fn apply_drain(&self, row: Option<&String>) {
@@ -169,9 +190,21 @@ impl PauseTracker {
 
     /// Reports the requests that are still in flight. The workers must have the table of `state`.
     pub fn count(&mut self, state: &State, tables: &mut Tables) {
+        // An instance whose lease has expired has no barrier of its own, so that of its host's row must wait for it.
+        let unregistered = |key: &String| {
+            let id = state.busy_without_record(self.drained_hosts.get(key)?)?;
+            Some(format!("requests in flight at {id}, which is no longer registered"))
+        };
+        for key in self.drained_hosts.keys().filter(|key| **key != self.drain_key) {
+            let problem = unregistered(key).map(|reason| Problem { kind: ProblemKind::Pending, reason });
+            tables.set_problem(Table::Pauses, key, problem);
+        }
         self.busy.retain(|service| {
             let reason = if *service == self.drain_key {
-                self.readiness.obstacle(Instant::now()).filter(|_| self.readiness.is_out())
+                self.readiness
+                    .obstacle(Instant::now())
+                    .filter(|_| self.readiness.is_out())
+                    .or_else(|| unregistered(service))
             } else {
                 match state.enforce_pause(service) {
                     0 => None,

@@ -40,6 +40,14 @@ impl State {
         self.obstacles.busy().map(|endpoint| &endpoint.service).collect()
     }
 
+    /// Returns an instance at one of `hosts` that has left the catalog, but still has requests.
+    pub fn busy_without_record(&self, hosts: &BTreeSet<String>) -> Option<&str> {
+        let mut at_hosts = self.obstacles.busy().filter(|endpoint| hosts.contains(&endpoint.address.host));
+        at_hosts
+            .find(|endpoint| endpoint.in_flight() > 0 && self.endpoints.get(&endpoint.id).is_none())
+            .map(|endpoint| &*endpoint.id)
+    }
+
     /// Marks the endpoints of a paused `service`, and counts its requests, also at instances that have left the catalog.
     /// Call it after [`State::take_obstacles`], which closes those.
     pub fn enforce_pause(&self, service: &str) -> u32 {

@@ -23,7 +23,7 @@ impl Catalog {
         }
         match spec.metadata.get(CLAIM_KEY) {
             Some(label) => self.claim(spec, label, earlier),
-            None => self.amend(spec),
+            None => self.amend(spec, earlier),
         }
     }
 
@@ -63,11 +63,13 @@ impl Catalog {
     }
 
     /// Registers a copy for an operator or a restore. That may give an order, but ends neither a drain nor a retirement.
-    fn amend(&mut self, given: &Spec) -> Option<Placed> {
+    fn amend(&mut self, given: &Spec, earlier: Option<&Arc<Record>>) -> Option<Placed> {
         let is_same_copy = |stored: &Arc<Spec>| {
             stored.service == given.service && stored.url == given.url && self.has_slot(stored)
         };
-        let stored = self.get(&given.id).map(|record| record.spec.clone()).filter(is_same_copy);
+        // `hosts drain` registers an expired copy again. Otherwise, an id that returns without a label is another program.
+        let is_known = |_: &_| self.get(&given.id).is_some() || self.is_drained_address(given.address());
+        let stored = earlier.map(|record| record.spec.clone()).filter(is_same_copy).filter(is_known);
         // A supervisor of 0.1.5 or earlier has no slots.
         if given.metadata.get(SLOT_KEY).is_none() && given.metadata.get(SUPERVISOR_KEY).is_some() {
             return None;

@@ -71,6 +71,9 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), 
     // They reach their deadlines together, and the result must name the open requests of each.
     let drained = |instance| Box::pin(await_drained(&wait, instance, flags.deadline));
     stream::iter(own).map(Ok).try_for_each_concurrent(BARRIERS_MAX, drained).await?;
+    // A lease may have expired meanwhile, with requests still open.
+    let report = Box::pin(wait.for_balancers(&host.name, revision)).await?;
+    output::caveats(&report).for_each(|caveat| wait.session.log(&caveat));
     wait.until(async || Box::pin(commands(wait.session, &drain)).await).await?;
     wait.until(async || Box::pin(duties(wait.session, host, flags.force)).await).await?;
     let text = format!(
@@ -265,15 +268,18 @@ impl Wait<'_, '_> {
     }
 
     /// Waits until the balancers have the host's row at `revision`, and until its own has no visitors if it is drained.
-    pub async fn for_balancers(&self, host: &str, revision: u64) -> Result<(), CliError> {
+    pub async fn for_balancers(
+        &self,
+        host: &str,
+        revision: u64,
+    ) -> Result<flux_client::BarrierReport, CliError> {
         let barrier = self.session.client.table_barrier(Table::Pauses, revision).key(HostDrain::key(host));
         let progress =
             |report: &flux_client::BarrierReport| self.session.console.progress(&format!("{host}: {report}"));
         let outcome = barrier.deadline(self.left()).wait_with_progress(progress).await;
         let outcome = outcome.map_err(|error| CliError::call(self.state.clone(), error))?;
-        output::caveats(&outcome.report).for_each(|caveat| self.session.log(&caveat));
         if outcome.report.is_confirmed() {
-            return Ok(());
+            return Ok(outcome.report);
         }
         Err(CliError::TimedOut {
             what: format!("{}: {outcome}", self.state),

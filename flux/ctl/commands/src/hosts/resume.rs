@@ -58,7 +58,8 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Resume) -> Result<(),
         end: Instant::now() + flags.deadline,
     };
     wait.until(async || Box::pin(servers(wait.session, host)).await).await?;
-    Box::pin(wait.for_balancers(&host.name, rows.revision)).await?;
+    let report = Box::pin(wait.for_balancers(&host.name, rows.revision)).await?;
+    flux_session::output::caveats(&report).for_each(|caveat| wait.session.log(&caveat));
     let resting =
         wait.until(async || Box::pin(services(wait.session, host, &drain, wait.left())).await).await?;
     Box::pin(await_candidate(session, host, wait.left().min(CANDIDATE_WAIT))).await;
