@@ -10,10 +10,10 @@ sim_seeds=12000
 day=$(($(date +%s) / 86400))
 sim_from=${SIM_FROM:-$((day * sim_seeds))}
 
-# simulation FIRST_SEED COUNT
+# simulation FIRST_SEED COUNT [--site]
 simulation() {
-    step "simulation, $2 seeds from $1" \
-        cargo test --profile sim -p registry-sim --features system-tests --test sim -- --from "$1" --seeds "$2"
+    step "simulation, $2 seeds from $1${3:+ with $3}" \
+        cargo test --profile sim -p registry-sim --features system-tests --test sim -- --from "$1" --seeds "$2" "${@:3}"
 }
 
 long_cpu_bound_steps() {
@@ -187,4 +187,4 @@ step "the training for profile-guided builds" "$bin/cluster" bench train
 step "keys beside etcd and Consul, and a full key store" key_benchmarks
 step "2,000 certificates" "$bin/cluster" bench certificates --check
 step "deploys without a failed request" "$bin/cluster" bench deploys --rate 1000 --seconds 10 --answers 20000 --check
-step "simulation, 2,000 sites" cargo sim --site
+simulation 1 2000 --site

@@ -84,7 +84,6 @@ cpu_bound_steps() {
     # The release suite runs all of `cargo sim`, which also checks that every kind of event occurs.
     if selected simulation; then
         step "simulation, 250 seeds" cargo sim --seeds 250
-        # Orders on single copies meet the open faults in docs/internals/testing.md. The release suite gives them.
         step "simulation, 40 sites" cargo sim --site --seeds 40
     fi
 }

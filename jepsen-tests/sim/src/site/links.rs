@@ -76,6 +76,8 @@ struct State {
     /// The API of each node's last process, with the token that its end cancels.
     routers: BTreeMap<u64, (CancellationToken, Router)>,
     denied: BTreeSet<Party>,
+    /// The addresses that have replaced the first ones.
+    moved: BTreeMap<Party, Ipv4Addr>,
 }
 
 impl Links {
@@ -96,6 +98,13 @@ impl Links {
 
     pub fn endpoints(&self) -> Vec<String> {
         self.cluster.ids().into_iter().map(|id| Cluster::member(id).rest).collect()
+    }
+
+    /// Gives `party` another address, as Docker does to a container that starts again.
+    pub fn move_address(&self, party: Party) {
+        let mut state = self.state();
+        let address = state.moved.entry(party).or_insert(Ipv4Addr::new(10, party.0, 0, 0));
+        *address = Ipv4Addr::from_bits(address.to_bits() + 1);
     }
 
     /// Replaces the fault of `party`.
@@ -208,7 +217,7 @@ impl Links {
     async fn serve(self, node: Process, party: Party, stream: DuplexStream) {
         let router = self.router(&node);
         let connection = registry_node::Connection {
-            peer: SocketAddr::from((party.address(), 1)),
+            peer: SocketAddr::from((self.state().moved.get(&party).copied().unwrap_or(party.address()), 1)),
             stop: CancellationToken::new(),
             streams: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)),
             tls: false,

@@ -42,6 +42,8 @@ impl SimMachine {
             version: what.version().to_owned(),
             listens_at: now + site.millis(if site.one_in(5) { 1_000..6_000 } else { 20..500 }),
             is_established: false.into(),
+            resets: self.unit.slots[slot as usize].resets.get(),
+            has_own_order: false.into(),
             is_signalled: false.into(),
             exited: CancellationToken::new(),
             requests: site.proxies.iter().map(|proxy| (proxy.party, Rc::default())).collect(),

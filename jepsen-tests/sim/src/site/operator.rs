@@ -15,6 +15,9 @@ use super::links::{Party, ROOT_TOKEN};
 use super::rules;
 use super::truth::{Release, Service, Site};
 
+/// The exit code of a deploy that has left its verdict to the operator.
+const AWAITS_PROMOTION: u8 = 8;
+
 #[derive(Parser)]
 enum Line {
     #[command(subcommand)]
@@ -126,8 +129,10 @@ pub async fn release(site: Rc<Site>, service: Rc<Service>) {
                 ctl(&site, &format!("rollback {name}")).await;
             }
         };
-        tokio::join!(ctl(&site, &line), abort);
-        if let Some(version) = version.as_ref().filter(|_| !is_aborted && !has_standby) {
+        let (code, ()) = tokio::join!(ctl(&site, &line), abort);
+        if let Some(version) =
+            version.as_ref().filter(|_| !is_aborted && !has_standby && code != AWAITS_PROMOTION)
+        {
             rules::check_leftovers(&site, &service, version, began);
         }
         let Some(state) = await_end(&site, name).await else { continue };

@@ -10,9 +10,10 @@ use super::operator::ctl;
 use super::rules;
 use super::truth::{Order, Replica, Site};
 
-/// The exit codes of a command that has certainly changed nothing.
+/// The exit code of an order that has certainly changed nothing.
 const NOT_FOUND: u8 = 3;
-const REFUSED: u8 = 6;
+/// The exit code of an `up` that is stored, but has no effect while the host is drained.
+const HOST_IS_DRAINED: u8 = 6;
 
 /// How long the operator waits for a copy to leave.
 const AMBUSH_TIME: Duration = Duration::from_secs(12);
@@ -64,7 +65,7 @@ pub async fn order(site: &Site, copy: &Replica, status: Status) {
         Status::Maintenance => "maintenance",
     };
     let slot = copy.place();
-    let (before, resets) = (slot.order.get(), slot.resets.get());
+    let before = slot.order.get();
     let wanted = if status == Status::Up { Order::Up } else { Order::Out(status) };
     if wanted != before {
         slot.order.set(Order::Unknown);
@@ -74,17 +75,25 @@ pub async fn order(site: &Site, copy: &Replica, status: Status) {
     // An order on a copy that is on trial or on standby binds only that copy.
     let binds_slot = || {
         copy.is_established.get()
+            && copy.version == *copy.unit.service.version.borrow()
             && !copy.unit.service.release.borrow().is_some_and(|release| release.has_standby)
     };
     let bound_slot = binds_slot();
+    let has_rival = site
+        .copies_of(&copy.unit)
+        .iter()
+        .any(|other| other.slot == copy.slot && other.has_own_order.get() && !other.is_established.get());
     let code = ctl(site, &format!("{verb} {}", copy.id)).await;
-    if slot.resets.get() != resets {
+    copy.has_own_order.update(|had| had || !bound_slot);
+    if slot.resets.get() != copy.resets {
         return;
     }
-    match code {
-        0 if bound_slot && binds_slot() => slot.order.set(wanted),
-        NOT_FOUND | REFUSED if !verb.contains("--wait") => slot.order.set(before),
-        _ => {}
+    let is_stored = code == 0 || (code == HOST_IS_DRAINED && status == Status::Up);
+    if is_stored && bound_slot && binds_slot() && !has_rival {
+        site.count("orders judged");
+        slot.order.set(wanted);
+    } else if code == NOT_FOUND && !verb.contains("--wait") {
+        slot.order.set(before);
     }
 }
 

@@ -28,6 +28,7 @@ const SETTINGS: &str = "registryRoutes: true\nstrategy: adaptive\nkeepExpired: 1
 
 pub async fn run(site: Rc<Site>, proxy: Rc<Proxy>) {
     let name = format!("lb-{}", proxy.party.0);
+    let is_in_container = !proxy.is_of_host && site.one_in(2);
     loop {
         site.note(proxy.party, "the balancer starts");
         let signals = Signals::default();
@@ -40,7 +41,10 @@ pub async fn run(site: Rc<Site>, proxy: Rc<Proxy>) {
         }
         let downtime = if site.one_in(3) { 10_000..30_000 } else { 100..3_000 };
         proxy.faults.during(async { _ = site.pause(downtime).await }).await;
-        if site.one_in(6) {
+        if is_in_container {
+            site.count("balancers moved");
+            site.links.move_address(proxy.party);
+        } else if site.one_in(6) {
             site.note(proxy.party, "the balancer's state is lost");
             std::fs::remove_dir_all(&name).expect("the balancer has created it");
         }

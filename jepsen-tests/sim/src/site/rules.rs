@@ -9,7 +9,7 @@ use registry_catalog::{InstanceId, Phase, ServiceName};
 use tokio::time::Instant;
 
 use super::links::Party;
-use super::truth::{FIRST_VERSION, Order, Proxy, Replica, Service, Site};
+use super::truth::{FIRST_VERSION, Order, Proxy, RECONNECT_TIME, Replica, Service, Site};
 
 /// The default `--deadline`, which is also the longest that a drain waits for a silent party.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -158,7 +158,22 @@ pub fn check_refusal(site: &Site, proxy: &Proxy, service: &Rc<Service>, status: 
     for unit in site.units.iter().filter(|unit| Rc::ptr_eq(&unit.service, service) && !unit.is_stopping()) {
         // A fault can make a replacement that stops first outlast its hold.
         let may_have_gap = may_stop_first(service) && !site.is_undisturbed(began - DEADLINE);
-        if !may_have_gap && unit.slots.iter().any(|slot| slot.serves.borrow().contains(&proxy.party)) {
+        // `keepExpired` does not keep a minority of the copies, although the others may stop later.
+        let mut slots = site
+            .units
+            .iter()
+            .filter(|other| Rc::ptr_eq(&other.service, service))
+            .flat_map(|other| &other.slots);
+        let has_lost_other = slots.any(|slot| !slot.serves.borrow().contains(&proxy.party));
+        let may_be_dropped = has_lost_other
+            && unit
+                .expired_until
+                .get()
+                .is_some_and(|at| proxy.faults.reaches(at) || began < at + RECONNECT_TIME);
+        if !may_have_gap
+            && !may_be_dropped
+            && unit.slots.iter().any(|slot| slot.serves.borrow().contains(&proxy.party))
+        {
             let (number, host) = (proxy.party.0, unit.party.address());
             return site.checker.violated(format!(
                 "Served: lb-{number} responds with {status}, although {host} should serve {}",
@@ -182,11 +197,13 @@ pub fn check_orders(site: &Site) {
         {
             copy.is_established.set(own_status(site, copy).is_some());
         }
+        if copy.is_established.get() && own_status(site, copy).is_none() {
+            copy.unit.expired_until.set(Some(Instant::now()));
+        }
         if matches!(copy.unit.host_order.get(), Order::Out(_)) && is_up(site, copy) {
             site.checker.violated(format!("Ordered: {} is up, although its host is drained", copy.id));
         }
         if let Order::Out(ordered) = copy.place().order.get()
-            && copy.is_established.get()
             && is_up(site, copy)
         {
             site.checker.violated(format!(

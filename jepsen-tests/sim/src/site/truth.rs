@@ -79,6 +79,8 @@ pub struct Unit {
     pub slots: Vec<Slot>,
     /// What `hosts drain` and `hosts resume` have ordered.
     pub host_order: Cell<Order>,
+    /// The last time at which one of its established copies had no record.
+    pub expired_until: Cell<Option<Instant>>,
 }
 
 pub struct UnitProcess {
@@ -123,6 +125,10 @@ pub struct Replica {
     pub listens_at: Instant,
     /// Whether it has been the only copy of its slot outside a release, so that it is not on trial.
     pub is_established: Cell<bool>,
+    /// Whether it may have an order that binds only itself, and that passes to its slot with its promotion.
+    pub has_own_order: Cell<bool>,
+    /// Its slot's [`Slot::resets`] at its start.
+    pub resets: u32,
     pub is_signalled: Cell<bool>,
     pub exited: CancellationToken,
     /// One clone for each open request of a balancer.
@@ -189,6 +195,7 @@ impl Site {
                     process: None.into(),
                     slots,
                     host_order: Cell::default(),
+                    expired_until: Cell::default(),
                 }));
             }
         }
