@@ -1,5 +1,6 @@
 mod calls;
 mod level_1;
+mod level_10;
 mod level_2;
 mod level_3;
 mod level_4;

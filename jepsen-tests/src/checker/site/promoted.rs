@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::model::{RECOVERY, View, concluded, known_stopped, overlap};
+use super::model::{RECOVERY, View, concluded, known_stopped};
 use super::verdicts::Verdicts;
 use crate::site_log::{
     Action, At, COMMAND_TIMEOUT, Command, Effect, Fault, Flaw, Process, Role, Service, SiteLog, State,

@@ -660,7 +660,7 @@ fn pick_fails_only_after_waiting_for_a_service_without_copies() {
             .failed_call(at, None)
             .lasting(5)
     };
-    rewound(35, 70).gives("Ordered");
+    rewound(35, 70).gives("HoldProlonged");
     rewound(41, 70).gives("Served");
     rewound(35, 80).gives("Served");
 }

@@ -313,6 +313,34 @@ fn operators_drain_does_not_count_the_copy_that_would_inherit_it() {
 }
 
 #[test]
+fn operators_drain_does_not_count_the_copies_in_its_slot() {
+    for (slot, is_retiring, expected) in
+        [(0, false, "wait"), (0, true, "wait"), (1, false, "guarded"), (1, true, "guarded")]
+    {
+        let mut leader = Leader::new(1, &["p"]);
+        leader.apply(Command::SetFeatureLevel { level: registry_catalog::LEVEL_10 });
+        leader.apply(Command::JoinAt {
+            id: "p".into(),
+            name: "p".into(),
+            place: registry_catalog::Place::Host,
+        });
+        for (name, slot) in [("a", 0), ("b", slot)] {
+            let mut spec = Spec::new(id(name), web(), "http://h");
+            spec.metadata =
+                [(flux_records::slot::CLAIM_KEY, format!("1/{slot}/1/up/100"))].into_iter().collect();
+            leader.apply(Command::Register { spec: spec.into(), expected: None });
+        }
+        leader.set_status("c", Status::Maintenance);
+        if is_retiring {
+            let reg_rev = leader.catalog.get(&id("a")).expect("it is registered").reg_rev;
+            leader.apply(Command::Retire { term: 7, id: id("a"), reg_rev, ready: None });
+        }
+        leader.ack("p", &[]);
+        assert_eq!(leader.decision("a"), expected, "{slot} {is_retiring}");
+    }
+}
+
+#[test]
 fn each_instance_counts_as_progress_once() {
     let mut leader = Leader::new(9, &["p"]);
     let since_progress = |leader: &mut Leader| {

@@ -297,7 +297,9 @@ async fn rest(Target { node, id, peer }: &Target<'_>, token: &str, route: &str) 
         "POST /v1/sessions" => json!({ "ttlMs": 600_000 }),
         "POST /v1/locks/acquire" | "POST /v1/locks/release" => json!({ "key": "web/a", "session": "absent" }),
         "POST /v1/tokens" => json!({ "name": "spare", "grants": ["read"] }),
-        _ if route.ends_with("/wait") || route.ends_with("/drain") => json!({ "deadlineMs": 0 }),
+        _ if ["/wait", "/drain", "/retire"].iter().any(|end| route.ends_with(end)) => {
+            json!({ "deadlineMs": 0 })
+        }
         _ => json!({}),
     };
     let body = if route.starts_with("GET") { String::new() } else { body.to_string() };

@@ -20,7 +20,7 @@ fn row(table: Table, number: usize, bytes: usize) -> pb::TableRow {
         Table::Certificates => format!("name/h{number}.test/00000000"),
         Table::Hosts => format!("host/h{number}"),
         Table::Pauses => format!("s{number:06}"),
-        Table::Placements => format!("s{:06}\th{}", number / 10, number % 10),
+        Table::Placements | Table::Orders => format!("s{:06}\th{}", number / 10, number % 10),
         Table::Claims => format!("x\t{number}"),
     };
     let value = |fill: String| match table {
@@ -33,6 +33,7 @@ fn row(table: Table, number: usize, bytes: usize) -> pb::TableRow {
         Table::Hosts => json!({ "host": { "name": format!("h{number}"), "services": [fill] } }),
         Table::Pauses => json!({ "state": "stopped", "message": fill }),
         Table::Placements => json!({ "profile": { "installed": true }, "owner": fill }),
+        Table::Orders => json!({ "order": { "weight": 5 }, "run": 1, "fill": fill }),
         _ => json!({ "name": format!("h{number}.test"), "last_error": fill }),
     };
     let start = if table == Table::Deploys { "\u{2}" } else { "" };
@@ -93,7 +94,7 @@ async fn round_trip(dir: &Path, tables: &[(Table, usize, usize)], instances: usi
 #[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn rows_above_4_mib_come_in_small_chunks() {
     let dir = tempfile::tempdir().expect("a directory");
-    round_trip(dir.path(), &[(Table::Certificates, 250, 5 << 20)], 3).await;
+    round_trip(dir.path(), &[(Table::Certificates, 250, 5 << 20), (Table::Orders, 3, 300)], 3).await;
 }
 
 #[tokio::test]

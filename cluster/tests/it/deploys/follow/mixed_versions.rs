@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use cluster::{Cluster, Options};
-use flux::{DeployPhase, tables::Table};
+use flux::{DeployPhase, Status, tables::Table};
 use nix::sys::signal::kill;
 
 use super::{Site, Traffic, full_size, one_node};
@@ -228,5 +228,46 @@ fn restart_that_an_old_leader_began_ends_after_the_upgrade() {
         site.expect(0, "deploys web --wait").await;
         assert!(old.concat().into_iter().all(|pid| kill(pid, None).is_err()));
         site.settle("slow1", 2).await;
+    });
+}
+
+#[test]
+#[ignore = "needs the build of an earlier release"]
+fn from_0b1aa02_orders_outlast_the_upgrade_on_hosts_of_both_releases() {
+    with_cluster(Options { exe: Some(released()), ..one_node("mixed_orders") }, async |cluster| {
+        let mut site = Site::start_mixed(cluster).await;
+        let registry = site.registry.clone();
+        let copies = async || registry.list(Some("web")).await.expect("a list").value;
+        let order = async |status| {
+            for copy in copies().await {
+                registry.set_status(&copy.id, status, None).await.expect("it is registered");
+            }
+        };
+        let statuses = async || Vec::from_iter(copies().await.iter().map(|copy| copy.status));
+        let stored = async |count: usize| {
+            let has_count = async || {
+                registry.read_table(Table::Orders, "").await.is_ok_and(|table| table.rows.len() == count)
+            };
+            eventually("the registry stores the orders", TIMEOUT, has_count).await;
+        };
+        order(Status::Draining).await;
+        site.deploy(0, "good2").await;
+        assert_eq!(statuses().await, [Status::Draining; 2]);
+
+        site.upgrade("node-1").await;
+        stored(1).await;
+        site.deploy(0, "good3").await;
+        assert_eq!(statuses().await, [Status::Draining; 2]);
+        for (status, version) in [(Status::Up, "good4"), (Status::Draining, "good5")] {
+            order(status).await;
+            site.deploy(0, version).await;
+            assert_eq!(statuses().await, [status; 2]);
+        }
+
+        // A new supervisor takes over the file of the old one.
+        site.hosts[1].kill().await.expect("the host is running");
+        site.hosts[1] = site.spawn(1);
+        site.logged(1, "out of rotation, because its status is draining").await;
+        stored(2).await;
     });
 }

@@ -98,16 +98,32 @@ fn rollback_returns_to_the_process_that_is_still_draining() {
 }
 
 #[test]
-fn copy_that_is_set_to_up_after_its_barrier_drains_again() {
+fn up_does_not_put_a_retiring_copy_back_into_rotation() {
     with_cluster(one_node("follow_up_after_barrier"), async |cluster| {
         let site = Site::start(cluster, 1, "--version good1 --drain 8s --deadline 5m").await;
         let id = instance(&site, "good1").await.id;
         site.signal(0, Signal::SIGTERM);
         site.logged(0, "drained: confirmed").await;
-        site.registry.set_status(&id, Status::Up, None).await.expect("it is registered");
-        assert!(site.registry.ready_barrier(&id).wait().await.expect("a report").is_confirmed());
-        let _download = hold_request(&site).await;
+        let up = site.command(&format!("up {id}")).wait_with_output().await.expect("it is our child");
+        assert!(
+            up.status.success() && String::from_utf8_lossy(&up.stderr).contains("is being replaced"),
+            "{up:?}"
+        );
+        assert_eq!(instance(&site, "good1").await.status, Status::Draining);
+    });
+}
+
+#[test]
+fn drain_applies_while_the_supervisor_drains_the_copy_itself() {
+    with_cluster(one_node("follow_drain_in_drain"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1 --stop-first --deadline 5m").await;
+        let (id, download) = (instance(&site, "good1").await.id, hold_request(&site).await);
+        site.deploy(0, "good2 --detach").await;
         site.logged(0, "1 request in flight").await;
+        let operator = site.registry.because("shutting down");
+        operator.set_status(&id, Status::Draining, None).await.expect("it is registered");
+        drop(download);
+        assert_eq!(instance(&site, "good2").await.status, Status::Draining);
     });
 }
 
@@ -117,7 +133,6 @@ fn end_of_a_drain_applies_while_the_supervisor_drains_the_copy_itself() {
         let site = Site::start(cluster, 1, "--version good1 --stop-first --deadline 5m").await;
         let (id, download) = (instance(&site, "good1").await.id, hold_request(&site).await);
         site.expect(0, &format!("drain {id}")).await;
-        site.logged(0, "has set: status draining").await;
         site.deploy(0, "good2 --detach").await;
         site.logged(0, "1 request in flight").await;
         site.expect(0, &format!("up {id}")).await;
@@ -132,10 +147,6 @@ fn end_of_a_maintenance_outlasts_a_supervisor_that_missed_it() {
         let mut site = Site::start(cluster, 1, "--version good1").await;
         let id = instance(&site, "good1").await.id;
         site.expect(0, &format!("maintenance {id}")).await;
-        let is_saved = async || {
-            std::fs::read_to_string(site.path("host-0/web.slots")).is_ok_and(|it| it.contains("maintenance"))
-        };
-        eventually("the supervisor has stored the status", TIMEOUT, is_saved).await;
         assert!(site.expect(0, "doctor").await.contains(&format!("web has 1 instance in maintenance: {id}")));
 
         site.signal(0, Signal::SIGSTOP);
@@ -152,9 +163,6 @@ fn drain_outlasts_a_supervisor_that_was_dead() {
     with_cluster(one_node("follow_missed_drain"), async |cluster| {
         let mut site = Site::start(cluster, 1, "--version good1").await;
         let id = instance(&site, "good1").await.id;
-        let is_saved =
-            async || std::fs::read_to_string(site.path("host-0/web.slots")).is_ok_and(|it| it.contains(&id));
-        eventually("the supervisor has stored its slot", TIMEOUT, is_saved).await;
         site.hosts[0].kill().await.expect("the host is running");
         site.expect(0, &format!("drain {id} --wait")).await;
         site.hosts[0] = site.spawn(0);
@@ -191,11 +199,9 @@ fn end_of_a_maintenance_outlasts_a_token_that_was_denied() {
         site.flags.push(format!("--token-file={}", security.token_file("web").display()));
         site.start_hosts(1).await;
 
-        for (round, crashes) in [false, true].into_iter().enumerate() {
+        for crashes in [false, true] {
             let id = instance(&site, "good1").await.id;
             site.registry.set_status(&id, Status::Maintenance, None).await.expect("it is registered");
-            let has_seen = async || site.log(0).matches("has set: status maintenance").count() > round;
-            eventually("the supervisor has seen the maintenance", TIMEOUT, has_seen).await;
             site.registry.revoke_token("web").await.expect("it exists");
             eventually("the lease expires", TIMEOUT, async || site.versions().await.is_empty()).await;
             site.registry.set_status(&id, Status::Up, None).await.expect("it has expired in maintenance");
@@ -205,9 +211,6 @@ fn end_of_a_maintenance_outlasts_a_token_that_was_denied() {
             }
             security.create_token(&nodes, "web", &["register:web"]).await.expect("a token");
             assert_eq!(instance(&site, "good1").await.status, Status::Up, "{}", site.log(0));
-            if !crashes {
-                site.logged(0, "has set: status up").await;
-            }
         }
     });
 }

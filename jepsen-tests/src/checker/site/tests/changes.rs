@@ -104,7 +104,7 @@ fn next_copy_inherits_the_status() {
     let replaced =
         |at| Site::new().set_status(at, WEB_2, "maintenance").deployed("v2", "deploy").served(50, 4);
     replaced(10).gives("True");
-    replaced(30).gives("");
+    replaced(30).gives("True");
     replaced(10).set_status(45, 4, "up").gives("");
     let killed = Site::new().fault(20..28, Effect::Crash(vec![Role::Services(2)])).stop(WEB_2, 20);
     let restarted = killed.copy(Web, 2, "v1", 29).served(40, 3);

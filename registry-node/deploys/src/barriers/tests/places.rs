@@ -111,3 +111,33 @@ fn balancer_without_a_place_joins_again() {
     let ack = Acknowledgement { id: "lb".into(), seq: 9, ..Acknowledgement::default() };
     assert_eq!(leader.send(&ack), Receipt::NotJoined);
 }
+
+#[test]
+fn new_process_replaces_a_silent_one_with_its_state_directory() {
+    use flux_records::participant::id;
+    // The new process's directory, for how many seconds both run, and how many entries remain.
+    for (directory, together, expected) in [(Some(1), 0, 1), (Some(2), 0, 2), (None, 0, 2), (Some(1), 10, 2)]
+    {
+        let (old, new) = (id("lb", 7, Some(1)), id("lb", 8, directory));
+        let mut leader = Leader::with_places();
+        leader.start(&old, machine("a"));
+        leader.start(&new, machine("b"));
+        leader.run(together, &[&old, &new]);
+        leader.run(20, &[&new]);
+        assert_eq!(leader.catalog.roster().iter().len(), expected, "{directory:?} {together}");
+    }
+}
+
+#[test]
+fn barrier_names_a_stopped_balancer() {
+    let mut leader = Leader::with_places();
+    leader.start("old", Place::Host);
+    leader.close("old");
+    leader.run(20, &[]);
+    let goal = Barrier::Settings { revision: 0 }.goal(&leader.catalog, &mut None).expect("a goal");
+    let verdict = leader.tracker.verdict(&goal, leader.now);
+    assert!(
+        verdict.holds && verdict.warnings.iter().any(|text| text.contains("lb has stopped")),
+        "{verdict:?}"
+    );
+}
