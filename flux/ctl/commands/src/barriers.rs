@@ -81,6 +81,11 @@ pub(crate) async fn drain(session: &mut Session<'_>, what: &Drain) -> Result<(),
     let report =
         Box::pin(follow_drain(session, &target.id, if *force { barrier.force() } else { barrier }, None))
             .await?;
+    if report.outcome != BarrierOutcome::BudgetNotMet
+        && let Ok(record) = Box::pin(client.get(&target.id)).await
+    {
+        Box::pin(write::name_neighbours(session, &record.value)).await;
+    }
     let has_lost = !ignore_lost_balancers && has_lost_balancer(session, &report).await;
     conclude(session, &target.id, "drained", *deadline, &report, has_lost)
 }

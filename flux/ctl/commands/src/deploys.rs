@@ -39,7 +39,10 @@ pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
     if change.deploy.as_ref().is_none_or(|it| it.phase == DeployPhase::Done && it.stages.len() == 1) {
         Box::pin(warn_if_unknown(session, service)).await;
     }
-    let Some(deploy) = change.deploy.clone() else { return unchanged(session, service, &change).await };
+    let Some(deploy) = change.deploy.clone() else {
+        Box::pin(require_running(session, service, version)).await?;
+        return unchanged(session, service, &change).await;
+    };
     if !change.changed && deploy.phase != DeployPhase::Done {
         session.log(&format!(
             "{service}: deploy {} to {version} is already running, with its own options",
@@ -259,18 +262,19 @@ async fn require_running(session: &Session<'_>, service: &str, version: &str) ->
     }
     Err(CliError::Refused {
         what: format!("{service}: {version} is already recorded, but no copy of it is up"),
-        hint: format!(
-            "`registryctl doctor` names the cause, and `registryctl restart {service}` starts new copies"
-        ),
+        hint: "`registryctl doctor` names the cause and the remedy".to_owned(),
     })
 }
 
 /// Reports that the service already has the version.
 async fn unchanged(session: &mut Session<'_>, service: &str, change: &DeployChange) -> Result<(), CliError> {
     let version = &change.current_version;
-    let text = match Box::pin(require_running(session, service, version)).await? {
-        false => format!("{service}: {version} is already recorded, but no instance of it is up"),
-        true => format!("{service}: already runs {version}"),
+    let text = match Box::pin(require_running(session, service, version)).await {
+        Ok(true) => format!("{service}: already runs {version}"),
+        Ok(false) | Err(CliError::Refused { .. }) => {
+            format!("{service}: {version} is already recorded, but no instance of it is up")
+        }
+        Err(error) => return Err(error),
     };
     session.print(&match session.output.json {
         true => line(

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
+use flux_client::internal::is_retiring;
 use flux_client::{Code, Instance, RegistrationState, ShutdownOptions, Status, TTL_DEFAULT, WriteOptions};
+use flux_records::slot::{ORDER_KEY, SLOT_KEY};
 use flux_session::flags::instance::{InstanceFlags, Reason, StatusName};
 use flux_session::{CliError, Session};
 use tokio::time::sleep;
@@ -199,12 +201,32 @@ pub(crate) async fn set_status(
         }
     }
     session.print(&session.output.instance(&answer))?;
-    if status == Status::Up && flux_client::internal::is_retiring(&answer.value) {
+    if status != Status::Up {
+        Box::pin(name_neighbours(session, &answer.value)).await;
+    }
+    if status == Status::Up && is_retiring(&answer.value) {
         session.log(&format!("{id} is being replaced or stopped, so it takes no more requests; any drain or maintenance of it has ended"));
     } else if answer.value.is_unhealthy() {
         session.log(&format!("{id} is set to up, but takes no requests while one of its checks is critical"));
     }
     Ok(())
+}
+
+/// Names the other copies that the drain or maintenance of `instance` keeps out of rotation.
+pub(crate) async fn name_neighbours(session: &Session<'_>, instance: &Instance) {
+    let Some(label) = instance.metadata.get(SLOT_KEY).filter(|_| !instance.metadata.contains_key(ORDER_KEY))
+    else {
+        return;
+    };
+    let Ok(all) = session.client.list(Some(&instance.service)).await else { return };
+    let is_neighbour = |other: &&Instance| {
+        other.id != instance.id && other.host == instance.host && other.metadata.get(SLOT_KEY) == Some(label)
+    };
+    for Instance { id, version, .. } in
+        all.value.iter().filter(is_neighbour).filter(|other| !is_retiring(other))
+    {
+        session.log(&format!("warning: this also applies to {id} ({version}), which can take the place of {}; `registryctl up {id}` ends that", instance.id));
+    }
 }
 
 pub(crate) fn not_registered(id: &str) -> CliError {

@@ -42,7 +42,8 @@ fn status_and_weight_outlast_every_replacement() {
         let standing = |instance: Instance| (instance.status, instance.weight);
         let reload = format!("reload {}", site.hosts[0].id().expect("the host is running"));
         for command in [reload.as_str(), "restart web --hold 1s"] {
-            site.expect(0, command).await;
+            let output = site.expect(0, command).await;
+            assert!(output.contains("maintenance"), "{output}");
             assert_eq!(standing(instance(&site, "good1").await), (Status::Maintenance, 5), "{command}");
         }
         site.deploy(0, "good2").await;
@@ -52,8 +53,12 @@ fn status_and_weight_outlast_every_replacement() {
         site.expect(0, &format!("up {}", copy.id)).await;
         site.deploy(8, "good3 --manual").await;
         assert_eq!(standing(instance(&site, "good3").await), (Status::Up, 5));
-        site.expect(0, &format!("drain {}", copy.id)).await;
+        let drain =
+            site.command(&format!("drain {}", copy.id)).wait_with_output().await.expect("it is our child");
+        assert!(String::from_utf8_lossy(&drain.stderr).contains("(good3), which can take"), "{drain:?}");
         site.expect(0, "promote web").await;
+        let doctor = site.command("doctor").wait_with_output().await.expect("it is our child");
+        assert!(String::from_utf8_lossy(&doctor.stdout).contains("web has 1 instance drained"), "{doctor:?}");
         let copy = instance(&site, "good3").await;
         assert_eq!(standing(copy.clone()), (Status::Draining, 5));
 

@@ -1,9 +1,11 @@
-//! Finds the instances that are served although they have expired, those that are in maintenance, and the
+//! Finds the instances that are served although they have expired, those that an operator has taken out, and the
 //! hosts that are drained.
 
 use std::collections::BTreeMap;
 
-use flux_client::{Client, Status};
+use flux_client::internal::is_retiring;
+use flux_client::{Client, Instance, Status};
+use flux_records::slot::SLOT_KEY;
 use flux_session::flags::instance::TURN_SERVICE;
 use flux_session::output::time;
 
@@ -44,15 +46,24 @@ pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding>
             remedy: format!("it gets no requests until you run `registryctl hosts resume {host}`"),
         }
     }));
-    let resting = listed.iter().filter(|it| it.status == Status::Maintenance && it.service != TURN_SERVICE);
-    let resting = resting.filter(|it| !drained.values().any(|drain| drains::covers(drain, it)));
-    for (service, ids) in by_service(resting.map(|it| (&it.service, &it.id))) {
-        findings.push(Finding {
-            check: "instances",
-            severity: Severity::Warning,
-            message: format!("{service} has {} in maintenance: {}", count(ids.len(), "instance"), name(&ids)),
-            remedy: "they get no requests until you run `registryctl up ID`".to_owned(),
-        });
+    // Only a supervised copy shows whether its drain is an operator's.
+    let is_ordered = |instance: &&Instance| {
+        let is_out = instance.status == Status::Maintenance
+            || (instance.metadata.contains_key(SLOT_KEY) && !is_retiring(instance));
+        is_out
+            && instance.service != TURN_SERVICE
+            && !drained.values().any(|drain| drains::covers(drain, instance))
+    };
+    for (status, state) in [(Status::Maintenance, "in maintenance"), (Status::Draining, "drained")] {
+        let resting = listed.iter().filter(|instance| instance.status == status).filter(is_ordered);
+        for (service, ids) in by_service(resting.map(|instance| (&instance.service, &instance.id))) {
+            findings.push(Finding {
+                check: "instances",
+                severity: Severity::Warning,
+                message: format!("{service} has {} {state}: {}", count(ids.len(), "instance"), name(&ids)),
+                remedy: "they get no requests until you run `registryctl up ID`".to_owned(),
+            });
+        }
     }
     findings
 }

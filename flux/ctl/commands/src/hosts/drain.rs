@@ -67,13 +67,7 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), 
         end: Instant::now() + flags.deadline,
     };
     Box::pin(wait.for_balancers(&host.name, revision)).await?;
-    let own = wait.until(async || resting_instances(wait.session, &drain).await).await?;
-    // They reach their deadlines together, and the result must name the open requests of each.
-    let drained = |instance| Box::pin(await_drained(&wait, instance, flags.deadline));
-    stream::iter(own).map(Ok).try_for_each_concurrent(BARRIERS_MAX, drained).await?;
-    // A lease may have expired meanwhile, with requests still open.
-    let report = Box::pin(wait.for_balancers(&host.name, revision)).await?;
-    output::caveats(&report).for_each(|caveat| wait.session.log(&caveat));
+    Box::pin(await_requests(&wait, &drain, (&host.name, revision), flags.deadline)).await?;
     wait.until(async || Box::pin(commands(wait.session, &drain)).await).await?;
     wait.until(async || Box::pin(duties(wait.session, host, flags.force)).await).await?;
     let text = format!(
@@ -87,12 +81,36 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), 
     })
 }
 
+/// Waits until no balancer has a request at the instances of `host`, whose row has the given revision.
+async fn await_requests(
+    wait: &Wait<'_, '_>,
+    drain: &HostDrain,
+    (host, revision): (&str, u64),
+    limit: Duration,
+) -> Result<(), CliError> {
+    let list = async || wait.until(async || resting_instances(wait.session, drain).await).await;
+    let mut due = list().await?;
+    loop {
+        // They reach their deadlines together, and the result must name the open requests of each.
+        let drained = |instance| Box::pin(await_drained(wait, instance, limit));
+        stream::iter(due.clone()).map(Ok).try_for_each_concurrent(BARRIERS_MAX, drained).await?;
+        // An instance may have expired or registered again meanwhile, with requests still open.
+        let report = Box::pin(wait.for_balancers(host, revision)).await?;
+        let awaited = std::mem::replace(&mut due, list().await?);
+        due.retain(|now| awaited.iter().any(|before| before.id == now.id && before.reg_rev != now.reg_rev));
+        if due.is_empty() {
+            output::caveats(&report).for_each(|caveat| wait.session.log(&caveat));
+            return Ok(());
+        }
+    }
+}
+
 async fn await_drained(wait: &Wait<'_, '_>, instance: Instance, limit: Duration) -> Result<(), CliError> {
     let barrier =
         wait.session.client.drain(&instance.id).reg_rev(instance.reg_rev).force().deadline(wait.left());
     match barriers::follow_drain(wait.session, &instance.id, barrier, Some(wait.end - limit)).await {
         Ok(report) => barriers::require_confirmed(wait.session, &wait.state, limit, &report),
-        // A copy that has replaced it has never been in service.
+        // The caller looks at the instances again.
         Err(CliError::NoInstance { .. }) => Ok(()),
         Err(CliError::Call { error, .. }) if error.code() == Code::Superseded => Ok(()),
         Err(error) => Err(error),

@@ -22,7 +22,8 @@ pub(crate) enum Event {
     Healthy(Rc<Identity>),
     /// A healthy copy is not ready after `--deadline`, for this reason. It keeps trying.
     Overdue(String),
-    Ready,
+    /// It has the status that keeps the copy out of rotation, if any.
+    Ready(Option<flux_client::Status>),
     /// A drained copy waits for lost balancers.
     Kept(String),
     /// A sentence for the result of the deploy.

@@ -3,7 +3,7 @@
 mod level_9;
 mod retirement;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -35,6 +35,8 @@ pub(crate) struct CopyRegistration<'a, 's> {
     /// What the flags describe. A change has no effect after [`CopyRegistration::register`].
     pub instance: Instance,
     pub record: Record,
+    /// The status that kept it out of rotation when it became ready, if any.
+    pub resting: Cell<Option<Status>>,
     session: &'a Session<'s>,
     launch: Rc<Launch>,
     slot: Rc<Slot>,
@@ -73,6 +75,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         CopyRegistration {
             instance,
             record: Record::default(),
+            resting: Cell::default(),
             session,
             launch,
             slot,
@@ -268,6 +271,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             Some(Ok(record)) => record.value.status,
             _ => registration.instance().status,
         };
+        self.resting.set((status != Status::Up).then_some(status));
         // A replacement may be out of rotation only because its predecessor is, and not because of its own --status.
         if status != Status::Up && (!reachable_only || status != self.instance.status) {
             self.log(&format!("out of rotation, because its status is {}", status.as_str()));

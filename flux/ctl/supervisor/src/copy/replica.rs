@@ -192,7 +192,7 @@ impl<'a, 's> Replica<'a, 's> {
         let (name, running) = (name.to_owned(), Rc::downgrade(running));
         let identity = Identity { name, port: 0, check: None, record: None, running };
         self.context.send(Event::Healthy(Rc::new(identity)));
-        self.context.send(Event::Ready);
+        self.context.send(Event::Ready(None));
         std::future::pending().await
     }
 

@@ -48,6 +48,8 @@ pub(super) struct Handle {
     pub identity: Option<Rc<Identity>>,
     /// Why it is not ready after `--deadline`.
     pub overdue: Option<String>,
+    /// The status that kept it out of rotation when it became ready, if any.
+    pub resting: Option<flux_client::Status>,
     pub has_failed: bool,
     /// The plan gives at most one order for each assignment, and two more.
     orders: mpsc::UnboundedSender<Order>,
@@ -177,8 +179,15 @@ impl<'a, 's> Supervisor<'a, 's> {
     pub(super) fn add_copy(&mut self, start: Start) -> (Replica<'a, 's>, mpsc::UnboundedReceiver<Order>) {
         let (id, release, slot) = (start.id, start.release, self.slots[start.slot as usize].clone());
         let (orders, inbox) = mpsc::unbounded_channel();
-        let handle =
-            Handle { release, slot: slot.clone(), identity: None, overdue: None, has_failed: false, orders };
+        let handle = Handle {
+            release,
+            slot: slot.clone(),
+            identity: None,
+            overdue: None,
+            resting: None,
+            has_failed: false,
+            orders,
+        };
         self.copies.insert(id, handle);
         let old = match (self.releases[&release].baseline.clone(), self.old()) {
             (None, Old::Absent) if start.comparison.as_ref().is_some_and(|it| it.needs_baseline) => Old::Lost,
@@ -246,7 +255,8 @@ impl<'a, 's> Supervisor<'a, 's> {
                 copy.overdue = Some(reason.clone());
                 self.plan.describe(id, reason);
             }
-            (Event::Ready, Some(copy)) => {
+            (Event::Ready(resting), Some(copy)) => {
+                copy.resting = resting;
                 copy.overdue = None;
                 self.plan.ready(id);
             }
@@ -263,7 +273,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                 self.copies.remove(&id);
                 self.plan.ended(id);
             }
-            (Event::Healthy(_) | Event::Overdue(_) | Event::Ready, None) => {}
+            (Event::Healthy(_) | Event::Overdue(_) | Event::Ready(_), None) => {}
         }
     }
 }

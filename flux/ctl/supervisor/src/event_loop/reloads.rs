@@ -149,7 +149,19 @@ impl Supervisor<'_, '_> {
                 let kept =
                     self.plan.report().bounded().copies.into_iter().filter(|it| it.state == CopyState::Kept);
                 let kept: String = kept.map(|it| format!("; it keeps {}", it.describe_kept())).collect();
-                Ok(format!("{names} {} serving{place}{kept}{cuts}", if is_one { "is" } else { "are" }))
+                let resting = self
+                    .wanted_copies()
+                    .filter_map(|copy| Some((&copy.identity.as_ref()?.name, copy.resting?.as_str())));
+                let resting: String = resting
+                    .map(|(name, status)| {
+                        format!("; {name} gets no requests, because its status is {status}")
+                    })
+                    .collect();
+                let state = if resting.is_empty() { "serving" } else { "running" };
+                Ok(format!(
+                    "{names} {} {state}{place}{resting}{kept}{cuts}",
+                    if is_one { "is" } else { "are" }
+                ))
             }
         };
         self.reload = Some(Reload::Ended(reply, outcome));

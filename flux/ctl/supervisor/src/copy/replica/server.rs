@@ -110,7 +110,7 @@ impl<'a, 's> Server<'a, 's> {
             Role::First => Box::pin(self.become_ready(replica)).await?,
             Role::Replacement | Role::Reload => Box::pin(self.become_ready_by(end, limit)).await?,
         }
-        context.send(Event::Ready);
+        context.send(Event::Ready(self.entry.resting.get()));
         Ok(Box::pin(self.entry.keep()).await)
     }
 
