@@ -133,6 +133,20 @@ fn drain_applies_while_the_supervisor_drains_the_copy_itself() {
 }
 
 #[test]
+fn drain_of_a_copy_that_awaits_its_ready_barrier_does_not_stall_the_deploy() {
+    with_cluster(one_node("follow_drain_in_barrier"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1 --start-timeout 10m").await;
+        // It acknowledges no revision, so no ready barrier holds.
+        let laggard = site.registry.participate("laggard", Some("web"));
+        laggard.joined().await;
+        site.deploy(0, "good2 --detach").await;
+        site.logged(0, "waiting for laggard").await;
+        site.expect(0, &format!("drain {}", instance(&site, "good2").await.id)).await;
+        site.logged(0, "out of rotation, because its status is draining").await;
+    });
+}
+
+#[test]
 fn end_of_a_drain_applies_while_the_supervisor_drains_the_copy_itself() {
     with_cluster(one_node("follow_up_in_drain"), async |cluster| {
         let site = Site::start(cluster, 1, "--version good1 --stop-first --deadline 5m").await;

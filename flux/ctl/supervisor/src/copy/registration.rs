@@ -261,28 +261,47 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         }
     }
 
+    /// Returns whether the copy need not get into rotation, because of its status. Without a response, that is `assumed`.
+    async fn is_resting(&self, is_replacement: bool, assumed: Status) -> bool {
+        let client = &self.session.client;
+        let status = match within(client, QUIET_TIME, Box::pin(client.get(&self.instance.id))).await {
+            Some(Ok(record)) => record.value.status,
+            _ => assumed,
+        };
+        // A replacement may be out of rotation only because its predecessor is, and not because of its own --status.
+        let is_resting = status != Status::Up && (!is_replacement || status != self.instance.status);
+        self.resting.set(is_resting.then_some(status));
+        if is_resting {
+            self.log(&format!("out of rotation, because its status is {}", status.as_str()));
+        }
+        is_resting
+    }
+
     /// Waits for the ready barrier, and describes why it does not hold. Without balancers that confirm, it waits for the
     /// minimum drain time instead.
     pub async fn pass_ready_barrier(&self, deadline: Duration, reachable_only: bool) -> Result<(), String> {
         let Some(registration) = self.registration() else { return Err("not registered".to_owned()) };
-        // An operator or the drain of the host may have changed the status since the registration.
-        let client = &self.session.client;
-        let status = match within(client, QUIET_TIME, Box::pin(client.get(&self.instance.id))).await {
-            Some(Ok(record)) => record.value.status,
-            _ => registration.instance().status,
-        };
-        self.resting.set((status != Status::Up).then_some(status));
-        // A replacement may be out of rotation only because its predecessor is, and not because of its own --status.
-        if status != Status::Up && (!reachable_only || status != self.instance.status) {
-            self.log(&format!("out of rotation, because its status is {}", status.as_str()));
+        if Box::pin(self.is_resting(reachable_only, registration.instance().status)).await {
             return Ok(());
         }
+        // An order or the drain of the host may also arrive during the wait, and the barrier then never holds.
+        let taken_out = async {
+            sleep(QUIET_TIME).await;
+            while !Box::pin(self.is_resting(reachable_only, Status::Up)).await {
+                sleep(QUIET_TIME).await;
+            }
+        };
         let barrier = self.session.client.ready_barrier(&self.instance.id);
         let barrier = barrier.reg_rev(registration.reg_rev()).deadline(deadline);
         let barrier = if reachable_only { barrier.reachable_only() } else { barrier };
         let minimum = sleep(if reachable_only { self.launch.flags.drain } else { Duration::ZERO });
         let wait = barrier.wait_with_progress(|report| self.progress(&report.to_string()));
-        let report = match tokio::join!(wait, minimum).0 {
+        let result = tokio::select! {
+            biased;
+            (result, ()) = futures_util::future::join(wait, minimum) => result,
+            () = taken_out => return Ok(()),
+        };
+        let report = match result {
             Ok(report) if report.is_confirmed() => report,
             Ok(report) => return Err(report.to_string()),
             Err(error) if error.code() == Code::Unimplemented => BarrierReport::unsupported(),
