@@ -53,6 +53,9 @@ pub(crate) struct SiteLog {
     pub diagnoses: Vec<Diagnosis>,
     /// The last comparison of the hosts and balancers with the registry.
     pub survey: Option<Survey>,
+    /// When the site had settled after the faults. The closing deploys follow, and then another survey.
+    #[serde(default)]
+    pub settled: Option<u64>,
 }
 
 impl SiteLog {

@@ -121,7 +121,11 @@ fn missed(log: &SiteLog) -> Vec<String> {
     let refused = log.requests.iter().filter(|it| it.client == Client::Outsider && it.copy.is_none()).count();
     let mut counts = vec![
         ("commands ran".to_owned(), commands().count(), seconds / 15),
-        ("deploys ended".to_owned(), deploys, Service::SUPERVISED.len() + seconds / 120),
+        (
+            "deploys ended".to_owned(),
+            deploys,
+            Service::SUPERVISED.len() * (1 + log.settled.iter().count()) + seconds / 120,
+        ),
         ("settings were changed".to_owned(), settings, seconds / 100),
         ("requests of outsiders were refused".to_owned(), refused, seconds / 4),
         ("writes were acknowledged".to_owned(), log.writes.iter().filter(|it| it.is_acknowledged).count(), 1),

@@ -16,8 +16,8 @@ mod faults;
 mod tests;
 
 pub(crate) use commands::{
-    Invocation, POLICY, PRIMARY_TAG, Step, TCP_PORT, drain_host, make_internal, opening, protect, publish,
-    resume_host, rollback,
+    Invocation, POLICY, PRIMARY_TAG, Step, TCP_PORT, closing, drain_host, make_internal, opening, protect,
+    publish, resume_host, rollback,
 };
 pub(crate) use faults::Planned;
 

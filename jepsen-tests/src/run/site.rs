@@ -36,7 +36,7 @@ use super::workers::{join_workers, spawn_worker};
 use super::{block_on, in_network};
 use crate::checker::Report;
 use crate::history::{Coverage, FORMAT, Header};
-use crate::plan::site::{Plan, opening, plan};
+use crate::plan::site::{Plan, closing, opening, plan};
 use crate::site_log::{Role, Service, SiteLog};
 
 pub mod app;
@@ -158,7 +158,13 @@ async fn drive(site: &Site<'_>, plan: &Plan, settings: &Settings) -> anyhow::Res
     injected?;
     worked.into_iter().collect::<anyhow::Result<()>>()?;
     info!("all faults have ended; waiting for the site to settle");
-    Box::pin(survey::settle(site)).await?;
+    if Box::pin(survey::settle(site)).await? {
+        let now = site.log.now();
+        site.log.with(|log| log.settled = Some(now));
+        try_join_all(Service::SUPERVISED.map(async |service| ctl::invoke(site, &closing(service)).await))
+            .await?;
+        Box::pin(survey::settle(site)).await?;
+    }
     stop_load.cancel();
     join_workers(clients).await
 }

@@ -10,8 +10,8 @@ use super::model::{
 use super::verdicts::Excuse;
 use crate::site_log::{
     Access, Action, Command, DRAIN_GRACE, Damage, Departure, Effect, Ending, Fault, Flaw, Host, HostState,
-    Kind, LEASE, MAIL_HOSTS, Page, Process, RECONNECT_AFTER, REQUEST_TIMEOUT, Request, Role, SECOND, Service,
-    Session, Setting, SiteLog, State,
+    Kind, LEASE, MAIL_HOSTS, PART_INTERVAL, Page, Process, RECONNECT_AFTER, REQUEST_TIMEOUT, Request, Role,
+    SECOND, Service, Session, Setting, SiteLog, State,
 };
 
 /// The time until a crashed copy is replaced: the supervisor's longest delay, a slow start and a health check.
@@ -191,6 +191,8 @@ impl Failure<'_> {
             Some(Excuse::CopyCrashed)
         } else if self.request.kind.reconnects() && self.may_have_to_reconnect(copy) {
             Some(Excuse::Reconnects)
+        } else if self.is_closed_between_held_queries(copy) {
+            Some(Excuse::Reconnects)
         } else if !self.request.kind.reconnects() && self.is_past_deadline() {
             Some(Excuse::PastDeadline)
         } else if self.has_faulty_link(copy.host, during) {
@@ -249,6 +251,20 @@ impl Failure<'_> {
             states.values.iter().any(|it| *it != State::Running) || self.may_drain(copy, &during)
         };
         self.request.lasted() >= time && may_drain_at(end - time) && may_drain_at(end - time.min(CLOSING))
+    }
+
+    /// While new connections are held, a drain also closes a busy one after `reconnectAfter`, once its query has a response.
+    fn is_closed_between_held_queries(&self, copy: &Process) -> bool {
+        let end = self.request.during.end;
+        let lately = end.saturating_sub(SLACK)..end;
+        let states = View { during: lately.clone(), ..self.view() }.states();
+        let is_held = self.is_held_by_deploy(&lately)
+            || states.values.iter().any(|state| matches!(state, State::Paused { .. }));
+        let query = self.log.deliveries_of(self.request).last();
+        self.request.kind == Kind::BusyConnection
+            && query.is_some_and(|query| end + TIMER_ERROR >= query.at + PART_INTERVAL.as_nanos() as u64)
+            && is_held
+            && self.has_outlasted(copy, RECONNECT_AFTER - TIMER_ERROR)
     }
 
     fn may_have_to_reconnect(&self, copy: &Process) -> bool {

@@ -106,6 +106,7 @@ pub(super) fn concluded(log: &SiteLog, service: Service, command: &Command) -> u
     let mut later =
         log.commands.iter().filter(|it| it.replaces(service) && it.during.start >= command.during.start);
     let end = later.find(|it| it.deploy.is_some()).map(|it| it.during.end);
+    let end = end.into_iter().chain(log.settled.filter(|settled| command.during.start < *settled)).min();
     let is_idle =
         |survey: &&Survey| survey.services.iter().any(|it| it.service == service && !it.is_deploying);
     end.or(log.survey.as_ref().filter(is_idle).map(|survey| survey.at)).unwrap_or(NEVER)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::model::{RECOVERY, View, concluded, known_stopped};
+use super::model::{RECOVERY, View, concluded, known_stopped, overlap};
 use super::verdicts::Verdicts;
 use crate::site_log::{
     Action, At, COMMAND_TIMEOUT, Command, Effect, Fault, Flaw, Process, Role, Service, SiteLog, State,
@@ -61,25 +61,6 @@ fn can_disturb(log: &SiteLog, service: Service, fault: &Fault, recent: &[&Fault]
     }
 }
 
-/// Returns the time by which the site must have recovered from `fault`. A successful deploy shows that it has.
-fn recovered(log: &SiteLog, service: Service, fault: &Fault) -> u64 {
-    let shows_recovery = |command: &&Command| {
-        command.replaces(service)
-            && command.during.start >= fault.during.end
-            && command.has_succeeded()
-            && command.named.is_empty()
-            && command
-                .deploy
-                .as_ref()
-                .is_some_and(|deploy| deploy.began >= fault.during.end && deploy.is_judged)
-    };
-    log.commands
-        .iter()
-        .filter(shows_recovery)
-        .map(|command| command.during.end)
-        .fold(fault.during.end + RECOVERY, u64::min)
-}
-
 fn is_good(log: &SiteLog, service: Service, command: &Command) -> bool {
     let variables = log.edits.iter().rfind(|edit| edit.service == service && edit.at <= command.during.start);
     let mut versions = command.words.iter().chain(command.deploy.as_ref().map(|deploy| &deploy.to));
@@ -88,14 +69,12 @@ fn is_good(log: &SiteLog, service: Service, command: &Command) -> bool {
 
 fn is_disturbed(log: &SiteLog, service: Service, command: &Command) -> bool {
     let during = &command.during;
-    let recently = during.start.saturating_sub(RECOVERY)..during.end;
+    let settled = log.settled.filter(|settled| *settled <= during.start);
+    let recently = settled.unwrap_or(during.start.saturating_sub(RECOVERY))..during.end;
     let hosts = log.hosts_at(during.start);
     // A stopped balancer delays and refuses nothing, provided that another one is left.
     let is_harmless_stop = |it: &Fault| hosts.len() > 1 && known_stopped(log, it, during).is_some();
-    let recent =
-        Vec::from_iter(log.faults.iter().filter(|fault| {
-            fault.during.start <= during.end && during.start < recovered(log, service, fault)
-        }));
+    let recent = Vec::from_iter(log.faults.iter().filter(|fault| overlap(&fault.during, &recently)));
     let is_fault = |fault: &&Fault| can_disturb(log, service, fault, &recent) && !is_harmless_stop(fault);
     let crashes = |it: &Process| {
         it.service == service && it.has_crashed && it.ended.is_some_and(|ended| recently.contains(&ended))

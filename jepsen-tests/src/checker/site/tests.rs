@@ -508,6 +508,11 @@ fn drain_ends_only_clients_that_reconnect_before_the_deadline() {
     deployed().ended(28..31, Kind::Events, Ending::Shortened).gives("Whole");
     deployed().ended(10..20, Kind::WebSocket, Ending::Broken).gives("Whole");
     deployed().ended(28..35, Kind::BusyConnection, Ending::Broken).gives("Whole");
+    let held = || {
+        Site::new().deployed("v2", "deploy --stop-first").ended(28..35, Kind::BusyConnection, Ending::Broken)
+    };
+    held().delivered(34, WEB_1).gives("Reconnects");
+    held().delivered(35, WEB_1).gives("Whole");
     deployed().ended(34..39, Kind::Answer, Ending::Broken).gives("Whole");
     deployed().failed(34).lasting(4).of_kind(Kind::UnaryCall).delivered(34, WEB_1).gives("Whole");
     deployed().ended(28..39, Kind::LongAnswer, Ending::Broken).gives("PastDeadline");

@@ -123,6 +123,13 @@ pub(crate) fn opening(service: Service) -> Invocation {
     deploy.with("--steps=100").with("--hold=2s")
 }
 
+/// The deploy that shows that the faults have left nothing in a release's way.
+pub(crate) fn closing(service: Service) -> Invocation {
+    Invocation::new(Action::Deploy(service), "deploy", &[service.name(), "last"])
+        .with("--steps=100")
+        .with("--hold=1s")
+}
+
 pub(crate) fn rollback(service: Service) -> Invocation {
     Invocation::new(Action::Rollback(service), "rollback", &[service.name()])
 }

@@ -77,8 +77,8 @@ async fn ask_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<BalancerVie
     Ok(BalancerView { host, instances: endpoints.map(|it| (ctl::text(&it["id"]), is_up(it))).collect() })
 }
 
-/// Returns once the site has settled and `doctor` agrees, or when the time is up. The checkers judge the last survey.
-pub(super) async fn settle(site: &Site<'_>) -> anyhow::Result<()> {
+/// Returns true once the site has settled and `doctor` agrees, or false when the time is up. The checkers judge the last survey.
+pub(super) async fn settle(site: &Site<'_>) -> anyhow::Result<bool> {
     let began = Instant::now();
     let mut deadline = began + SETTLES_WITHIN;
     for round in 1.. {
@@ -90,14 +90,16 @@ pub(super) async fn settle(site: &Site<'_>) -> anyhow::Result<()> {
             let is_settled = site.log.with(|log| differences(log, &survey).is_empty());
             site.log.with(|log| log.survey = Some(survey));
             let diagnosis = operator::doctor(site).await?;
-            if is_last || is_settled && site.log.with(|log| unfounded_problems(log, &diagnosis).is_empty()) {
+            if is_settled && site.log.with(|log| unfounded_problems(log, &diagnosis).is_empty()) {
+                return Ok(true);
+            } else if is_last {
                 break;
             }
             acknowledge_rollback(site, &diagnosis).await?;
         }
         sleep(POLL).await;
     }
-    Ok(())
+    Ok(false)
 }
 
 /// Undoes what the operator's own commands have left behind. Returns whether there was anything to do.
