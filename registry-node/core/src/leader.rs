@@ -195,8 +195,7 @@ impl Coordinator {
                     .drain(
                         term()?,
                         (id, *reg_rev),
-                        DrainKind::of_reason(&cause.why),
-                        *force,
+                        (DrainKind::of_reason(&cause.why), *force),
                         cause,
                         until(hold),
                     )
@@ -204,7 +203,7 @@ impl Coordinator {
             }
             Call::Retire { id, reg_rev, force, cause, hold } => {
                 inner
-                    .drain(term()?, (id, *reg_rev), DrainKind::Retirement, *force, cause, until(hold))
+                    .drain(term()?, (id, *reg_rev), (DrainKind::Retirement, *force), cause, until(hold))
                     .await?
             }
             Call::ListParticipants => {

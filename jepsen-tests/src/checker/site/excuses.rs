@@ -189,9 +189,9 @@ impl Failure<'_> {
             Some(Excuse::BalancerCrashed)
         } else if self.is_open_at_crash_of(copy) {
             Some(Excuse::CopyCrashed)
-        } else if self.request.kind.reconnects() && self.may_have_to_reconnect(copy) {
-            Some(Excuse::Reconnects)
-        } else if self.is_closed_between_held_queries(copy) {
+        } else if self.request.kind.reconnects() && self.may_have_to_reconnect(copy)
+            || self.is_closed_between_held_queries(copy)
+        {
             Some(Excuse::Reconnects)
         } else if !self.request.kind.reconnects() && self.is_past_deadline() {
             Some(Excuse::PastDeadline)

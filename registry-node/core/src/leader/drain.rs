@@ -29,8 +29,7 @@ impl Inner {
         &self,
         term: u64,
         (id, reg_rev): (&InstanceId, Option<u64>),
-        kind: DrainKind,
-        force: bool,
+        (kind, force): (DrainKind, bool),
         cause: &Cause,
         until: Instant,
     ) -> Result<Result<Response, Failure>, Error> {
@@ -43,7 +42,7 @@ impl Inner {
             let now = Instant::now();
             let (plan, budget) = self.look(term, |Term { tracker, log, .. }, catalog| {
                 let now = now.into_std();
-                let plan = tracker.plan_drain(catalog, id, reg_rev, kind, force, now);
+                let plan = tracker.plan_drain(catalog, (id, reg_rev), kind, force, now);
                 let record = match &plan {
                     Ok(DrainPlan::Done(record) | DrainPlan::Propose(record, _) | DrainPlan::Wait(record)) => {
                         record

@@ -115,8 +115,7 @@ impl Tracker {
     pub fn plan_drain(
         &mut self,
         catalog: &Catalog,
-        id: &InstanceId,
-        reg_rev: Option<u64>,
+        (id, reg_rev): (&InstanceId, Option<u64>),
         kind: DrainKind,
         force: bool,
         now: Instant,

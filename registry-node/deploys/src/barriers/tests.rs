@@ -110,7 +110,7 @@ impl Leader {
 
     fn plan(&mut self, name: &str) -> DrainPlan {
         self.tracker
-            .plan_drain(&self.catalog, &id(name), None, DrainKind::Operator, false, self.now)
+            .plan_drain(&self.catalog, (&id(name), None), DrainKind::Operator, false, self.now)
             .expect("it is registered")
     }
 
@@ -302,8 +302,7 @@ fn operators_drain_does_not_count_the_copy_that_would_inherit_it() {
         );
         let own = leader.tracker.plan_drain(
             &leader.catalog,
-            &id("a"),
-            None,
+            (&id("a"), None),
             DrainKind::OlderOwner,
             false,
             leader.now,

@@ -42,8 +42,9 @@ fn status_and_weight_outlast_every_replacement() {
         let standing = |instance: Instance| (instance.status, instance.weight);
         let reload = format!("reload {}", site.hosts[0].id().expect("the host is running"));
         for command in [reload.as_str(), "restart web --hold 1s"] {
-            let output = site.expect(0, command).await;
-            assert!(output.contains("maintenance"), "{output}");
+            let output = site.command(command).wait_with_output().await.expect("it is our child");
+            let text = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes)).concat();
+            assert!(output.status.success() && text.contains("maintenance"), "{output:?}");
             assert_eq!(standing(instance(&site, "good1").await), (Status::Maintenance, 5), "{command}");
         }
         site.deploy(0, "good2").await;
@@ -133,15 +134,15 @@ fn drain_applies_while_the_supervisor_drains_the_copy_itself() {
 }
 
 #[test]
-fn drain_of_a_copy_that_awaits_its_ready_barrier_does_not_stall_the_deploy() {
+fn drain_of_a_copy_that_awaits_its_ready_barrier_does_not_stall_its_start() {
     with_cluster(one_node("follow_drain_in_barrier"), async |cluster| {
-        let site = Site::start(cluster, 1, "--version good1 --start-timeout 10m").await;
+        let mut site = Site::start(cluster, 0, "--version good1 --deadline 10m").await;
         // It acknowledges no revision, so no ready barrier holds.
         let laggard = site.registry.participate("laggard", Some("web"));
         laggard.joined().await;
-        site.deploy(0, "good2 --detach").await;
-        site.logged(0, "waiting for laggard").await;
-        site.expect(0, &format!("drain {}", instance(&site, "good2").await.id)).await;
+        site.hosts.push(site.spawn(0));
+        site.logged(0, "laggard").await;
+        site.expect(0, &format!("drain {}", instance(&site, "good1").await.id)).await;
         site.logged(0, "out of rotation, because its status is draining").await;
     });
 }

@@ -142,7 +142,7 @@ impl Registry {
         core.require_deploys().await?;
         self.recall_expired(("drain", CHANGE_STATUS), &id, &mut reg_rev, Some(Status::Draining), &caller)
             .await?;
-        self.drain_as(DrainKind::Operator, core, (id, reg_rev), force, timeout, caller).await
+        self.drain_as(core, (id, reg_rev), (DrainKind::Operator, force), timeout, caller).await
     }
 
     /// Like [`Registry::drain`], for the owner of an instance that is about to stop.
@@ -156,15 +156,14 @@ impl Registry {
     ) -> Result<Answer<Drained>, Error> {
         let core = self.authorize("retire", Need::OneOf(REGISTER, None))?;
         core.require_feature(LEVEL_10, "retiring an instance").await?;
-        self.drain_as(DrainKind::Retirement, core, (id, reg_rev), force, timeout, caller).await
+        self.drain_as(core, (id, reg_rev), (DrainKind::Retirement, force), timeout, caller).await
     }
 
     async fn drain_as(
         &self,
-        kind: DrainKind,
         core: &Core,
         (id, mut reg_rev): (InstanceId, Option<u64>),
-        force: bool,
+        (kind, force): (DrainKind, bool),
         timeout: Duration,
         caller: Caller,
     ) -> Result<Answer<Drained>, Error> {

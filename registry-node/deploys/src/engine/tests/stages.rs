@@ -360,8 +360,7 @@ fn min_ready_counts_only_versions_with_a_share() {
     let may_drain = |world: &mut World, instance: &str| {
         let plan = world.tracker.plan_drain(
             &world.catalog,
-            &id(instance),
-            None,
+            (&id(instance), None),
             DrainKind::Operator,
             false,
             world.now,
