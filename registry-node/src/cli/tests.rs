@@ -33,7 +33,7 @@ fn default_flags_are_stable() {
             },
             snapshot_every: 10000,
             log_keep: 1000,
-            feature_level: 9,
+            feature_level: 10,
             limits: Limits {
                 ttl_min: 3s,
                 ttl_max: 3600s,
