@@ -33,7 +33,6 @@ mod positions;
 mod protocol;
 mod registration;
 mod response;
-// The balancer shares this. It is not part of the stable API.
 mod routes;
 mod serve;
 mod settings;
@@ -66,6 +65,7 @@ pub use deploy_routing::{DeployPhase, DeployRouting};
 pub use discovery::{Changes, Discovery, Picked, Target};
 pub use error::{Code, Error, ErrorKind};
 pub use flux_records::follow::{Assignment, CopyReport, CopyState};
+// The balancer shares this. It is not part of the stable API.
 #[doc(hidden)]
 pub use flux_records::rotation;
 pub use flux_records::{Placement, check_version};

@@ -291,7 +291,7 @@ impl Catalog {
         }
         for record in &gone {
             if self.stays_in_maintenance(record)
-                || self.slot_of(&record.spec).is_some()
+                || self.has_slot(&record.spec)
                 || self.is_retiring(&record.spec)
             {
                 self.expired.insert(self.revision, record.clone());

@@ -220,7 +220,7 @@ impl Catalog {
     /// Iterates in id order over the last records of the instances that expired in maintenance and have not returned.
     pub fn expired_in_maintenance(&self) -> impl Iterator<Item = &Arc<Record>> {
         let records = self.expired.iter().map(|(_, record)| record);
-        records.filter(|record| self.slot_of(&record.spec).is_none() || self.stays_in_maintenance(record))
+        records.filter(|record| !self.has_slot(&record.spec) || self.stays_in_maintenance(record))
     }
 
     /// Returns the record of `id`.

@@ -89,7 +89,7 @@ impl Catalog {
     /// Returns the last spec of an expired instance that had a slot or was retiring, under the current orders.
     pub fn expired_spec(&self, id: &InstanceId) -> Option<Spec> {
         let last = &self.expired.get(id)?.spec;
-        (self.slot_of(last).is_some() || self.is_retiring(last)).then(|| self.under_orders(last))
+        (self.has_slot(last) || self.is_retiring(last)).then(|| self.under_orders(last))
     }
 
     /// Applies an operator's order.
@@ -145,7 +145,7 @@ impl Catalog {
             return refused(Refusal::NotFound);
         };
         let mut spec = Spec::clone(&last.spec);
-        if self.slot_of(&spec).is_none() {
+        if !self.has_slot(&spec) {
             self.expired.remove(id);
             spec.status = Status::Up;
             return (Outcome::StatusSet(Arc::new(changed(&last, spec, cause))), Vec::new());

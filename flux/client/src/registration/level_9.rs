@@ -17,9 +17,10 @@ pub(super) async fn drain(
     let barrier = retirement.about(Subject::Drained { id: id.to_owned(), why: OWN_DRAIN_REASON.to_owned() });
     let mut result = barrier.clone().wait_with_progress(&mut progress).await;
     for _ in 0..REPEATS_MAX {
-        if result.as_ref().is_err_and(|error| error.code() == Code::Precondition) {
-            result = barrier.clone().force().wait_with_progress(&mut progress).await;
+        if !result.as_ref().is_err_and(|error| error.code() == Code::Precondition) {
+            break;
         }
+        result = barrier.clone().force().wait_with_progress(&mut progress).await;
     }
     result
 }

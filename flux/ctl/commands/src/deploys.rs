@@ -40,8 +40,8 @@ pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
         Box::pin(warn_if_unknown(session, service)).await;
     }
     let Some(deploy) = change.deploy.clone() else {
-        Box::pin(require_running(session, service, version)).await?;
-        return unchanged(session, service, &change).await;
+        let presence = Box::pin(require_running(session, service, version)).await?;
+        return print_unchanged(session, service, &change, presence);
     };
     if !change.changed && deploy.phase != DeployPhase::Done {
         session.log(&format!(
@@ -245,36 +245,65 @@ fn detach(session: &mut Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
     session.print(&if session.output.json { line(&json!(deploy)) } else { format!("{}\n", printable(&text)) })
 }
 
-/// Returns whether a copy of the recorded `version` is up. Fails if none is, unless the service has yet to be installed.
-async fn require_running(session: &Session<'_>, service: &str, version: &str) -> Result<bool, CliError> {
+/// Whether the recorded version of a service runs.
+#[derive(Clone, Copy)]
+enum Presence {
+    /// A copy of it is up.
+    Up,
+    /// The service has instances or placements, but no copy of that version is up.
+    Down,
+    /// The service has neither instances nor placements.
+    NotInstalled,
+}
+
+async fn read_presence(session: &Session<'_>, service: &str, version: &str) -> Result<Presence, CliError> {
     let failed = |error| CliError::call(format!("cannot tell whether {service} runs {version}"), error);
     let instances = Box::pin(session.client.list(Some(service))).await.map_err(failed)?.value;
     if instances.iter().any(|instance| instance.status == Status::Up && instance.version == version) {
-        return Ok(true);
+        return Ok(Presence::Up);
     }
     let placements = match Box::pin(crate::availability::reported_placements(session, Some(service))).await {
         Err(error) if error.code() == Code::Unimplemented => Vec::new(),
         result => result.map_err(failed)?,
     };
-    let has_worker = placements.iter().any(|placement| placement.worker && placement.ready > 0);
-    if has_worker || (instances.is_empty() && placements.is_empty()) {
-        return Ok(has_worker);
-    }
-    Err(CliError::Refused {
-        what: format!("{service}: {version} is already recorded, but no copy of it is up"),
-        hint: "`registryctl doctor` names the cause and the remedy".to_owned(),
+    Ok(if placements.iter().any(|placement| placement.worker && placement.ready > 0) {
+        Presence::Up
+    } else if instances.is_empty() && placements.is_empty() {
+        Presence::NotInstalled
+    } else {
+        Presence::Down
     })
+}
+
+/// Fails if no copy of the recorded `version` is up, unless the service has yet to be installed.
+async fn require_running(session: &Session<'_>, service: &str, version: &str) -> Result<Presence, CliError> {
+    match read_presence(session, service, version).await? {
+        Presence::Down => Err(CliError::Refused {
+            what: format!("{service}: {version} is already recorded, but no copy of it is up"),
+            hint: "`registryctl doctor` names the cause and the remedy".to_owned(),
+        }),
+        presence => Ok(presence),
+    }
 }
 
 /// Reports that the service already has the version.
 async fn unchanged(session: &mut Session<'_>, service: &str, change: &DeployChange) -> Result<(), CliError> {
+    let presence = Box::pin(read_presence(session, service, &change.current_version)).await?;
+    print_unchanged(session, service, change, presence)
+}
+
+fn print_unchanged(
+    session: &mut Session<'_>,
+    service: &str,
+    change: &DeployChange,
+    presence: Presence,
+) -> Result<(), CliError> {
     let version = &change.current_version;
-    let text = match Box::pin(require_running(session, service, version)).await {
-        Ok(true) => format!("{service}: already runs {version}"),
-        Ok(false) | Err(CliError::Refused { .. }) => {
+    let text = match presence {
+        Presence::Up => format!("{service}: already runs {version}"),
+        Presence::Down | Presence::NotInstalled => {
             format!("{service}: {version} is already recorded, but no instance of it is up")
         }
-        Err(error) => return Err(error),
     };
     session.print(&match session.output.json {
         true => line(

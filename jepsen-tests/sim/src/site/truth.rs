@@ -79,7 +79,7 @@ pub struct Unit {
     pub slots: Vec<Slot>,
     /// What `hosts drain` and `hosts resume` have ordered.
     pub host_order: Cell<Order>,
-    /// The last time at which one of its established copies had no record.
+    /// The end of the latest period in which an established copy is missing from the registry.
     pub expired_until: Cell<Option<Instant>>,
 }
 

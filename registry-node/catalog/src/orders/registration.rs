@@ -1,5 +1,5 @@
-//! Places a registration in its slot. A supervisor claims a slot for its copy. Any other registration of that copy is an
-//! operator's, for whom that is the only way to change a weight.
+//! Places a registration in its slot. A supervisor claims a slot when it registers a copy. The catalog treats any other
+//! registration of that copy as an operator's order, because an operator changes a weight by registering the copy again.
 
 use std::sync::Arc;
 

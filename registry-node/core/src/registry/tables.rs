@@ -152,11 +152,7 @@ impl Core {
 
     /// Fails unless every member of the cluster supports feature level 5.
     pub(super) async fn require_level_5(&self, feature: &'static str) -> Result<(), Error> {
-        if self.has_level(LEVEL_5).await? {
-            Ok(())
-        } else {
-            Err(Error::NeedsLevel { level: LEVEL_5, feature })
-        }
+        self.require_feature(LEVEL_5, feature).await
     }
 
     /// Like [`Core::require_level_5`], for level 9.

@@ -78,7 +78,7 @@ impl ReadySets {
     }
 }
 
-/// Who asks for a drain.
+/// The sender of a drain request, which determines the instances that leave rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrainKind {
     /// An operator, whose order also binds the other copies in the instance's slot.

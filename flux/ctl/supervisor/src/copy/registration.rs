@@ -284,7 +284,8 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         if Box::pin(self.is_resting(reachable_only, registration.instance().status)).await {
             return Ok(());
         }
-        // An order or the drain of the host may also arrive during the wait, and the barrier then never holds.
+        // An order or the drain of the host may also arrive during the wait, and the barrier then never holds. The
+        // barrier's report gives that cause only as text, so this polls the record.
         let taken_out = async {
             sleep(QUIET_TIME).await;
             while !Box::pin(self.is_resting(reachable_only, Status::Up)).await {

@@ -64,8 +64,6 @@ impl Caller {
     }
 }
 
-type Values = BTreeMap<String, String>;
-
 /// A [`Launch`] in a handover. Fields may only be added, with a default.
 #[derive(serde::Serialize, serde::Deserialize)]
 pub(crate) struct SavedLaunch {
@@ -73,7 +71,7 @@ pub(crate) struct SavedLaunch {
     pub arguments: Option<Vec<OsString>>,
     pub directory: Option<OsString>,
     pub environment: Vec<(OsString, OsString)>,
-    pub edits: Option<(Values, Values)>,
+    pub edits: Option<(Environment, Environment)>,
 }
 
 impl Launch {
