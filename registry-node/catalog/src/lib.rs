@@ -220,7 +220,10 @@ impl Catalog {
     /// Iterates in id order over the last records of the instances that expired in maintenance and have not returned.
     pub fn expired_in_maintenance(&self) -> impl Iterator<Item = &Arc<Record>> {
         let records = self.expired.iter().map(|(_, record)| record);
-        records.filter(|record| !self.has_slot(&record.spec) || self.stays_in_maintenance(record))
+        records.filter(|record| match self.has_slot(&record.spec) {
+            true => self.stays_in_maintenance(record),
+            false => record.spec.status == Status::Maintenance,
+        })
     }
 
     /// Returns the record of `id`.

@@ -161,6 +161,18 @@ fn only_the_owners_registration_ends_a_retirement() {
 }
 
 #[test]
+fn expired_instance_counts_as_in_maintenance_only_under_that_order() {
+    for (script, expected) in [
+        ("register 1a; retire 1a; expire 1a", 0),
+        ("register 1a; maintain 1a; retire 1a; expire 1a", 1),
+        ("start 1a; retire 1a; expire 1a", 0),
+        ("start 1a; maintain 1a; expire 1a", 1),
+    ] {
+        assert_eq!(Site::after(script).catalog.expired_in_maintenance().count(), expected, "{script}");
+    }
+}
+
+#[test]
 fn restored_row_applies_to_the_registered_copies() {
     let saved = Site::after("start 1a; maintain 1a").catalog;
     let rows = saved.table(Table::Orders).with_prefix("");
