@@ -300,7 +300,7 @@ impl Control {
         self.check_route_timers(now);
         self.announce_catalog(now);
         self.state.tick(now);
-        self.pauses.review_lost(&mut self.state, now);
+        self.pauses.review(&mut self.state, now);
         // The tick may have removed instances with tags.
         self.merge_routes(now);
         let orders = self.state.due(now, self.room_for_probes());

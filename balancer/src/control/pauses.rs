@@ -176,8 +176,9 @@ impl PauseTracker {
         }
     }
 
-    /// Ends the lost pauses that are no longer needed, or have lasted long enough.
-    pub fn review_lost(&mut self, state: &mut State, now: Instant) {
+    /// Ends the lost pauses that are no longer needed, or have lasted long enough. Applies the drains of hosts to expired instances.
+    pub fn review(&mut self, state: &mut State, now: Instant) {
+        self.drained_hosts.values().for_each(|addresses| state.forget_dropped_at(addresses));
         self.lost.retain(|service, end| {
             let lasts = now < *end && !state.has_healthy_endpoint(service);
             if !lasts {

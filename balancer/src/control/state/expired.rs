@@ -26,11 +26,17 @@ pub(super) enum Evidence {
     Absence,
 }
 
-/// An instance that has recently expired and left the pools. It returns should most of the others expire too.
+/// An instance that has recently expired and left the pools. It returns if the others expire too, or stop.
 struct Dropped {
     at: Instant,
     authority: Arc<str>,
     record: Record,
+}
+
+impl Dropped {
+    fn of(member: &EndpointState, at: Instant) -> Dropped {
+        Dropped { at, authority: member.endpoint.authority.clone(), record: Record::clone(&member.record) }
+    }
 }
 
 /// The expired instances.
@@ -52,14 +58,9 @@ impl Expired {
         self.dropped.clear();
     }
 
-    fn remember(&mut self, member: &EndpointState, at: Instant) {
+    fn remember(&mut self, dropped: Dropped) {
         if self.dropped.len() < DROPPED_MAX {
-            let dropped = Dropped {
-                at,
-                authority: member.endpoint.authority.clone(),
-                record: Record::clone(&member.record),
-            };
-            self.dropped.insert(member.record.id.clone(), dropped);
+            self.dropped.insert(dropped.record.id.clone(), dropped);
         }
     }
 }
@@ -89,12 +90,20 @@ impl State {
         }
     }
 
-    /// Removes the endpoint `id` if it is kept.
+    /// Removes the endpoint `id` if it is kept, and does not let it return.
     pub fn drop_expired(&mut self, id: &str, why: &str, now: Instant) {
+        self.expired.dropped.remove(id);
         if self.endpoints.get(id).is_some_and(|member| member.expired_at.is_some()) {
             warn!(instance = id, why, "no longer serving an expired instance");
             self.remove(id, now);
         }
+    }
+
+    /// Keeps the dropped instances at `hosts` from returning. The registry cannot drain them, because it has no record of them.
+    pub fn forget_dropped_at(&mut self, hosts: &BTreeSet<String>) {
+        self.expired
+            .dropped
+            .retain(|_, dropped| !hosts.contains(flux_records::host_of_url(&dropped.record.url)));
     }
 
     /// Notes an expiry. Returns whether the endpoint stays until [`State::judge_expiries`], or is kept already.
@@ -109,11 +118,10 @@ impl State {
         let may_stay = member.seems_alive()
             && !rotation::may_have_crashed(member.down_at, member.record.ttl(), now)
             && self.obstacle_to_keeping(member).is_none();
-        // Even an endpoint that leaves changes the count for those that were dropped.
-        let pending = self.expired.pending.entry(member.endpoint.service.clone()).or_default();
         if !may_stay {
             return false;
         }
+        let pending = self.expired.pending.entry(member.endpoint.service.clone()).or_default();
         pending.push((id.to_owned(), evidence));
         self.endpoints.change(id, |member| member.expired_at = Some(now));
         true
@@ -121,38 +129,54 @@ impl State {
 
     /// Keeps the endpoints that the last change has expired if they are most of their service, and otherwise removes them.
     pub(super) fn judge_expiries(&mut self, now: Instant) {
-        for (service, mut pending) in std::mem::take(&mut self.expired.pending) {
-            // The same change may have registered one again.
-            pending.retain(|(id, _)| self.endpoints.get(id).is_some_and(|it| it.expired_at.is_some()));
-            let is_recent = |it: &Dropped| *it.record.service == *service && now < it.at + TOGETHER;
-            let mut members = self.members(&service);
-            let dropped = self.expired.dropped.values().filter(|it| is_recent(it));
-            members.extend(dropped.map(|it| Member {
-                version: &it.record.version,
-                is_expired: true,
-                is_healthy: true,
-            }));
-            if !rotation::keeps_expired(&members, self.shares(&service)) {
-                for (id, evidence) in pending {
-                    if let (Some(member), Evidence::Event) = (self.endpoints.get(&id), evidence) {
-                        self.expired.remember(member, now);
-                    }
-                    self.remove(&id, now);
+        if !self.expired.pending.is_empty() {
+            self.recall_dropped(now);
+        }
+        for (service, pending) in std::mem::take(&mut self.expired.pending) {
+            let are_kept = rotation::keeps_expired(&self.members(&service), self.shares(&service));
+            for (id, evidence) in pending {
+                // The same change may have registered it again.
+                let Some(member) = self.endpoints.get(&id).filter(|member| member.expired_at.is_some())
+                else {
+                    continue;
+                };
+                if are_kept {
+                    self.serve_expired(&service, &id, now, now);
+                    continue;
                 }
-                continue;
-            }
-            let returning = self.expired.dropped.extract_if(.., |_, it| is_recent(it));
-            let returning: Vec<Record> = returning.map(|(_, it)| it.record).collect();
-            let ids = pending.into_iter().map(|(id, _)| id).chain(returning.iter().map(|it| it.id.clone()));
-            let ids: Vec<String> = ids.collect();
-            // These are not new at their addresses, where their processes may have other services.
-            returning.into_iter().for_each(|record| self.upsert(record, None, false, now));
-            for id in ids {
-                warn!(%service, instance = id, "serving an expired instance while it passes its health checks");
-                self.keep_expired(&id, now);
-                self.endpoints.change(&id, |member| member.probe_due = member.probe_due.min(now));
+                if evidence == Evidence::Event {
+                    self.expired.remember(Dropped::of(member, now));
+                }
+                self.remove(&id, now);
             }
         }
+    }
+
+    /// Takes back the recently dropped instances of each service in which the expired ones are the majority by now.
+    fn recall_dropped(&mut self, now: Instant) {
+        self.expired.dropped.retain(|_, dropped| now < dropped.at + TOGETHER);
+        let mut services = BTreeMap::new();
+        for Dropped { record, .. } in self.expired.dropped.values() {
+            let members = services.entry(&record.service).or_insert_with(|| self.members(&record.service));
+            members.push(Member { version: &record.version, is_expired: true, is_healthy: true });
+        }
+        services.retain(|service, members| rotation::keeps_expired(members, self.shares(service)));
+        let services = BTreeSet::from_iter(services.into_keys().cloned());
+        let returning =
+            self.expired.dropped.extract_if(.., |_, dropped| services.contains(&dropped.record.service));
+        for (id, Dropped { at, record, .. }) in Vec::from_iter(returning) {
+            let service = record.service.clone();
+            // It is not new at its address, where its process may have other services.
+            self.upsert(record, None, false, now);
+            self.serve_expired(&service, &id, at, now);
+        }
+    }
+
+    /// Keeps the endpoint `id`, and checks it at once.
+    fn serve_expired(&mut self, service: &str, id: &str, expired_at: Instant, now: Instant) {
+        warn!(%service, instance = id, "serving an expired instance while it passes its health checks");
+        self.keep_expired(id, expired_at);
+        self.endpoints.change(id, |member| member.probe_due = member.probe_due.min(now));
     }
 
     /// Ends the expired records at the host and port that `id` has just taken.
@@ -170,11 +194,11 @@ impl State {
         }
     }
 
-    /// Removes the kept endpoints that may no longer stay, apart from those that fail a check.
+    /// Counts the expired instances again, and removes those that may no longer stay, apart from those that fail a check.
     pub(super) fn review_expired(&mut self, now: Instant) {
         self.note_shares(now);
-        let Expired { kept, dropped, has_changed, .. } = &mut self.expired;
-        dropped.retain(|_, it| now < it.at + TOGETHER);
+        self.recall_dropped(now);
+        let Expired { kept, has_changed, .. } = &mut self.expired;
         let (members, count) = (self.endpoints.by_id(), kept.len());
         kept.retain(|id| members.get(id.as_str()).is_some_and(|member| member.expired_at.is_some()));
         *has_changed |= kept.len() < count;
@@ -182,6 +206,7 @@ impl State {
         let mut replaced = BTreeMap::new();
         let mut needed = BTreeMap::new();
         let mut ended = Vec::new();
+        let mut spare = Vec::new();
         for member in self.expired.kept.iter().map(|id| &members[id.as_str()]) {
             let version = (&member.record.service, &member.record.version);
             let service = &member.endpoint.service;
@@ -190,12 +215,15 @@ impl State {
                 Some("keepExpired has passed")
             } else if *replaced.entry(version).or_insert_with(|| self.is_replaced(member)) {
                 Some("another version has replaced it")
-            } else if !*needed.entry(service).or_insert_with(is_needed) {
-                Some("the registered instances can take its requests")
             } else if self.has_successor(member, now) {
                 Some("another instance has registered at its address")
+            } else if let Some(obstacle) = self.obstacle_to_keeping(member) {
+                Some(obstacle)
+            } else if !*needed.entry(service).or_insert_with(is_needed) {
+                spare.extend(member.expired_at.map(|at| Dropped::of(member, at)));
+                Some("the registered instances can take its requests")
             } else {
-                self.obstacle_to_keeping(member)
+                None
             };
             ended.extend(why.map(|why| (member.record.id.clone(), why)));
         }
@@ -204,12 +232,13 @@ impl State {
             self.expired.kept.remove(&id);
             self.expired.has_changed = true;
         }
+        spare.into_iter().for_each(|dropped| self.expired.remember(dropped));
     }
 
     /// A record counts as healthy only after its first check, because a rollback of the registry brings back the records of
     /// stopped copies.
-    fn members(&self, service: &Arc<str>) -> Vec<Member<'_>> {
-        let whole = Selector::of(service.clone());
+    fn members(&self, service: &str) -> Vec<Member<'_>> {
+        let whole = Selector::of(service);
         let members = self.endpoints.matching(&whole).map(|it| Member {
             version: &it.record.version,
             is_expired: it.expired_at.is_some(),

@@ -3,19 +3,23 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use flux_client::rotation::TOGETHER;
 use flux_client::{Deploy, DeployOutcome, Status};
 use http::StatusCode;
 use registry_catalog::{InstanceId, Phase, ServiceName};
 use tokio::time::Instant;
 
 use super::links::Party;
-use super::truth::{FIRST_VERSION, Order, Proxy, RECONNECT_TIME, Replica, Service, Site};
+use super::truth::{FIRST_VERSION, Order, Proxy, RECONNECT_TIME, Replica, Service, Site, Unit};
 
 /// The default `--deadline`, which is also the longest that a drain waits for a silent party.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// The registry counts a balancer as lost after 15 s of silence.
 const LOST_TIME: Duration = Duration::from_secs(16);
+
+/// How long a balancer under load takes to notice a crash.
+const CRASH_TIME: Duration = Duration::from_secs(1);
 
 /// Alone: copies that must not overlap do not run at once on a host. Migrated: no copy starts before its migration.
 pub fn check_start(site: &Site, new: &Replica) {
@@ -158,20 +162,8 @@ pub fn check_refusal(site: &Site, proxy: &Proxy, service: &Rc<Service>, status: 
     for unit in site.units.iter().filter(|unit| Rc::ptr_eq(&unit.service, service) && !unit.is_stopping()) {
         // A fault can make a replacement that stops first outlast its hold.
         let may_have_gap = may_stop_first(service) && !site.is_undisturbed(began - DEADLINE);
-        // `keepExpired` does not keep a minority of the copies, although the others may stop later.
-        let mut slots = site
-            .units
-            .iter()
-            .filter(|other| Rc::ptr_eq(&other.service, service))
-            .flat_map(|other| &other.slots);
-        let has_lost_other = slots.any(|slot| !slot.serves.borrow().contains(&proxy.party));
-        let may_be_dropped = has_lost_other
-            && unit
-                .expired_until
-                .get()
-                .is_some_and(|at| proxy.faults.reaches(at) || began < at + RECONNECT_TIME);
         if !may_have_gap
-            && !may_be_dropped
+            && !may_be_dropped(site, proxy, unit, began)
             && unit.slots.iter().any(|slot| slot.serves.borrow().contains(&proxy.party))
         {
             let (number, host) = (proxy.party.0, unit.party.address());
@@ -182,6 +174,22 @@ pub fn check_refusal(site: &Site, proxy: &Proxy, service: &Rc<Service>, status: 
         }
     }
     site.count("requests excused");
+}
+
+/// Returns whether `keepExpired` may have dropped a copy of `unit` as a minority, and cannot take it back for a request.
+fn may_be_dropped(site: &Site, proxy: &Proxy, unit: &Unit, began: Instant) -> bool {
+    let Some((since, until)) = unit.expired.get() else { return false };
+    let units = site.units.iter().filter(|other| Rc::ptr_eq(&other.service, &unit.service));
+    let mut slots = units.flat_map(|other| &other.slots);
+    if slots.all(|slot| slot.serves.borrow().contains(&proxy.party)) {
+        return false;
+    }
+    let has_lost_registry = |at| proxy.faults.reaches(at) || site.registry_faults.reaches(at);
+    let seems_expired = began < until + RECONNECT_TIME || has_lost_registry(until);
+    // It is a failed request that tells the balancer of a crash.
+    let finds_crash = unit.service.crashed_at.get().is_some_and(|at| began < at + CRASH_TIME);
+    seems_expired
+        && (finds_crash || has_lost_registry(since) || since + TOGETHER < Instant::now() + CRASH_TIME)
 }
 
 /// Ordered: no copy is up in a slot that the operator has taken out. It also notes which copies are established.
@@ -198,7 +206,9 @@ pub fn check_orders(site: &Site) {
             copy.is_established.set(own_status(site, copy).is_some());
         }
         if copy.is_established.get() && own_status(site, copy).is_none() {
-            copy.unit.expired_until.set(Some(Instant::now()));
+            let now = Instant::now();
+            let period = copy.unit.expired.get().filter(|(_, until)| now < *until + Duration::from_secs(1));
+            copy.unit.expired.set(Some((period.map_or(now, |(since, _)| since), now)));
         }
         if matches!(copy.unit.host_order.get(), Order::Out(_)) && is_up(site, copy) {
             site.checker.violated(format!("Ordered: {} is up, although its host is drained", copy.id));

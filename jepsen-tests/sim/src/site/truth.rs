@@ -60,6 +60,8 @@ pub struct Service {
     pub exclusive_versions: RefCell<BTreeSet<String>>,
     /// The versions whose `--before-deploy` has been started, and whether it has succeeded.
     pub migrations: RefCell<BTreeMap<String, bool>>,
+    /// When a copy has last ended without a stop signal.
+    pub crashed_at: Cell<Option<Instant>>,
 }
 
 #[derive(Clone, Copy)]
@@ -79,8 +81,8 @@ pub struct Unit {
     pub slots: Vec<Slot>,
     /// What `hosts drain` and `hosts resume` have ordered.
     pub host_order: Cell<Order>,
-    /// The end of the latest period in which an established copy is missing from the registry.
-    pub expired_until: Cell<Option<Instant>>,
+    /// The start and the end of the latest period in which an established copy is missing from the registry.
+    pub expired: Cell<Option<(Instant, Instant)>>,
 }
 
 pub struct UnitProcess {
@@ -195,7 +197,7 @@ impl Site {
                     process: None.into(),
                     slots,
                     host_order: Cell::default(),
-                    expired_until: Cell::default(),
+                    expired: Cell::default(),
                 }));
             }
         }
@@ -282,6 +284,7 @@ impl Site {
         }
         if !copy.is_signalled.get() && copy.listens() {
             copy.place().serves.take();
+            copy.unit.service.crashed_at.set(Some(Instant::now()));
         }
         copy.exited.cancel();
         self.close_listener(copy);

@@ -61,9 +61,24 @@ fn instances_are_kept_if_most_of_them_expire_together() {
         // The count is repeated at every change.
         ("a b", "10 expire a b, 20 put c, 30 ok c", "a* b* c"),
         ("a b", "10 expire a b, 20 put c, 30 ok c, 40 put d, 50 ok d", "c d"),
+        // A minority returns if the others leave within a minute.
+        ("a b", "10 expire a, 20 drain b", "a* b"),
+        ("a b", "10 expire a, 20 gone b", "a*"),
+        ("a b", "10 expire a, 20 fail b refused", "a* b"),
+        ("a", "10 expire a, 20 put b, 30 ok b, 40 gone b", "a*"),
+        ("a b", "10 expire a, 70000 gone b", ""),
+        ("a b", "10 expire a, 20 gone b, 300 refused a, 2000 tick", ""),
     ] {
         assert_eq!(serving(ids).pool_after(lines), expected, "{ids}: {lines}");
     }
+}
+
+#[test]
+fn minority_does_not_return_to_a_drained_host() {
+    let mut script = serving("a b c d");
+    script.line("10 expire a b");
+    script.state.forget_dropped_at(&["a".to_owned()].into());
+    assert_eq!(script.pool_after("20 gone c, 30 gone d"), "b*");
 }
 
 #[test]
