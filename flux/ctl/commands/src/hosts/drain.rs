@@ -98,9 +98,12 @@ async fn await_requests(
         let report = Box::pin(wait.for_balancers(host, revision)).await?;
         let awaited = std::mem::replace(&mut due, list().await?);
         due.retain(|now| awaited.iter().any(|before| before.id == now.id && before.reg_rev != now.reg_rev));
-        if due.is_empty() {
+        let Some(next) = due.first() else {
             output::caveats(&report).for_each(|caveat| wait.session.log(&caveat));
             return Ok(());
+        };
+        if wait.left().is_zero() {
+            return Err(wait.late(&format!("the requests at {}, which has registered again", next.id)));
         }
     }
 }
@@ -299,6 +302,7 @@ impl Wait<'_, '_> {
         if outcome.report.is_confirmed() {
             return Ok(outcome.report);
         }
+        output::caveats(&outcome.report).for_each(|caveat| self.session.log(&caveat));
         Err(CliError::TimedOut {
             what: format!("{}: {outcome}", self.state),
             hint: "take the host out of DNS, or let your load balancer check /.well-known/flux/ready, which needs \
