@@ -2,14 +2,13 @@
 
 mod abort;
 mod flags;
+mod presence;
 mod rollback;
 #[cfg(test)]
 mod tests;
 mod text;
 
-use flux_client::{
-    Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ServiceDeploys, Status,
-};
+use flux_client::{Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ServiceDeploys};
 use flux_session::output::console::printable;
 use flux_session::output::{line, table};
 use flux_session::{CliError, Session};
@@ -18,6 +17,7 @@ use serde_json::json;
 pub(crate) use self::flags::{
     DEPLOY_HELP, List, Promote, RESTART_HELP, ROLLBACK_HELP, Restart, RollBack, Start,
 };
+use self::presence::{Presence, read_presence, require_running};
 pub(crate) use self::rollback::roll_back;
 use crate::balancers::outwait_silence;
 
@@ -36,12 +36,12 @@ pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
         outwait_silence(session, is_refused, async || client.deploy(service, version, options.clone()).await)
             .await;
     let change = accepted(result, format!("cannot deploy {version} to {service}"))?;
-    if change.deploy.as_ref().is_none_or(|it| it.phase == DeployPhase::Done && it.stages.len() == 1) {
+    if change.deploy.as_ref().is_none_or(has_only_recorded) {
         Box::pin(warn_if_unknown(session, service)).await;
     }
     let Some(deploy) = change.deploy.clone() else {
         let presence = Box::pin(require_running(session, service, version)).await?;
-        return print_unchanged(session, service, &change, presence);
+        return print_unchanged(session, service, &change, &presence);
     };
     if !change.changed && deploy.phase != DeployPhase::Done {
         session.log(&format!(
@@ -50,6 +50,11 @@ pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
         ));
     }
     complete(session, deploy, replace.detach).await
+}
+
+/// Returns whether the deploy has recorded its version without starting a copy.
+fn has_only_recorded(deploy: &Deploy) -> bool {
+    deploy.phase == DeployPhase::Done && deploy.stages.len() == 1
 }
 
 fn is_refused<T>(result: &Result<T, Error>) -> bool {
@@ -107,7 +112,7 @@ async fn complete(session: &mut Session<'_>, deploy: Deploy, detaches: bool) -> 
         return detach(session, &deploy);
     }
     let deploy = follow(session, deploy).await?;
-    if deploy.unchanged {
+    if deploy.unchanged || has_only_recorded(&deploy) {
         Box::pin(require_running(session, &deploy.service, &deploy.to_version)).await?;
     }
     conclude(session, &deploy)
@@ -245,63 +250,22 @@ fn detach(session: &mut Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
     session.print(&if session.output.json { line(&json!(deploy)) } else { format!("{}\n", printable(&text)) })
 }
 
-/// Whether the recorded version of a service runs.
-#[derive(Clone, Copy)]
-enum Presence {
-    /// A copy of it is up.
-    Up,
-    /// The service has instances or placements, but no copy of that version is up.
-    Down,
-    /// The service has neither instances nor placements.
-    NotInstalled,
-}
-
-async fn read_presence(session: &Session<'_>, service: &str, version: &str) -> Result<Presence, CliError> {
-    let failed = |error| CliError::call(format!("cannot tell whether {service} runs {version}"), error);
-    let instances = Box::pin(session.client.list(Some(service))).await.map_err(failed)?.value;
-    if instances.iter().any(|instance| instance.status == Status::Up && instance.version == version) {
-        return Ok(Presence::Up);
-    }
-    let placements = match Box::pin(crate::availability::reported_placements(session, Some(service))).await {
-        Err(error) if error.code() == Code::Unimplemented => Vec::new(),
-        result => result.map_err(failed)?,
-    };
-    Ok(if placements.iter().any(|placement| placement.worker && placement.ready > 0) {
-        Presence::Up
-    } else if instances.is_empty() && placements.is_empty() {
-        Presence::NotInstalled
-    } else {
-        Presence::Down
-    })
-}
-
-/// Fails if no copy of the recorded `version` is up, unless the service has yet to be installed.
-async fn require_running(session: &Session<'_>, service: &str, version: &str) -> Result<Presence, CliError> {
-    match read_presence(session, service, version).await? {
-        Presence::Down => Err(CliError::Refused {
-            what: format!("{service}: {version} is already recorded, but no copy of it is up"),
-            hint: "`registryctl doctor` names the cause and the remedy".to_owned(),
-        }),
-        presence => Ok(presence),
-    }
-}
-
 /// Reports that the service already has the version.
 async fn unchanged(session: &mut Session<'_>, service: &str, change: &DeployChange) -> Result<(), CliError> {
     let presence = Box::pin(read_presence(session, service, &change.current_version)).await?;
-    print_unchanged(session, service, change, presence)
+    print_unchanged(session, service, change, &presence)
 }
 
 fn print_unchanged(
     session: &mut Session<'_>,
     service: &str,
     change: &DeployChange,
-    presence: Presence,
+    presence: &Presence,
 ) -> Result<(), CliError> {
     let version = &change.current_version;
     let text = match presence {
         Presence::Up => format!("{service}: already runs {version}"),
-        Presence::Down | Presence::NotInstalled => {
+        Presence::Down { .. } | Presence::NotInstalled => {
             format!("{service}: {version} is already recorded, but no instance of it is up")
         }
     };

@@ -104,6 +104,25 @@ fn rollback_returns_to_the_process_that_is_still_draining() {
 }
 
 #[test]
+fn commands_fail_if_no_copy_of_their_version_is_up() {
+    with_cluster(one_node("follow_none_up"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1").await;
+        let id = instance(&site, "good1").await.id;
+        site.expect(0, &format!("drain {id}")).await;
+        // The first of these records the version.
+        site.deploy(6, "good1").await;
+        site.deploy(6, "good1").await;
+        site.expect(0, &format!("up {id}")).await;
+
+        site.deploy(8, "good2 --manual").await;
+        site.expect(0, &format!("drain {id}")).await;
+        site.expect(7, "rollback web").await;
+        site.expect(0, &format!("up {id}")).await;
+        site.expect(0, "rollback web").await;
+    });
+}
+
+#[test]
 fn up_does_not_put_a_retiring_copy_back_into_rotation() {
     with_cluster(one_node("follow_up_after_barrier"), async |cluster| {
         let site = Site::start(cluster, 1, "--version good1 --drain 8s --deadline 5m").await;

@@ -4,8 +4,8 @@ use flux_client::{Code, DeployChange, DeployOutcome, DeployPhase};
 use flux_session::output::console::printable;
 use flux_session::{CliError, Session};
 
+use super::presence::{Presence, read_presence};
 use super::{ROLLED_BACK, RollBack, abort, accepted, conclude, detach, follow, latest, read, unchanged};
-use crate::availability::reported_placements;
 
 pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Result<(), CliError> {
     let (service, to) = (&what.service, what.to.as_deref());
@@ -105,27 +105,14 @@ async fn report(
     }
 }
 
-/// Fails if the service has hosts, and none of them has a ready copy.
+/// Fails if the service is installed, and no copy of `version` is up.
 async fn require_ready_copy(session: &Session<'_>, service: &str, version: &str) -> Result<(), CliError> {
     if version.is_empty() {
         return Ok(());
     }
-    let placements = match Box::pin(reported_placements(session, Some(service))).await {
-        Ok(placements) => placements,
-        // An older registry has no placements.
-        Err(error) if error.code() == Code::Unimplemented => return Ok(()),
-        Err(error) => {
-            let what = format!("cannot check that {service} has a ready copy after its rollback");
-            return Err(CliError::call(what, error));
-        }
-    };
-    let Some(first) = placements.first() else { return Ok(()) };
-    if placements.iter().any(|it| it.ready > 0 || it.problem.is_empty()) {
-        return Ok(());
-    }
+    let Presence::Down { cause } = read_presence(session, service, version).await? else { return Ok(()) };
     session.log(&format!(
-        "{service}: no host has a ready copy of {version} ({}: {}); `registryctl services` shows when one returns",
-        first.host, first.problem
+        "{service}: no host has a ready copy of {version} ({cause}); `registryctl doctor` names the remedy"
     ));
     Err(CliError::Exit(ROLLED_BACK))
 }
