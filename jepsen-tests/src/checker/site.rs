@@ -70,7 +70,7 @@ impl fmt::Display for Tally {
         write!(f, "{commands} commands ({succeeded} succeeded), ")?;
         write!(
             f,
-            "{judged} of {good} good deploys judged ({judged_among_faults} after the first fault), {requests} requests"
+            "{judged} of {good} good deploys judged ({judged_among_faults} during a fault), {requests} requests"
         )?;
         if !excused.is_empty() {
             let percent = 100.0 * excused.values().sum::<u64>() as f64 / *requests as f64;

@@ -598,7 +598,12 @@ fn good_release_is_promoted_unless_it_is_disturbed() {
         site.gives(expected);
     }
     rolled_back().crash(WEB_1, 35).gives("");
-    rolled_back().set(32, Web, Setting::State(State::Stopped)).gives("");
+    for (line, exit, expected) in
+        [("deploy v2", 7, "Promoted"), ("deploy v2", 4, ""), ("deploy v2 --start-timeout=5s", 7, "")]
+    {
+        ended(40, line, Some(exit)).cut(20..35, Role::Balancer(1), Role::Node(1)).gives(expected);
+        ended(40, line, Some(exit)).set(32, Web, Setting::State(State::Stopped)).gives(expected);
+    }
     rolled_back().command(20..21, Action::Deploy(Web), "deploy --detach").gives("");
     ended(40, "deploy v2-exits", Some(7)).gives("");
     ended(40, "deploy v2 --manual", Some(8)).gives("");

@@ -49,9 +49,9 @@ pub enum Excuse {
 pub struct Promotions {
     /// Those whose command was left to end.
     pub good: u64,
-    /// Those of them that Promoted has judged, because nothing disturbed them.
+    /// Those of them that Promoted has judged.
     pub judged: u64,
-    /// Those of them that ended after the start of the first fault.
+    /// Those of them that ran during a fault.
     pub judged_among_faults: u64,
 }
 

@@ -116,7 +116,8 @@ fn next_copy_inherits_the_status() {
 fn copy_on_trial_passes_on_only_the_status_that_it_has_inherited() {
     let rolled_back = |site: Site| {
         let site = site.stop(WEB_2, 22).copy(Web, 2, "v2", 23).stop(3, 49).copy(Web, 2, "v1", 50);
-        site.command(20..51, Action::Deploy(Web), "deploy --stop-first").amend(|it| it.exit = Some(7))
+        site.command(20..51, Action::Deploy(Web), "deploy v2-exits --stop-first")
+            .amend(|it| it.exit = Some(7))
     };
     rolled_back(Site::new()).set_status(30, 3, "maintenance").served(60, 4).gives("");
     rolled_back(Site::new().set_status(10, WEB_2, "maintenance")).served(60, 4).gives("True");
