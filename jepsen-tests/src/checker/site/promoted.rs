@@ -113,6 +113,10 @@ fn disturbance(log: &SiteLog, service: Service, command: &Command) -> Disturbanc
     }
 
     let view = View { log, service, observer: Role::Operator, during: during.clone() };
+    // The operator may have taken out the only copy on trial.
+    if hosts.iter().flat_map(|host| view.instance_drains(*host)).any(|drain| overlap(&drain.during, during)) {
+        return Disturbance::Rollback;
+    }
     let has_order = view.states().values.iter().any(|state| *state != State::Running)
         || hosts.iter().any(|host| view.may_be_drained(*host));
     let by_orders = if has_order { Disturbance::Delay } else { Disturbance::None };

@@ -123,6 +123,23 @@ fn commands_fail_if_no_copy_of_their_version_is_up() {
 }
 
 #[test]
+fn restart_does_not_replace_a_serving_copy_with_a_drained_one() {
+    with_cluster(one_node("follow_drained_trial"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1").await;
+        let old = instance(&site, "good1").await.id;
+        site.expect(0, "restart web --hold 15s --detach").await;
+        let new = eventually("the new copy registers", TIMEOUT, async || {
+            site.registry.list(Some("web")).await.ok()?.value.into_iter().find(|copy| copy.id != old)
+        })
+        .await;
+        site.expect(0, &format!("drain {} --wait", new.id)).await;
+        site.expect(7, "deploys web --wait").await;
+        let left = instance(&site, "good1").await;
+        assert_eq!((left.id, left.status), (old, Status::Up));
+    });
+}
+
+#[test]
 fn up_does_not_put_a_retiring_copy_back_into_rotation() {
     with_cluster(one_node("follow_up_after_barrier"), async |cluster| {
         let site = Site::start(cluster, 1, "--version good1 --drain 8s --deadline 5m").await;
