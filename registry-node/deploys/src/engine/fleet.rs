@@ -159,8 +159,9 @@ impl<'a> Fleet<'a> {
         if stopping.is_empty() {
             // A host that has lost the registry between two copies cannot register the new one. A new leader may have
             // returned to earlier records, which the hosts have yet to correct.
-            let expects_copy =
-                self.now < VANISHED_AFTER || self.followers.values().any(|it| it.is_between_copies(self.now));
+            let owes_copy =
+                |follower: &Follower| follower.report.state.wants_pause && self.may_supply(follower);
+            let expects_copy = self.now < VANISHED_AFTER || self.followers.values().any(owes_copy);
             let lacks_copy = || {
                 let shortages = self.tracker.shortages_without(self.catalog, self.service, |_| false);
                 shortages.iter().any(|it| it.need == Need::Service)
@@ -176,6 +177,14 @@ impl<'a> Fleet<'a> {
             Need::Route | Need::TagRoute => it.is_loss || is_paused,
             Need::MinReady | Need::HeldRequests => false,
         })
+    }
+
+    /// Returns whether held requests may still get a copy from `follower`, or from a successor that is starting one.
+    pub fn may_supply(self, follower: &Follower) -> bool {
+        let has_taken_over = |other: &Follower| {
+            other.succeeds(follower) && other.report.copies.iter().any(|copy| copy.state == CopyState::Ready)
+        };
+        follower.may_return(self.now) && !self.present().any(has_taken_over)
     }
 
     /// Returns what to wait for, until the balancers hold the service's requests. The drains of the copies wait for

@@ -131,6 +131,11 @@ impl Follower {
         !self.report.leaving && self.silence(now) < PAUSE_KEPT_FOR
     }
 
+    /// Returns whether it has appeared on the host of `old` since the last report of that follower.
+    pub fn succeeds(&self, old: &Follower) -> bool {
+        self.appeared > old.heard && self.report.host == old.report.host
+    }
+
     /// Returns whether it has stopped or vanished.
     pub fn is_absent(&self, now: Duration) -> bool {
         self.report.leaving || self.has_vanished(now)
@@ -186,9 +191,7 @@ impl Follower {
 /// Returns the followers that ended during a deploy and have a successor on their host.
 pub(super) fn restarted(followers: &Followers, deploy_id: u64, now: Duration) -> Vec<&Follower> {
     let ended = followers.values().filter(|it| it.report.deploy_id == deploy_id && it.is_absent(now));
-    let succeeds =
-        |new: &Follower, old: &Follower| new.appeared > old.heard && new.report.host == old.report.host;
-    ended.filter(|old| followers.values().any(|new| succeeds(new, old))).collect()
+    ended.filter(|old| followers.values().any(|new| new.succeeds(old))).collect()
 }
 
 /// Returns the evidence if supervisors keep ending during a deploy, as they do when a release exhausts their host's

@@ -57,7 +57,7 @@ pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>
         }
         // While no other host serves, releasing the requests without a vanished host would only fail them.
         let awaited = view.hosts.values().filter_map(|host| {
-            host.follower.filter(|it| !host.is_absent() || orders.paused && it.may_return(view.now))
+            host.follower.filter(|it| !host.is_absent() || orders.paused && fleet.may_supply(it))
         });
         let starting = awaited.filter(|it| {
             !has(it, CopyState::Ready)
