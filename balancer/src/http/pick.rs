@@ -46,14 +46,14 @@ pub fn endpoint(context: &mut RequestContext, tried: &[u64]) -> Result<InFlight,
     }
 }
 
-/// Like [`endpoint`], after a failed attempt at `failed`. If an endpoint may have received the request, this is its last
-/// chance. A version on trial then does not get it, and another machine is preferred.
+/// Like [`endpoint`], after a failed attempt at `failed`. If an endpoint may have received the request, or a retry has
+/// failed too, this may be its last chance. A version on trial then does not get it, and another machine is preferred.
 pub fn for_retry(
     context: &mut RequestContext,
     failed: &Endpoint,
     tried: &[u64],
 ) -> Result<InFlight, PickError> {
-    if context.deliveries == 0 {
+    if context.deliveries == 0 && tried.len() < 2 {
         return endpoint(context, tried);
     }
     let before = context.deploy.as_mut().and_then(|state| state.repeats_at.replace(failed.service.clone()));

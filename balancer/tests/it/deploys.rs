@@ -473,3 +473,16 @@ async fn request_does_not_leave_a_failing_instance_for_one_on_standby() {
     let response = running.await.unwrap().unwrap();
     assert_eq!((response.status, response.text()), (200, "v2".to_owned()));
 }
+
+#[tokio::test]
+async fn post_reaches_the_old_version_however_many_new_copies_have_died() {
+    let system = System::start("").await;
+    let mut copies = ["a", "b", "c", "d", "v2"].map(Backend::start);
+    for copy in &copies {
+        system.registry.register_as(&copy.id, &copy.url(), &json!({"version": "v2"}));
+    }
+    system.lb.wait_for_rotation(&["a", "b", "c", "d", "v1", "v2"]).await;
+    system.enter("STEPS", 100, false).await;
+    copies.iter_mut().for_each(Backend::kill);
+    assert_eq!(system.at_new(Method::POST, "/", &[], "order").await, 0);
+}
