@@ -107,6 +107,10 @@ impl Links {
         *address = Ipv4Addr::from_bits(address.to_bits() + 1);
     }
 
+    pub fn is_denied(&self, party: Party) -> bool {
+        self.state().denied.contains(&party)
+    }
+
     /// Replaces the fault of `party`.
     pub fn set_fault(&self, party: Party, fault: Option<LinkFault>) {
         let own = u64::from(party.0);

@@ -53,8 +53,13 @@ pub async fn set_up(site: &Site, service: &Service) -> String {
             sleep(Duration::from_millis(200)).await;
         }
     }
+    create_token(site, name, &format!("register:{name}")).await
+}
+
+/// Returns the secret of a new token.
+pub async fn create_token(site: &Site, name: &str, grant: &str) -> String {
     let create = site.links.in_session(Party::OPERATOR, ROOT_TOKEN, async |session| {
-        Box::pin(session.client.create_token(name, [format!("register:{name}")], None)).await
+        Box::pin(session.client.create_token(name, [grant], None)).await
     });
     Box::pin(create).await.expect("there are no faults yet").value.secret
 }

@@ -67,6 +67,9 @@ pub async fn order(site: &Site, copy: &Replica, status: Status) {
     let slot = copy.place();
     let before = slot.order.get();
     let wanted = if status == Status::Up { Order::Up } else { Order::Out(status) };
+    if status != Status::Up {
+        site.forced_at.set(Some(Instant::now()));
+    }
     if wanted != before {
         slot.order.set(Order::Unknown);
         slot.serves.take();
@@ -110,9 +113,11 @@ pub async fn drain_hosts(site: Rc<Site>) {
         };
         set(Order::Unknown);
         site.count("orders");
-        if ctl(&site, &format!("hosts drain {address} --deadline 40s{}", site.pick(&["", " --force"]))).await
-            == 0
-        {
+        let force = site.pick(&["", " --force"]);
+        if !force.is_empty() {
+            site.forced_at.set(Some(began));
+        }
+        if ctl(&site, &format!("hosts drain {address} --deadline 40s{force}")).await == 0 {
             site.count("hosts drained");
             set(Order::Out(Status::Maintenance));
             rules::check_drained_host(&site, host, began);

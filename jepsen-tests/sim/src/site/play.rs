@@ -108,8 +108,10 @@ async fn start_programs(site: Rc<Site>) {
         }
     }
     operator::list_hosts(&site).await;
+    // With the root token, a balancer that stops would remove its entry as an operator does.
+    let token = operator::create_token(&site, "balancers", "balance").await;
     for balancer in &site.proxies {
-        spawn_local(proxy::run(site.clone(), balancer.clone()));
+        spawn_local(proxy::run(site.clone(), balancer.clone(), token.clone()));
     }
     loop {
         rules::check_orders(&site);

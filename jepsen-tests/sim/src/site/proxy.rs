@@ -19,21 +19,21 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::links::{Party, ROOT_TOKEN};
+use super::links::Party;
 use super::rules;
 use super::truth::{Order, Proxy, Service, Signals, Site};
 
 /// The settings of `registryctl init` that affect picks.
 const SETTINGS: &str = "registryRoutes: true\nstrategy: adaptive\nkeepExpired: 1h\n";
 
-pub async fn run(site: Rc<Site>, proxy: Rc<Proxy>) {
+pub async fn run(site: Rc<Site>, proxy: Rc<Proxy>, token: String) {
     let name = format!("lb-{}", proxy.party.0);
     let is_in_container = !proxy.is_of_host && site.one_in(2);
     loop {
         site.note(proxy.party, "the balancer starts");
         let signals = Signals::default();
         let config = configure(&name, &site.links.endpoints().join(","));
-        signals.kill.run_until_cancelled(Box::pin(serve(&site, &proxy, &config, &signals))).await;
+        signals.kill.run_until_cancelled(Box::pin(serve(&site, &proxy, &config, &token, &signals))).await;
         proxy.process.take();
         proxy.cut_since.take();
         for slot in site.units.iter().flat_map(|unit| &unit.slots) {
@@ -60,10 +60,10 @@ fn configure(name: &str, registry: &str) -> Config {
     }
 }
 
-async fn serve(site: &Rc<Site>, proxy: &Rc<Proxy>, config: &Config, signals: &Signals) {
+async fn serve(site: &Rc<Site>, proxy: &Rc<Proxy>, config: &Config, token: &str, signals: &Signals) {
     let (gone, mut tasks, mut requests) = (CancellationToken::new(), JoinSet::new(), JoinSet::new());
     let _end = gone.drop_guard_ref();
-    let client = site.links.attach(config.registry_client().token(ROOT_TOKEN), proxy.party, &gone);
+    let client = site.links.attach(config.registry_client().token(token), proxy.party, &gone);
     let probes = Arc::new(SimProbes { listeners: site.listeners.clone(), idle: IdleConnections::new(0) });
     let balancer =
         Rc::new(Embedded::start(config, client, probes, &mut tasks).expect("the settings are valid"));

@@ -18,8 +18,11 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// The registry counts a balancer as lost after 15 s of silence.
 const LOST_TIME: Duration = Duration::from_secs(16);
 
-/// How long a balancer under load takes to notice a crash.
-const CRASH_TIME: Duration = Duration::from_secs(1);
+/// How long a balancer under load takes to notice a crash, and the leader to begin a hold.
+const REACTION_TIME: Duration = Duration::from_secs(1);
+
+/// The longest that a program of the simulation takes to become healthy.
+const START_TIME: Duration = Duration::from_secs(7);
 
 /// Alone: copies that must not overlap do not run at once on a host. Migrated: no copy starts before its migration.
 pub fn check_start(site: &Site, new: &Replica) {
@@ -123,6 +126,11 @@ fn is_covered(site: &Site, proxy: &Proxy, copy: &Rc<Replica>) -> bool {
     if unit.is_stopping() {
         return false;
     }
+    // A first start exits if its token is denied, although a record from before it may still have the copy's port.
+    let first_start = unit.process.borrow().as_ref().and_then(|process| process.first_start);
+    if first_start.is_some_and(|at| now < at + START_TIME) && site.links.is_denied(unit.party) {
+        return false;
+    }
     // A balancer of no host leaves the roster when it stops, and may then start from its cache without the registry.
     if !proxy.is_of_host && recorded_phases(site, proxy).is_empty() {
         return false;
@@ -161,7 +169,9 @@ fn may_stop_first(service: &Service) -> bool {
 pub fn check_refusal(site: &Site, proxy: &Proxy, service: &Rc<Service>, status: StatusCode, began: Instant) {
     for unit in site.units.iter().filter(|unit| Rc::ptr_eq(&unit.service, service) && !unit.is_stopping()) {
         // A fault can make a replacement that stops first outlast its hold.
-        let may_have_gap = may_stop_first(service) && !site.is_undisturbed(began - DEADLINE);
+        // The hold also begins too late if the operator forces the remaining copies out during such a replacement.
+        let is_forced = site.forced_at.get().is_some_and(|at| began < at + REACTION_TIME);
+        let may_have_gap = may_stop_first(service) && (is_forced || !site.is_undisturbed(began - DEADLINE));
         if !may_have_gap
             && !may_be_dropped(site, proxy, unit, began)
             && unit.slots.iter().any(|slot| slot.serves.borrow().contains(&proxy.party))
@@ -187,9 +197,9 @@ fn may_be_dropped(site: &Site, proxy: &Proxy, unit: &Unit, began: Instant) -> bo
     let has_lost_registry = |at| proxy.faults.reaches(at) || site.registry_faults.reaches(at);
     let seems_expired = began < until + RECONNECT_TIME || has_lost_registry(until);
     // It is a failed request that tells the balancer of a crash.
-    let finds_crash = unit.service.crashed_at.get().is_some_and(|at| began < at + CRASH_TIME);
+    let finds_crash = unit.service.crashed_at.get().is_some_and(|at| began < at + REACTION_TIME);
     seems_expired
-        && (finds_crash || has_lost_registry(since) || since + TOGETHER < Instant::now() + CRASH_TIME)
+        && (finds_crash || has_lost_registry(since) || since + TOGETHER < Instant::now() + REACTION_TIME)
 }
 
 /// Ordered: no copy is up in a slot that the operator has taken out. It also notes which copies are established.

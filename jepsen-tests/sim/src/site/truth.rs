@@ -39,6 +39,8 @@ pub struct Site {
     /// When the copy at each `host:port` begins to listen. The balancers' probes must be `Send`, so they get only this.
     pub listeners: Arc<Mutex<BTreeMap<String, Instant>>>,
     pub registry_faults: Disturbance,
+    /// When the operator has last begun to take copies out without a check of what remains.
+    pub forced_at: Cell<Option<Instant>>,
     /// Cancelled when no further faults and commands begin.
     pub calm: CancellationToken,
     pub counts: RefCell<BTreeMap<String, u64>>,
@@ -88,6 +90,8 @@ pub struct Unit {
 pub struct UnitProcess {
     pub signals: Signals,
     pub reloads: Reloads,
+    /// When it has started, unless it continues the work of a supervisor that was killed.
+    pub first_start: Option<Instant>,
 }
 
 #[derive(Clone, Default)]
@@ -221,6 +225,7 @@ impl Site {
             copies: RefCell::default(),
             listeners: Arc::default(),
             registry_faults: Disturbance::default(),
+            forced_at: Cell::default(),
             calm: CancellationToken::new(),
             counts: RefCell::default(),
         })

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use flux_client::Status;
 use flux_supervisor::embedded::supervise;
 use flux_supervisor::parse_run;
+use tokio::time::Instant;
 
 use super::machine::SimMachine;
 use super::truth::{FIRST_VERSION, Order, Service, Signals, Site, Unit, UnitProcess};
@@ -26,26 +27,28 @@ pub async fn run(site: Rc<Site>, unit: Rc<Unit>, token: String) {
     }
     line.push_str(" -- server {version}");
     let flags = parse_run(&Vec::from_iter(line.split(' ').map(OsString::from))).expect("the flags are valid");
+    let mut is_first_start = true;
     loop {
+        let first_start = is_first_start.then(Instant::now);
         site.note(unit.party, &format!("run {line}"));
         let signals = Signals::default();
         let process = site.links.in_session(unit.party, &token, async |session| {
             session.stop = signals.stop.clone();
             let machine = Rc::new(SimMachine { site: site.clone(), unit: unit.clone() });
             let (supervisor, reloads) = supervise(session, &flags, machine, &host);
-            unit.process.replace(Some(UnitProcess { signals: signals.clone(), reloads }));
+            unit.process.replace(Some(UnitProcess { signals: signals.clone(), reloads, first_start }));
             supervisor.await.map_err(|error| session.log_error(error))
         });
         let exit = signals.kill.run_until_cancelled(Box::pin(process)).await;
         unit.process.take();
         // A first start exits if its token is denied.
-        if exit.is_some() && !signals.stop.is_cancelled() && !unit.faults.reaches(tokio::time::Instant::now())
-        {
+        if exit.is_some() && !signals.stop.is_cancelled() && !unit.faults.reaches(Instant::now()) {
             site.checker.violated(format!(
                 "Settled: the supervisor of {directory} exits despite --restart always: {exit:?}"
             ));
         }
         let loses_state = site.one_in(6);
+        is_first_start = loses_state || exit.is_some();
         if loses_state {
             site.note(unit.party, "the supervisor's state is lost");
             let _ = std::fs::remove_dir_all(&directory); // it may have saved nothing yet
