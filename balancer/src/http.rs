@@ -60,6 +60,7 @@ pub(crate) mod stream_drain;
 mod stream_paths;
 mod subrequest;
 mod tunnel;
+pub mod visits;
 pub(crate) mod worker;
 
 pub use worker::Shared;

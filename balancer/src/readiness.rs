@@ -36,6 +36,9 @@ struct Seen {
     last_local_check: Option<Instant>,
     /// The time of the last visit while the balancer is out of service, or else that of the drain.
     last_visit: Option<Instant>,
+    /// When a worker has last had an open request and an open stream of a visitor, while the host is drained.
+    last_open_request: Option<Instant>,
+    last_open_stream: Option<Instant>,
     /// When the host's drain began, and how long it must fail a load balancer's checks.
     drain: Option<(Instant, Duration)>,
     floating: Option<FloatingAddress>,
@@ -121,12 +124,31 @@ impl Readiness {
         self.seen().last_visit = Some(now);
     }
 
-    /// Describes why visitors would still notice if this drained balancer stopped.
-    pub fn obstacle(&self, now: Instant) -> Option<String> {
-        if self.seen().last_visit.is_some_and(|at| now < at + QUIET_TIME) {
+    /// Records that a visitor's request is still open.
+    pub fn note_open_request(&self, now: Instant) {
+        self.seen().last_open_request = Some(now);
+    }
+
+    /// Records that a visitor's stream is still open.
+    pub fn note_open_stream(&self, now: Instant) {
+        self.seen().last_open_stream = Some(now);
+    }
+
+    /// Describes why visitors would still notice if this drained balancer stopped. A stream may never end, so streams count
+    /// only for `stream_deadline` after the last visit.
+    pub fn obstacle(&self, now: Instant, stream_deadline: impl FnOnce() -> Duration) -> Option<String> {
+        let Seen { last_visit, last_open_request, last_open_stream, drain, .. } = *self.seen();
+        let is_within = |time: Option<Instant>, limit| time.is_some_and(|at| now < at + limit);
+        if is_within(last_visit, QUIET_TIME) {
             return Some("visitors still send requests to it".to_owned());
         }
-        let (since, min_unready) = self.seen().drain?;
+        if is_within(last_open_request, QUIET_TIME) {
+            return Some("it still carries requests of visitors".to_owned());
+        }
+        if is_within(last_open_stream, QUIET_TIME) && is_within(last_visit, stream_deadline()) {
+            return Some("it still carries calls or connections of visitors".to_owned());
+        }
+        let (since, min_unready) = drain?;
         (now.saturating_duration_since(since) < min_unready && self.is_checked(now)).then(|| {
             let seconds = min_unready.as_secs_f32();
             format!("a load balancer checks it, and has {seconds} s to notice the drain (--min-unready)")
@@ -142,6 +164,22 @@ impl Readiness {
 mod tests {
     use super::*;
 
+    const DEADLINE: Duration = Duration::from_secs(30);
+
+    #[test]
+    fn only_a_stream_stops_counting_at_the_deadline() {
+        let (readiness, start) = (Readiness::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        readiness.set_drain(Some(Duration::ZERO), start);
+        for (second, is_in_use) in [(29, true), (31, false)] {
+            readiness.note_open_stream(at(second));
+            assert_eq!(readiness.obstacle(at(second), || DEADLINE).is_some(), is_in_use);
+        }
+        readiness.note_open_request(at(90));
+        assert!(readiness.obstacle(at(91), || DEADLINE).is_some());
+        assert_eq!(readiness.obstacle(at(93), || DEADLINE), None);
+    }
+
     #[test]
     fn drain_lasts_its_least_time_however_many_checks_fail() {
         let (readiness, start) = (Readiness::default(), Instant::now());
@@ -152,11 +190,11 @@ mod tests {
         readiness.set_drain(Some(Duration::from_secs(20)), at(6));
         for second in [10, 15, 20, 25] {
             check_twice(second);
-            assert!(readiness.obstacle(at(second)).unwrap().contains("has 20 s"));
+            assert!(readiness.obstacle(at(second), || DEADLINE).unwrap().contains("has 20 s"));
         }
-        assert_eq!(readiness.obstacle(at(26)), None);
+        assert_eq!(readiness.obstacle(at(26), || DEADLINE), None);
         readiness.note_visit(at(27));
-        assert_eq!(readiness.obstacle(at(28)).unwrap(), "visitors still send requests to it");
+        assert_eq!(readiness.obstacle(at(28), || DEADLINE).unwrap(), "visitors still send requests to it");
     }
 
     #[test]
@@ -166,7 +204,7 @@ mod tests {
             let at = |seconds| start + Duration::from_secs(seconds);
             seconds.iter().for_each(|second| readiness.note_check("10.0.0.1", at(*second)));
             readiness.set_drain(Some(Duration::from_secs(20)), at(10));
-            assert_eq!(readiness.obstacle(at(12)), None, "{seconds:?}");
+            assert_eq!(readiness.obstacle(at(12), || DEADLINE), None, "{seconds:?}");
         }
     }
 }

@@ -56,6 +56,7 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
     if worker.readiness.is_out() && !target.is_private() {
         worker.readiness.note_visit(std::time::Instant::now());
     }
+    context.visit = (!target.is_private()).then(|| worker.visits.stream());
     if !local_reply::admits_address(&mut context, &info) {
         return context.response_started(StatusCode::FORBIDDEN);
     }

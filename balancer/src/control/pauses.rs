@@ -203,7 +203,7 @@ impl PauseTracker {
         self.busy.retain(|service| {
             let reason = if *service == self.drain_key {
                 self.readiness
-                    .obstacle(Instant::now())
+                    .obstacle(Instant::now(), || state.longest_deadline())
                     .filter(|_| self.readiness.is_out())
                     .or_else(|| unregistered(service))
             } else {

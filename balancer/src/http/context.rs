@@ -17,6 +17,7 @@ use super::deploy::{self, DeployState};
 use super::headers::{self, UpstreamRequestParts};
 use super::identity::Identity;
 use super::repetition_state::Repetition;
+use super::visits::Visit;
 use super::worker::Worker;
 use super::{internal, max_forwards, prefix};
 use crate::attempts::{Observed, Role};
@@ -57,6 +58,8 @@ pub struct RequestContext {
     pub deploy: Option<Box<DeployState>>,
     /// Whether it has come through an internal listener.
     pub is_internal: bool,
+    /// Present while the drain of this balancer's host must wait for it.
+    pub visit: Option<Visit>,
     /// Whether the strategy `adaptive` expects it to open a lasting stream.
     pub opens_stream: bool,
     /// The number of its attempts that an endpoint may have received.
@@ -147,6 +150,7 @@ impl RequestContext {
             metrics,
             affinity,
             is_internal: false,
+            visit: None,
             repetition: None,
             identity: None,
             coding: Coding::Unaffected,
@@ -171,6 +175,7 @@ impl RequestContext {
         self.metrics.take_over(&mut earlier.metrics);
         self.generated_id = earlier.generated_id;
         self.record = earlier.record.take();
+        self.visit = earlier.visit.take();
         // Tables share a route until it is changed or the file is reloaded.
         let is_same_route = std::ptr::eq(self.route(), earlier.route());
         if is_same_route {

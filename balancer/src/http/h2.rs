@@ -33,6 +33,7 @@ use self::wire::Monitored;
 use self::writer::Writer;
 use super::worker::Worker;
 use crate::config::Limits;
+use crate::http::downstream::ListenerKind;
 use crate::net::coalesce::Coalescing;
 use crate::net::deadline::Deadline;
 use crate::net::window;
@@ -79,6 +80,13 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long to wait for the client to complete a graceful shutdown once nothing remains to be sent.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// On a drained host, a public connection gets its GOAWAY no earlier than at this age. Clients fail some of the requests that
+/// cross a GOAWAY, and their retries must not meet the next one.
+const DRAINED_AGE_MIN: Duration = Duration::from_secs(5);
+/// That GOAWAY waits for a pause of `DRAINED_PAUSE` between requests, but for no longer than `DRAINED_WAIT_MAX`.
+const DRAINED_PAUSE: Duration = Duration::from_millis(500);
+const DRAINED_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// The connection's I/O, as h2 sees it.
 type Wire<S> = Coalescing<Monitored<S>>;
@@ -142,7 +150,11 @@ async fn accept_streams<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let Client { worker, streams, .. } = &**client;
+    let Client { worker, streams, peer, .. } = &**client;
+    // The callers at an internal listener have no other balancer to go to.
+    let is_public = !matches!(peer.listener, ListenerKind::Internal(_));
+    let opened = clock::now();
+    let mut may_leave_at = None;
     let pings = connection.ping_pong().expect("the PING handle is taken only once");
     let mut ping_timeout = pin!(keep_alive(pings, streams));
     let (mut goaway_sent, mut is_wide) = (None, false);
@@ -172,14 +184,21 @@ where
                 None if streams.any() => worker.limits.keep_alive,
                 None => worker.limits.header_timeout,
             };
-            let until = streams.until(clock::now(), idle_timeout, worker.body_idle_timeout());
+            let mut until = streams.until(clock::now(), idle_timeout, worker.body_idle_timeout());
             let error = streams.connection_error();
             if let Some(sent_at) = goaway_sent {
                 let earliest = sent_at + GOAWAY_TIMEOUT;
                 return timer.poll(cx, if error.is_some() { earliest } else { until.max(earliest) }).map(Ok);
             }
-            let is_leaving = worker.is_draining() || worker.readiness.is_drained() && streams.any();
-            if error.is_none() && !is_leaving && timer.poll(cx, until).is_pending() {
+            if is_public && worker.readiness.is_drained() {
+                let earliest =
+                    *may_leave_at.get_or_insert_with(|| clock::now().max(opened + DRAINED_AGE_MIN));
+                let paused = streams.until(clock::now(), DRAINED_PAUSE, worker.body_idle_timeout());
+                until = until.min(paused.clamp(earliest, earliest + DRAINED_WAIT_MAX));
+            } else {
+                may_leave_at = None;
+            }
+            if error.is_none() && !worker.is_draining() && timer.poll(cx, until).is_pending() {
                 return Poll::Pending;
             }
             match error {

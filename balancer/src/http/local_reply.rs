@@ -14,6 +14,7 @@ use super::context::RequestContext;
 use super::headers::{ALLOWED_METHODS, LocalReplyParts, PLAIN};
 use super::max_forwards;
 use super::worker::Worker;
+use crate::grpc::CallStatus;
 use crate::readiness;
 use crate::route::limit::RateLimitKey;
 use crate::route::{Action, MatchError, Route, Routes};
@@ -102,6 +103,10 @@ pub fn readiness(
         if worker.readiness.is_out() {
             worker.readiness.note_visit(Instant::now());
         }
+        context.visit = Some(match context.call {
+            CallStatus::NoCall => worker.visits.request(),
+            _ => worker.visits.stream(),
+        });
         return None;
     }
     let is_ready = (worker.catalog_age)().is_some() && !worker.readiness.is_out();

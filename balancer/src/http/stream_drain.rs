@@ -53,6 +53,17 @@ pub enum StreamKind {
 }
 
 impl StreamKind {
+    /// Counts a visitor's request as this kind of stream from now on.
+    pub fn count_visit(self, context: &mut RequestContext) {
+        context.visit = context.visit.take().and_then(|visit| match self {
+            StreamKind::Reconnecting => None,
+            StreamKind::Answer => Some(visit),
+            StreamKind::PendingCall | StreamKind::Call | StreamKind::Tcp(_) => {
+                Some(context.worker.visits.stream())
+            }
+        });
+    }
+
     /// Whether its client loses nothing if it ends now.
     fn reconnects(self) -> bool {
         match self {

@@ -21,6 +21,7 @@ use super::date::DateCache;
 use super::endpoint_monitor::EndpointMonitor;
 use super::repetition_state::Suspensions;
 use super::stream_paths::StreamPaths;
+use super::visits::Visits;
 use crate::config::{DebugHeaders, Limits};
 use crate::free_list::FreeList;
 use crate::net::buffer::BufferPool;
@@ -170,6 +171,8 @@ pub struct Worker {
     pub suspensions: Arc<Suspensions>,
     /// The state of the readiness URL.
     pub readiness: Arc<Readiness>,
+    /// The open requests of visitors.
+    pub visits: Visits,
     /// Indexed by the hash of the route's name, so that a budget survives a configuration reload.
     retry_budgets: RefCell<HashMap<u64, RetryBudget, RandomState>>,
     /// When a client at its stream limit was last logged.
@@ -219,6 +222,7 @@ impl Worker {
             tasks: TaskTracker::new(),
             suspensions: shared.suspensions.clone(),
             readiness: shared.readiness.clone(),
+            visits: Visits::default(),
             retry_budgets: RefCell::default(),
             stream_limit_logged: Cell::default(),
             is_draining: Cell::default(),
@@ -246,12 +250,15 @@ impl Worker {
         self.retry_budgets.borrow_mut().retain(|key, _| table.routes.has_name(*key));
     }
 
-    /// Wakes the requests in flight if one of their endpoints has gone down or started to drain.
+    /// Wakes the requests in flight if one of their endpoints has gone down or started to drain, and the
+    /// connections if the host has.
     pub fn check_endpoints(&self) {
         let latest = self.table.latest();
         let table = Arc::downgrade(&latest.table);
         self.table_changes.send_if_modified(|known| !std::mem::replace(known, table.clone()).ptr_eq(&table));
-        if self.endpoints.update(&latest.table, Instant::now()) {
+        let now = Instant::now();
+        let has_drain_begun = self.visits.report(&self.readiness, now);
+        if self.endpoints.update(&latest.table, now) || has_drain_begun {
             self.deadlines.wake_all();
         }
     }

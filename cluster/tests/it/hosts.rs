@@ -22,6 +22,7 @@ mod services;
 mod serving;
 mod upkeep;
 mod variables;
+mod visitors;
 mod warnings;
 
 use std::{net::Ipv4Addr, time::Duration};

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use flux_records::PauseOwner;
 
@@ -38,6 +39,13 @@ impl State {
     /// Returns the services that still have requests at instances that get no new ones.
     pub fn draining_services(&self) -> BTreeSet<&Arc<str>> {
         self.obstacles.busy().map(|endpoint| &endpoint.service).collect()
+    }
+
+    /// Returns the longest drain deadline of the instances that have requests.
+    pub fn longest_deadline(&self) -> Duration {
+        let busy =
+            self.endpoints.iter().map(|member| &member.endpoint).filter(|endpoint| endpoint.in_flight() > 0);
+        busy.map(|endpoint| endpoint.deadline().duration()).max().unwrap_or_default()
     }
 
     /// Returns an instance at one of `hosts` that has left the catalog, but still has requests.

@@ -34,8 +34,9 @@ impl<D: Downstream> Exchange<'_, D> {
     }
 
     /// Prepares the end of the response, if it is a stream that has not ended already.
-    pub(super) fn start_stream(&self, download: &mut Download, is_buffered: bool) {
+    pub(super) fn start_stream(&mut self, download: &mut Download, is_buffered: bool) {
         let Some(kind) = self.stream_kind() else { return };
+        kind.count_visit(&mut self.context);
         let context = &self.context;
         if kind == StreamKind::Reconnecting && context.metrics.is_adaptive() && !context.opens_stream {
             context.worker.stream_paths.insert(context.route_index, self.downstream.request());

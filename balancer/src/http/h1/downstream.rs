@@ -361,6 +361,7 @@ impl Downstream for H1Downstream<'_> {
         let upstream_side = (&mut upstream.stream, &mut from_upstream);
         let is_websocket = protocol.eq_ignore_ascii_case(b"websocket");
         let kind = if is_websocket { StreamKind::Reconnecting } else { StreamKind::Call };
+        kind.count_visit(context);
         let mut drain = StreamDrain::new(context, kind);
         let mut phase = Phase::Open;
         let is_enabled = drain.is_some();
