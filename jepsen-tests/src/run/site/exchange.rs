@@ -5,17 +5,16 @@ use std::net::SocketAddr;
 use anyhow::Context as _;
 use bytes::Bytes;
 use cluster::in_netns;
-use futures_util::{SinkExt as _, StreamExt as _, stream};
+use futures_util::{SinkExt as _, StreamExt as _};
 use http::header::{
     ACCEPT, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION,
     SET_COOKIE, TE, UPGRADE,
 };
 use http::{HeaderMap, Method, Response, StatusCode};
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt as _, StreamBody};
-use hyper::body::Frame;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use http_body_util::BodyExt as _;
+use hyper::body::{Frame, Incoming};
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
@@ -32,8 +31,6 @@ use crate::site_log::{Ending, Kind, Request};
 
 /// The size of each part of an upload. The whole is too large for a balancer to keep for a retry.
 const UPLOAD_PART_BYTES: usize = 8 * 1024;
-
-type ResponseBody = UnsyncBoxBody<Bytes, anyhow::Error>;
 
 pub(super) async fn connect(namespace: &str, to: SocketAddr) -> anyhow::Result<TcpStream> {
     let stream = in_netns(namespace, TcpSocket::new_v4)??.connect(to).await?;
@@ -80,18 +77,21 @@ impl Exchange<'_> {
     /// Fails if the client would see an error of the connection or the stream.
     pub async fn run(mut self, stream: TcpStream) -> anyhow::Result<Ending> {
         let kind = self.order.kind;
+        let stream = TokioIo::new(stream);
         if kind.is_grpc() {
-            return self.call(stream).await;
+            let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
+            let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+            let response = sender.send_request(self.request()?).await?;
+            return self.read(response).await;
         }
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        let (mut sender, connection) = http1::handshake(stream).await?;
         let connection = AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades()));
         let queries = if kind == Kind::BusyConnection { kind.intervals() } else { 1 };
         for query in 0..queries {
             self.order.query = query;
             sender.ready().await?;
             let response = sender.send_request(self.request()?).await?;
-            let ending =
-                self.read(response.map(|body| body.map_err(anyhow::Error::from).boxed_unsync())).await?;
+            let ending = self.read(response).await?;
             if ending != Ending::Complete || self.record.status != Some(200) {
                 return Ok(ending);
             }
@@ -100,18 +100,6 @@ impl Exchange<'_> {
             anyhow::bail!("the idle connection was closed");
         }
         Ok(Ending::Complete)
-    }
-
-    /// Makes a gRPC call. hyper's client can fail a call that the server has accepted if a graceful GOAWAY follows at
-    /// once, as it does on a drained host.
-    async fn call(&mut self, stream: TcpStream) -> anyhow::Result<Ending> {
-        let (head, body) = self.request()?.into_parts();
-        let message = body.collect().await?.to_bytes();
-        let (mut sender, connection) = h2::client::handshake(stream).await?;
-        let (response, mut upload) = sender.send_request(http::Request::from_parts(head, ()), false)?;
-        upload.send_data(message, true)?;
-        let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
-        self.read(response.await?.map(http2_body)).await
     }
 
     fn request(&self) -> anyhow::Result<http::Request<Body>> {
@@ -146,7 +134,7 @@ impl Exchange<'_> {
         Ok(request?)
     }
 
-    async fn read(&mut self, response: Response<ResponseBody>) -> anyhow::Result<Ending> {
+    async fn read(&mut self, response: Response<Incoming>) -> anyhow::Result<Ending> {
         let headers = response.headers();
         self.record.status = Some(status(&response));
         if headers.contains_key(FOREIGN) {
@@ -179,22 +167,8 @@ impl Exchange<'_> {
     }
 }
 
-fn http2_body(body: h2::RecvStream) -> ResponseBody {
-    let frames = stream::try_unfold(body, async |mut body| {
-        let frame = match body.data().await.transpose()? {
-            Some(data) => {
-                body.flow_control().release_capacity(data.len())?;
-                Some(Frame::data(data))
-            }
-            None => body.trailers().await?.map(Frame::trailers),
-        };
-        Ok(frame.map(|frame| (frame, body)))
-    });
-    StreamBody::new(frames).boxed_unsync()
-}
-
 /// Returns the status that a plain request would have got in place of this response.
-fn status(response: &Response<ResponseBody>) -> u16 {
+fn status(response: &Response<Incoming>) -> u16 {
     const UNIMPLEMENTED: usize = 12;
     const UNAVAILABLE: usize = 14;
     match number(response.headers(), GRPC_STATUS) {
@@ -207,7 +181,7 @@ fn status(response: &Response<ResponseBody>) -> u16 {
 }
 
 /// Reads until the body ends regularly, or has at least `limit` bytes.
-async fn read_body(mut body: ResponseBody, kind: Kind, limit: usize) -> anyhow::Result<Vec<u8>> {
+async fn read_body(mut body: Incoming, kind: Kind, limit: usize) -> anyhow::Result<Vec<u8>> {
     let mut content = Vec::new();
     let mut grpc_status = None;
     while content.len() < limit
@@ -224,7 +198,7 @@ async fn read_body(mut body: ResponseBody, kind: Kind, limit: usize) -> anyhow::
 }
 
 /// Reads until the WebSocket is closed, or its messages have at least `limit` bytes.
-async fn read_messages(response: Response<ResponseBody>, limit: usize) -> anyhow::Result<Vec<u8>> {
+async fn read_messages(response: Response<Incoming>, limit: usize) -> anyhow::Result<Vec<u8>> {
     let connection = TokioIo::new(hyper::upgrade::on(response).await?);
     let mut socket = WebSocketStream::from_raw_socket(connection, Role::Client, None).await;
     let mut content = Vec::new();
