@@ -36,6 +36,12 @@ fn one_token_scrapes_every_balancer() {
         assert_eq!(first.read("p/prometheus.yml"), first.read("p/flux.yml"));
         assert_eq!(first.read("p/prometheus.yml.before-flux"), "# mine\n");
         assert_eq!(first.read("p/flux/balancer.token"), token);
+        let warns = async || {
+            Outcome::of(first.command("prometheus").arg(&dir)).await.ok().err.contains("no Alertmanager")
+        };
+        assert!(!warns().await);
+        fs::write(dir.join("prometheus.yml"), "# flux/registry.json\n").expect("the directory is writable");
+        assert!(warns().await);
 
         let mut curl = Command::new("curl");
         curl.args(["-fsS", "--noproxy", "*", "--cacert"]).arg(first.path("etc/flux/ca.pem"));

@@ -144,7 +144,18 @@ async fn create_token(
 fn write_config(session: &Session<'_>, flags: &Prometheus) -> Result<PathBuf, CliError> {
     let path = flags.dir.join("prometheus.yml");
     match fs::read(&path) {
-        Ok(old) if String::from_utf8_lossy(&old).contains("flux/registry.json") => return Ok(path),
+        Ok(old) if String::from_utf8_lossy(&old).contains("flux/registry.json") => {
+            if !String::from_utf8_lossy(&old).contains("alertmanagers") {
+                let beside = flags.dir.join("flux.yml");
+                write(&beside, CONFIG.as_bytes())?;
+                session.log(&format!(
+                    "warning: {} sends its alerts to no Alertmanager; add the section `alerting` of {} to it",
+                    path.display(),
+                    beside.display()
+                ));
+            }
+            return Ok(path);
+        }
         Ok(_) if flags.force => {
             let mut kept = flags.dir.join("prometheus.yml.before-flux");
             while kept.symlink_metadata().is_ok() {

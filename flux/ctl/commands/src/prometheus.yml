@@ -2,6 +2,10 @@
 global:
   scrape_interval: 5s
   evaluation_interval: 15s
+alerting:
+  alertmanagers:
+    - static_configs:
+        - targets: ['localhost:9093']
 rule_files: [flux/alerts.yml]
 scrape_configs:
   - job_name: registry
