@@ -89,11 +89,11 @@ def entry_address(operator: Operator) -> None:
     message = f"{operator.holder().name} cannot keep the floating address {ADDRESS}: its --on-takeover has failed"
     await_finding(operator.first, message)
     await_finding(operator.first, "no host that the registry hears from holds")
-    # Its five attempts must have ended, or the next one would repair it.
-    eventually("the last attempt", lambda: "attempt 5" in operator.holder().output("journalctl -t flux-takeover --since -30s"))
+    eventually("the first run ends", lambda: "attempt 5" in operator.holder().output("journalctl -t flux-takeover --since -30s"))
     for host in operator.hosts:
-        host.run("rm -f /root/refuse")
-    operator.repair(message)
+        host.run("rm -f /root/refuse /root/assigned")
+    eventually("a later run succeeds", lambda: not any(message in it["message"] for it in findings(operator.first)))
+    operator.holder().run("test -e /root/assigned")
 
     for host in operator.hosts:
         host.run("systemctl stop flux-float")

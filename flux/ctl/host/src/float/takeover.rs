@@ -15,7 +15,8 @@ pub(super) const SCRIPT: &str = "etc/flux/float/takeover";
 /// Has the exit code of the command's last attempt.
 const RESULT_FILE: &str = "/run/flux-float-guard/takeover";
 
-/// An attempt after the address has moved on would take it from its new holder. A run ends within 315 s.
+/// An attempt after the address has moved on would take it from its new holder. A run ends within 315 s. If it has
+/// failed, it leaves a process that starts the next run, from the script as it is by then.
 pub(super) fn script(address: IpAddr, command: &str) -> String {
     let command = command.replace('\'', r"'\''");
     format!(
@@ -23,6 +24,7 @@ pub(super) fn script(address: IpAddr, command: &str) -> String {
 {HEADER}
 export FLOATING_ADDRESS={address} HOME=/root
 exec 9<"$0" && flock --timeout 5 9 || exit 0
+[ "$1" != retry ] || [ "$(cat {RESULT_FILE})" != 0 ] || exit 0
 for attempt in 1 2 3 4 5; do
     [ -n "$(ip -o address show to {address})" ] || exit 0
     systemd-cat -t flux-takeover timeout 60 sh -c '{command}' 9<&-
@@ -32,6 +34,7 @@ for attempt in 1 2 3 4 5; do
     echo "attempt $attempt of --on-takeover has failed with exit code $code" | systemd-cat -t flux-takeover -p err
     [ $attempt = 5 ] || sleep $attempt
 done
+(sleep 20 && exec "$0" retry) 9<&- >/dev/null 2>&1 &
 exit 1
 "#
     )
