@@ -180,3 +180,28 @@ fn drain_fails_a_load_balancers_checks_for_its_least_time() {
         checks.abort();
     });
 }
+
+#[test]
+fn drain_finds_instances_by_name_and_only_warns_of_the_last_worker() {
+    run(async {
+        let (first, _) = Machine::first("by_name", "").await;
+        let mut second = Machine::new("by_name", "second");
+        second.join(&first.invite("--roles services").await).await.ok();
+        second.ctl(&format!("install beat --port none --host {} -- sleep 600", second.address)).await.ok();
+        second.start_named_service("beat");
+        eventually("the worker runs", TIMEOUT, async || first.ctl("services").await.out.contains("1/1"))
+            .await;
+        first.ctl("register pay --id named --url http://second.invalid:9000 --ttl 5m").await.ok();
+        first.ctl("hosts drain second").await.fails(6, "last ready copy of pay");
+
+        first.ctl("register pay --id stray --url http://127.0.0.1:9 --ttl 5m").await.ok();
+        let warnings = first.ctl("hosts drain second").await.ok().err;
+        assert!(
+            warnings.contains("stay in service: stray at") && warnings.contains("last worker of beat"),
+            "{warnings}"
+        );
+        assert!(first.ctl("instances pay").await.out.contains("maintenance"));
+        first.ctl("hosts resume second").await.ok();
+        assert!(!first.ctl("instances pay").await.out.contains("maintenance"));
+    });
+}

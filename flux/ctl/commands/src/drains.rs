@@ -38,8 +38,12 @@ impl Rows {
 
 /// Returns whether `instance` belongs to the host of `drain`.
 pub(super) fn covers(drain: &HostDrain, instance: &Instance) -> bool {
-    let address = if instance.host.is_empty() { host_of_url(&instance.url) } else { &instance.host };
-    drain.covers(&instance.service, address)
+    drain.covers(&instance.service, address(instance))
+}
+
+/// Returns the IP address or host name of `instance`.
+pub(super) fn address(instance: &Instance) -> &str {
+    if instance.host.is_empty() { host_of_url(&instance.url) } else { &instance.host }
 }
 
 /// Returns the drained hosts by name, or none if they cannot be read.

@@ -1,5 +1,6 @@
 //! The `hosts` commands that need only the registry. `hosts` itself lists the hosts and the unused invitations.
 
+mod addresses;
 mod drain;
 mod level_8;
 mod resume;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use flux_client::tables::{RowWrite, Table};
-use flux_client::{Client, Code, Error, Instance, Role, Status, WriteOptions};
+use flux_client::{Code, Error, Instance, Role, Status, WriteOptions};
 use flux_records::drain::HostDrain;
-use flux_records::{KEY_SEPARATOR, PlacementRow, host_of_url};
+use flux_records::host_of_url;
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
 use flux_session::output::{self, line, unix_ms};
@@ -18,7 +18,7 @@ use proto::registry::v1 as wire;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{call_failed, fetch, member, safety};
+use super::{addresses, call_failed, fetch, member, safety};
 use crate::drains::{self, Rows};
 use crate::expired::{self, Served};
 use crate::{barriers, floating};
@@ -133,12 +133,12 @@ async fn record(
     let mut drain = match &earlier {
         Some(drain) => drain.clone(),
         None => HostDrain {
-            addresses: addresses(&session.client, host).await.map_err(failed)?,
             by: session.actor(),
             at_ms: unix_ms(std::time::SystemTime::now()),
             ..HostDrain::default()
         },
     };
+    drain.addresses.extend(Box::pin(addresses::of_host(session, hosts, host)).await.map_err(failed)?);
     if let Some(time) = flags.min_unready {
         drain.min_unready_ms = Some(time.as_millis().try_into().unwrap_or(u64::MAX));
     }
@@ -181,17 +181,6 @@ async fn record(
         _ => failed(error),
     })?;
     Ok((drain, written.revision))
-}
-
-/// Returns the host's own address, and those that its services have from `--host` or `--url`.
-async fn addresses(client: &Client, host: &wire::Host) -> Result<BTreeSet<String>, Error> {
-    let placements = Box::pin(client.read_table(Table::Placements, "")).await?.rows;
-    let own = placements.iter().filter_map(|(key, row)| {
-        let (service, address) = key.split_once(KEY_SEPARATOR)?;
-        let owner = PlacementRow::decode(&row.as_ref()?.value).owner;
-        (owner.rsplit_once('.')?.0 == format!("{service}.{}", host.name)).then(|| address.to_owned())
-    });
-    Ok(own.chain([host.address.clone()]).collect())
 }
 
 /// The result of one look at the cluster. The text of `Err` completes "waiting for".
@@ -305,8 +294,8 @@ impl Wait<'_, '_> {
         output::caveats(&outcome.report).for_each(|caveat| self.session.log(&caveat));
         Err(CliError::TimedOut {
             what: format!("{}: {outcome}", self.state),
-            hint: "take the host out of DNS, or let your load balancer check /.well-known/flux/ready, which needs \
-                   `readinessUrl: true` in balancer.yaml; then repeat the command"
+            hint: "repeat the command to keep waiting; if visitors keep coming, take the host out of DNS, or let your \
+                   load balancer check /.well-known/flux/ready, which needs `readinessUrl: true` in balancer.yaml"
                 .to_owned(),
         })
     }
