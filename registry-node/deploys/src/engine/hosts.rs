@@ -111,8 +111,8 @@ pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Depl
     }
     // Workers have no instances. If an operator has taken out every instance, or those of the only host
     // that a renewal tries, the reports are all there is too. A new copy that is out cannot replace an old one that serves.
-    let is_all_out =
-        hosts.values().all(|host| host.is_absent() || (host.old.is_empty() && host.new.is_empty()));
+    let is_all_out = hosts.values().all(|host| host.old.is_empty() && host.new.is_empty())
+        && tracker.expired_instances(service, None).is_empty();
     for host in hosts.values_mut() {
         if let Some(follower) = host.follower
             && (follower.has(|profile| profile.worker)
