@@ -399,13 +399,30 @@ impl Failure<'_> {
             // A registry that returns to data from the time of the deploy carries out the rest of it again.
             let running = command.during.start..concluded(self.log, self.service, command);
             for fault in self.log.faults.iter().filter(|it| it.effect.rewinds_node()) {
-                if matches!(fault.effect, Effect::Rewind { copied, .. } if running.contains(&copied)) {
-                    let resumed = caught_up(self.log, &[self.request.via], fault.during.end, 0);
-                    period.end = period.end.max(resumed + self.log.layout.deadline_s * SECOND);
+                let Effect::Rewind { copied, .. } = fault.effect else { continue };
+                let resumed = caught_up(self.log, &[self.request.via], fault.during.end, 0);
+                let end = resumed + self.log.layout.deadline_s * SECOND;
+                if running.contains(&copied) {
+                    period.end = period.end.max(end);
+                } else if self.is_replaced_in(command, copied..fault.during.start)
+                    && overlap(&(fault.during.end..end), during)
+                {
+                    // The hosts return to the version of this deploy, and stop first as it did.
+                    return true;
                 }
             }
             overlap(&period, during)
         })
+    }
+
+    /// Returns whether the next deploy after `command` has recorded another version within `period`.
+    fn is_replaced_in(&self, command: &Command, period: Range<u64>) -> bool {
+        let Some(recorded) = command.deploy.as_ref().and_then(|deploy| deploy.promoted) else { return false };
+        let deploys = self.log.commands.iter().filter(|other| other.replaces(self.service));
+        let promotions =
+            deploys.filter_map(|other| other.deploy.as_ref().filter(|deploy| !deploy.is_restart)?.promoted);
+        recorded < period.start
+            && promotions.filter(|at| *at > recorded).min().is_some_and(|at| period.contains(&at))
     }
 
     /// Copies that can overlap must be kept for a lost balancer in any case. A rollback is never refused for one.

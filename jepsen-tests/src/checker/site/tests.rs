@@ -673,6 +673,13 @@ fn pick_fails_only_after_waiting_for_a_service_without_copies() {
     rewound(35, 70).gives("HoldProlonged");
     rewound(41, 70).gives("Served");
     rewound(35, 80).gives("Served");
+    for (copied, expected) in [(45, "HoldProlonged"), (61, "Served")] {
+        let site = Site::new().deployed("v2", "deploy --stop-first");
+        let site = site.copy(Web, 1, "v3", 51).copy(Web, 2, "v3", 51).stop(3, 59).stop(4, 59);
+        let site = site.promote(50..60, Action::Deploy(Web), "deploy", ("v2", "v3"));
+        let rewind = Effect::Rewind { roles: vec![Role::Node(1)], copied: copied * SECOND };
+        site.fault(62..63, rewind).failed_call(70, None).lasting(5).gives(expected);
+    }
 }
 
 #[test]
